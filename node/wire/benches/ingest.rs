@@ -2,7 +2,7 @@
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 
-#[allow(clippy::unwrap_used, reason = "a benchmark may stop at the first surprise")]
+#[allow(clippy::unwrap_used, reason = "a benchmark may panic on any error")]
 mod synthetic;
 
 use std::hint::black_box;
@@ -51,7 +51,7 @@ fn main() {
     let opened = || Entry::decode(&entry).and_then(|entry| entry.open().map(drop)).is_ok();
     measure("entry open", opened);
     let framed: usize = routed.iter().map(|routed| routed.sub_batch.frame().len()).sum();
-    let whole = zstd::bulk::compress(&body, 1).map_or(0, |bytes| bytes.len());
+    let compressed_bytes = zstd::bulk::compress(&body, 1).map_or(0, |bytes| bytes.len());
     println!("frames {:.3} of the body", framed as f64 / body.len() as f64);
     println!(
         "entry  {:.3} of the body, {:.1} bytes per span",
@@ -59,8 +59,8 @@ fn main() {
         entry.len() as f64 / SPANS as f64
     );
     println!(
-        "zstd-1 {:.3} of the body when compressed as it came",
-        whole as f64 / body.len() as f64
+        "zstd-1 {:.3} of the body when compressed as received",
+        compressed_bytes as f64 / body.len() as f64
     );
 }
 

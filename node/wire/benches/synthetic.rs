@@ -1,5 +1,5 @@
-//! Seeded export requests that look like real ones: a dozen services, Kubernetes resources, HTTP, RPC and database spans with
-//! the attributes that the usual instrumentations set, a few events and links.
+//! Seeded generator of realistic export requests: a dozen services, Kubernetes resources, HTTP, RPC and database spans
+//! with the attributes that the usual instrumentations set, a few events and links.
 #![allow(
     dead_code,
     reason = "shared by the benchmark and the tests, which use different parts"
@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::{Event, Link};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 
-/// SplitMix64: enough for test data, the same everywhere.
+/// SplitMix64: good enough for test data, and identical on every platform.
 #[derive(Debug, Clone)]
 pub(crate) struct Seeded(pub(crate) u64);
 
@@ -57,31 +57,31 @@ const SERVICES: [&str; 12] = [
     "accounting",
 ];
 
-/// One request of about `span_count` spans: whole traces, grouped by service as a Collector's batch processor leaves them.
+/// One request of about `span_count` spans: complete traces, grouped by service as by a Collector's batch processor.
 pub(crate) fn request(seed: u64, span_count: usize) -> ExportTraceServiceRequest {
     let mut random = Seeded(seed);
     let mut by_service: Vec<Vec<Span>> = vec![Vec::new(); SERVICES.len()];
-    let mut made = 0;
-    while made < span_count {
-        let length = (8 + random.below(24) as usize).min(span_count - made);
-        made += length;
+    let mut generated = 0;
+    while generated < span_count {
+        let length = (8 + random.below(24) as usize).min(span_count - generated);
+        generated += length;
         let trace = [random.next().to_be_bytes(), random.next().to_be_bytes()].concat();
         let base = 1_700_000_000_000_000_000 + random.below(30_000_000_000);
         let mut parents: Vec<Vec<u8>> = Vec::new();
-        for place in 0..length {
-            let service = if place == 0 {
+        for index in 0..length {
+            let service = if index == 0 {
                 0
             } else {
                 random.below(SERVICES.len() as u64) as usize
             };
-            let parent = if place == 0 {
+            let parent = if index == 0 {
                 Vec::new()
             } else {
                 parents[random.below(parents.len() as u64) as usize].clone()
             };
             let id = random.next().to_be_bytes().to_vec();
             parents.push(id.clone());
-            let span = span(&mut random, &trace, id, parent, base + place as u64 * 350_000);
+            let span = span(&mut random, &trace, id, parent, base + index as u64 * 350_000);
             by_service[service].push(span);
         }
     }

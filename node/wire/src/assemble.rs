@@ -2,14 +2,14 @@
 //!
 //! Each span arrives with its resource and scope. The result is the protobuf `Trace` (equal to OTLP's `TracesData`), grouped
 //! by equal resource and equal scope in order of first appearance. Duplicate spans are dropped, which covers retries that
-//! came too late for the log's own deduplication.
+//! arrived too late for the log's own deduplication.
 //!
-//! An answer to a client has every message that Grafana's data source dereferences unchecked: `resource`, `scope` and
+//! A response to a client has every message that Grafana's data source dereferences unchecked: `resource`, `scope` and
 //! `status`. Invalid parent and link ids, such as the all-zero ids of some exporters, are removed, because clients would look
 //! for their spans. Stored spans stay as they were sent.
 //!
-//! Invariants: the result has at most the given number of bytes, and is marked if that left spans out. Duplicates are
-//! recognised by their original contents.
+//! Invariants: the result has at most the given number of bytes, and is marked as truncated if spans were left out.
+//! Duplicates are recognised by their original contents.
 //!
 //! Out of scope: finding the spans (`query`).
 
@@ -38,7 +38,7 @@ pub struct TraceAssembler {
     bytes: usize,
     resources: Vec<ResourceGroup>,
     known_resources: BTreeMap<OwnedBlob, usize>,
-    seen: BTreeSet<u128>,
+    seen_hashes: BTreeSet<u128>,
     span_count: usize,
     duplicate_count: usize,
     truncated: bool,
@@ -46,10 +46,10 @@ pub struct TraceAssembler {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
-    /// To be stored: as it was sent.
-    Storing,
-    /// To be read by clients that expect every message.
-    Answering,
+    /// The trace will be stored, so its spans stay as they were sent.
+    Storage,
+    /// The trace is returned to clients, which expect every nested message to be present.
+    Response,
 }
 
 type OwnedBlob = (Option<Vec<u8>>, Vec<u8>);
@@ -80,8 +80,8 @@ pub struct AssembledTrace {
     pub truncated: bool,
 }
 
-/// Tag and longest length of a message around others.
-const WRAP_BYTES: usize = 6;
+/// Maximum size of the tag and length prefix of a nested message.
+const PREFIX_BYTES_MAX: usize = 6;
 /// An empty `status` field of a span.
 const UNSET_STATUS: [u8; 2] = [(span_field::STATUS << 3 | 2) as u8, 0];
 
@@ -89,27 +89,27 @@ impl TraceAssembler {
     /// Starts a trace of at most `bytes_max` bytes of protobuf, with its spans as they were sent.
     pub fn new(bytes_max: usize) -> Self {
         Self {
-            purpose: Purpose::Storing,
+            purpose: Purpose::Storage,
             bytes_max,
             bytes: 0,
             resources: Vec::new(),
             known_resources: BTreeMap::new(),
-            seen: BTreeSet::new(),
+            seen_hashes: BTreeSet::new(),
             span_count: 0,
             duplicate_count: 0,
             truncated: false,
         }
     }
 
-    /// Starts an answer of at most `bytes_max` bytes of protobuf, in which no message is absent.
+    /// Starts a client response of at most `bytes_max` bytes of protobuf, with every nested message present.
     pub fn for_answer(bytes_max: usize) -> Self {
         Self {
-            purpose: Purpose::Answering,
+            purpose: Purpose::Response,
             ..Self::new(bytes_max)
         }
     }
 
-    /// Adds a span. From the first that does not fit, none is added.
+    /// Adds a span. Once a span does not fit, all later spans are dropped too.
     ///
     /// Errors: the span is not protobuf, which ingest would have refused.
     pub fn push(&mut self, resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<(), Malformed> {
@@ -118,14 +118,14 @@ impl TraceAssembler {
             has_status,
             has_invalid_ids,
         } = identity(resource, scope, span)?;
-        if !self.seen.insert(hash) {
+        if !self.seen_hashes.insert(hash) {
             self.duplicate_count += 1;
             return Ok(());
         }
         let (mut resource, mut scope) = (owned(resource), owned(scope));
         let mut missing_status: &[u8] = &[];
         let mut span = Cow::Borrowed(span);
-        if self.purpose == Purpose::Answering {
+        if self.purpose == Purpose::Response {
             if has_invalid_ids {
                 span = Cow::Owned(without_invalid_ids(&span)?);
             }
@@ -133,29 +133,29 @@ impl TraceAssembler {
             scope.0.get_or_insert_default();
             missing_status = if has_status { &[] } else { &UNSET_STATUS };
         }
-        let place = self.known_resources.get(&resource).copied();
-        let scope_place = place.and_then(|place| self.resources[place].known_scopes.get(&scope).copied());
+        let index = self.known_resources.get(&resource).copied();
+        let scope_index = index.and_then(|index| self.resources[index].known_scopes.get(&scope).copied());
         let length = span.len() + missing_status.len();
         let mut cost = 1 + varint_len(length as u64) + length;
-        cost += if place.is_none() { group_bytes(&resource) } else { 0 };
-        cost += if scope_place.is_none() { group_bytes(&scope) } else { 0 };
+        cost += if index.is_none() { group_bytes(&resource) } else { 0 };
+        cost += if scope_index.is_none() { group_bytes(&scope) } else { 0 };
         self.truncated |= self.bytes + cost > self.bytes_max;
         if self.truncated {
             return Ok(());
         }
         self.bytes += cost;
         self.span_count += 1;
-        let place = place.unwrap_or_else(|| self.add_resource(resource));
-        let group = &mut self.resources[place];
-        let scope_place = scope_place.unwrap_or_else(|| group.add_scope(scope));
-        let spans = &mut group.scopes[scope_place].spans;
+        let index = index.unwrap_or_else(|| self.add_resource(resource));
+        let group = &mut self.resources[index];
+        let scope_index = scope_index.unwrap_or_else(|| group.add_scope(scope));
+        let spans = &mut group.scopes[scope_index].spans;
         proto::write_bytes_head(spans, 2, length);
         spans.extend_from_slice(&span);
         spans.extend_from_slice(missing_status);
         Ok(())
     }
 
-    /// Bytes so far, at most a few per group more than the result will have.
+    /// The size so far. It overestimates the result by at most a few bytes per group.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -183,26 +183,26 @@ impl TraceAssembler {
     }
 
     fn add_resource(&mut self, blob: OwnedBlob) -> usize {
-        let place = self.resources.len();
-        self.known_resources.insert(blob.clone(), place);
+        let index = self.resources.len();
+        self.known_resources.insert(blob.clone(), index);
         self.resources.push(ResourceGroup {
             blob,
             scopes: Vec::new(),
             known_scopes: BTreeMap::new(),
         });
-        place
+        index
     }
 }
 
 impl ResourceGroup {
     fn add_scope(&mut self, blob: OwnedBlob) -> usize {
-        let place = self.scopes.len();
-        self.known_scopes.insert(blob.clone(), place);
+        let index = self.scopes.len();
+        self.known_scopes.insert(blob.clone(), index);
         self.scopes.push(ScopeGroup {
             blob,
             spans: Vec::new(),
         });
-        place
+        index
     }
 }
 
@@ -211,10 +211,10 @@ fn owned(blob: Blob<'_>) -> OwnedBlob {
 }
 
 fn group_bytes((message, schema_url): &OwnedBlob) -> usize {
-    3 * WRAP_BYTES + message.as_ref().map_or(0, Vec::len) + schema_url.len()
+    3 * PREFIX_BYTES_MAX + message.as_ref().map_or(0, Vec::len) + schema_url.len()
 }
 
-/// Writes a group: owner in field 1, its members, schema url in field 3.
+/// Writes a group: the resource or scope in field 1, then the members, then the schema url in field 3.
 fn write_blob(out: &mut Vec<u8>, (message, schema_url): &OwnedBlob, members: impl FnOnce(&mut Vec<u8>)) {
     if let Some(message) = message {
         write_bytes(out, 1, message);
@@ -233,10 +233,10 @@ struct Identity {
     has_invalid_ids: bool,
 }
 
-/// Two spans with the same hash are the same span.
+/// Hashes a span for deduplication: two spans with the same hash count as the same span.
 ///
-/// Trace id, span id, kind and start are part of the content. The order of fields and spelled-out zeros are not: a span that
-/// was rebuilt from a block's columns equals the one that is still in a head as it came.
+/// Trace id, span id, kind and start are part of the content. The order of fields and explicitly encoded zeros are not:
+/// a span that was rebuilt from a block's columns equals the original encoding that is still in a head.
 fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity, Malformed> {
     let mut key = Vec::with_capacity(40);
     for blob in [resource, scope] {
@@ -253,7 +253,7 @@ fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity
             (span_field::LINKS, Field::Bytes(link)) => has_invalid_ids_of_link(link)?,
             _ => false,
         };
-        if !is_spelled_out_zero(entry) {
+        if !is_explicit_zero(entry) {
             content = content.wrapping_add(XxHash3_128::oneshot(entry.raw));
         }
     }
@@ -316,7 +316,7 @@ fn is_invalid_id_of_link(entry: Entry<'_>) -> bool {
     }
 }
 
-fn is_spelled_out_zero(entry: Entry<'_>) -> bool {
+fn is_explicit_zero(entry: Entry<'_>) -> bool {
     match entry.value {
         Field::Varint(value) | Field::Fixed64(value) => value == 0,
         Field::Fixed32(value) => value == 0,
@@ -325,17 +325,17 @@ fn is_spelled_out_zero(entry: Entry<'_>) -> bool {
     }
 }
 
-/// The JSON of Tempo's first trace API: `{"batches":[…]}`.
+/// The JSON of Tempo's v1 trace API: `{"batches":[…]}`.
 pub fn trace_v1_json(trace: &[u8]) -> Result<Vec<u8>, Error> {
     let mut out = Vec::with_capacity(trace.len() * 2);
     json::write(&table::TRACE_V1, trace, Dialect::Tempo, &mut out)?;
     Ok(out)
 }
 
-/// The answer of Tempo's second trace API around a trace that is already bytes.
+/// The response of Tempo's v2 trace API, wrapping an already encoded trace.
 #[derive(Debug, Clone)]
 pub struct TraceAnswer<'a> {
-    /// The `Trace` message; empty when the trace was not found, which is not an error there.
+    /// The `Trace` message; empty when the trace was not found, which is not an error in this API.
     pub trace: &'a [u8],
     pub metrics: TraceByIdMetrics,
     /// Whether everything that may hold spans of the trace was read.
@@ -360,7 +360,7 @@ impl TraceAnswer<'_> {
         out
     }
 
-    /// The answer as JSON: `{"trace":{"resourceSpans":[…]},"metrics":{…},"status":"PARTIAL","message":"…"}`.
+    /// The response as JSON: `{"trace":{"resourceSpans":[…]},"metrics":{…},"status":"PARTIAL","message":"…"}`.
     pub fn to_json(&self) -> Result<Vec<u8>, Error> {
         let mut out = Vec::with_capacity(self.trace.len() * 2);
         json::write(

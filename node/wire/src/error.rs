@@ -1,6 +1,6 @@
-//! Errors in incoming bytes, classified by the sender's next step.
+//! Errors in incoming bytes, classified by the action that the sender should take.
 //!
-//! `server` derives HTTP status, gRPC code and metric label from [`Kind`], once.
+//! `server` derives HTTP status, gRPC code and metric label from [`Kind`], in one place.
 
 use model::proto::Malformed;
 
@@ -9,11 +9,11 @@ use model::proto::Malformed;
 pub enum Kind {
     /// Fix the request; sending it again cannot help. HTTP 400, INVALID_ARGUMENT.
     Rejected,
-    /// Send less at once. HTTP 413, RESOURCE_EXHAUSTED without retry info.
+    /// Send a smaller request. HTTP 413, RESOURCE_EXHAUSTED without retry info.
     TooLarge,
     /// Use another content encoding. HTTP 415, UNIMPLEMENTED.
     UnknownEncoding,
-    /// Bytes that we wrote ourselves do not read back: repair from a peer.
+    /// Data written by Vivace itself cannot be decoded: repair it from a peer.
     Corrupt,
 }
 
@@ -65,15 +65,15 @@ pub enum Error {
         position: usize,
         reason: JsonReason,
     },
-    /// A frame of ours that does not read back.
+    /// An internal frame cannot be decoded.
     #[error("corrupt frame: {0}")]
     Frame(#[from] FrameReason),
-    /// A message that should have been checked at ingest does not read.
+    /// A message that should have been checked at ingest cannot be decoded.
     #[error("stored message is malformed")]
     Stored(#[from] Malformed),
 }
 
-/// Why a JSON text is invalid, for the client to read. Never quotes the text.
+/// Why a JSON text is invalid, as reported to the client. Never quotes the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JsonReason {
     /// The text ends too early.

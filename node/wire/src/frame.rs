@@ -2,13 +2,13 @@
 //!
 //! ```text
 //! sub-batch   'S' 1 header body                 spans of one tenant, one shard, one request
-//! entry       'E' 1 count header… zstd(body…)   what one log entry carries: several sub-batches
+//! entry       'E' 1 count header… zstd(body…)   the payload of one log entry: several sub-batches
 //! header      tenant, batch hash, span count, min and max start, bytes of the body
 //! body        resources, scopes, spans sorted by trace id as (resource, scope, raw OTLP span)
 //! ```
-//! Headers read without decompressing: followers and a new leader's duplicate check need no more.
+//! Headers can be read without decompressing. Followers and a new leader's duplicate check need only the headers.
 //!
-//! Invariants: the byte after the tag is the format; a format once released decodes for ever (`testdata/v1`). Decoding
+//! Invariants: the byte after the tag is the format; every released format stays readable (`testdata/v1`). Decoding
 //! borrows, never panics, and allocates a small multiple of its input; decompressing allocates the size that the
 //! headers declare, at most [`ENTRY_BODY_BYTES_MAX`].
 
@@ -27,12 +27,12 @@ pub(crate) use body::{BodyWriter, SharedTable};
 pub use entry::{Entry, EntryBody, EntryBuilder};
 pub use header::SubBatchHeader;
 
-/// A single span, resource or scope is never larger than this, whatever the tenant's limits say, so that every part of a
-/// request fits an entry: one window of [`PART_BYTES`], one span, one resource and one scope that reach into it.
+/// A single span, resource or scope is never larger than this, regardless of the tenant's limits, so that every part of
+/// a request fits an entry: one window of [`PART_BYTES`], one span, one resource and one scope that overlap it.
 pub const SPAN_BYTES_CEILING: usize = 4 << 20;
 
 /// A request is split into parts at multiples of this offset in its body, so that a part fits into a log entry of 4 MiB even
-/// if it is incompressible. The split depends on the body alone: a retry makes the same parts with the same hashes.
+/// if it is incompressible. The split depends on the body alone: a retry yields the same parts with the same hashes.
 pub const PART_BYTES: usize = 2 << 20;
 
 /// Decompressed bytes in one entry.
@@ -41,7 +41,7 @@ pub const ENTRY_BODY_BYTES_MAX: usize = 32 << 20;
 // An invalid UTF-8 byte becomes U+FFFD, which takes three.
 const _: () = assert!(3 * PART_BYTES + 3 * SPAN_BYTES_CEILING + (1 << 20) <= ENTRY_BODY_BYTES_MAX);
 
-/// Recognises a batch that is sent again. Equal for equal (tenant, decompressed body, part).
+/// The deduplication key of a retried batch. Equal for equal (tenant, decompressed body, part).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BatchHash(pub u128);
 
@@ -71,7 +71,7 @@ const SUB_BATCH_TAG: u8 = b'S';
 const ENTRY_TAG: u8 = b'E';
 const FORMAT: u8 = 1;
 
-/// A sub-batch as it travels to the leader. The header has been read, the body has not.
+/// A sub-batch as it is sent to the leader. Only the header has been decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubBatch {
     header: SubBatchHeader,
@@ -80,7 +80,7 @@ pub struct SubBatch {
 }
 
 impl SubBatch {
-    /// Reads the header of a frame and checks that the body is as long as it says.
+    /// Reads the header of a frame and checks that the body has the declared length.
     pub fn decode(frame: Bytes) -> Result<Self, Error> {
         let mut reader = ByteReader::new(&frame);
         header::read_tag(&mut reader, SUB_BATCH_TAG)?;
@@ -119,7 +119,7 @@ impl SubBatch {
         &self.frame
     }
 
-    /// The body, unread.
+    /// The body, not decoded.
     pub fn body(&self) -> &[u8] {
         &self.frame[self.body_start..]
     }

@@ -1,7 +1,7 @@
-//! Fuzz targets: one per parser of bytes from outside, for the fuzzer (`fuzz/`) and for the test that replays its
+//! Fuzz targets: one per parser of untrusted bytes, for the fuzzer (`fuzz/`) and for the test that replays its
 //! corpus.
 //!
-//! Each takes any bytes, must not panic, and checks a property of the parsed value.
+//! Each target takes any bytes, must not panic, and checks a property of the parsed value.
 
 use bytes::Bytes;
 use model::ShardId;
@@ -30,8 +30,8 @@ pub fn otlp_proto(bytes: &[u8]) {
     let routed = scan.into_sub_batches(&model::TenantId::single(), crate::frame::BatchHash(1));
     let mut found = 0;
     for routed in routed {
-        let contents = routed.sub_batch.contents().expect("we wrote it");
-        found += read_all(&contents).expect("we wrote it");
+        let contents = routed.sub_batch.contents().expect("ingest writes valid bodies");
+        found += read_all(&contents).expect("ingest writes valid spans");
     }
     assert_eq!(found, accepted);
 }
@@ -41,16 +41,16 @@ pub fn otlp_proto(bytes: &[u8]) {
 pub fn otlp_json(text: &[u8]) {
     let Ok(bytes) = json::export_request(text) else { return };
     assert!(bytes.len() <= text.len() / 2 * 3 + 64);
-    let mut again = Vec::new();
-    match json::write(&table::TRACE, &bytes, json::Dialect::Otlp, &mut again) {
+    let mut rewritten = Vec::new();
+    match json::write(&table::TRACE, &bytes, json::Dialect::Otlp, &mut rewritten) {
         // An invalid UTF-8 byte has become U+FFFD, which takes three.
-        Ok(()) => assert!(json::export_request(&again).expect("we wrote it").len() <= 3 * bytes.len()),
+        Ok(()) => assert!(json::export_request(&rewritten).expect("written JSON parses").len() <= 3 * bytes.len()),
         Err(error) => assert_eq!(error, Malformed::TooDeep),
     }
     otlp_proto(&bytes);
 }
 
-/// Decodes a sub-batch or an entry and walks whatever it holds.
+/// Decodes a sub-batch or an entry and iterates over its contents.
 pub fn frame_decode(bytes: &[u8]) {
     let frame = Bytes::copy_from_slice(bytes);
     if let Ok(contents) = SubBatch::decode(frame.clone())
@@ -77,7 +77,7 @@ fn read_all(contents: &Contents<'_>) -> Result<u64, crate::Error> {
     Ok(count)
 }
 
-/// Decompresses under every encoding; the result keeps to the limits.
+/// Decompresses under every encoding; the result stays within the limits.
 pub fn decompress_stream(bytes: &[u8]) {
     let limits = InflateLimits {
         bytes_max: 1 << 20,

@@ -1,6 +1,6 @@
 //! Decompresses a whole request body, with bounds against decompression bombs.
 //!
-//! Bodies are wanted in one buffer because [`crate::ingest`] hands out slices of it. The size is checked while
+//! A body must be in one buffer because [`crate::ingest`] borrows slices of it. The size is checked while
 //! decompressing, on the decompressed side, so a small body never becomes a large allocation: at most
 //! [`InflateLimits::bytes_max`] plus one chunk is ever held.
 //!
@@ -12,16 +12,16 @@ use bytes::Bytes;
 
 use crate::error::Error;
 
-/// A content encoding as OTLP exporters use them, over HTTP (`Content-Encoding`) and gRPC (`grpc-encoding`).
+/// A content encoding used by OTLP exporters, over HTTP (`Content-Encoding`) and gRPC (`grpc-encoding`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Encoding {
-    /// As is.
+    /// Not compressed.
     Identity,
     /// RFC 1952, one or more members.
     Gzip,
     /// RFC 8878, one or more frames.
     Zstd,
-    /// A raw snappy block, or the framed stream: older Collectors send frames under the name of the block.
+    /// A raw snappy block, or the framed stream: older Collectors send the framed stream under the name `snappy`.
     Snappy,
     /// The framed snappy stream.
     SnappyFramed,
@@ -31,7 +31,7 @@ pub enum Encoding {
     Lz4,
 }
 
-/// How much a body may grow.
+/// Limits on the decompressed size of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InflateLimits {
     /// Decompressed size, inclusive.
@@ -52,10 +52,10 @@ impl Default for InflateLimits {
     }
 }
 
-/// Decompressed bytes taken between two checks of the limits.
+/// Decompressed bytes read between two checks of the limits.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// No snappy element makes more than 64 bytes out of 3.
+/// No snappy element expands by more than 3 bytes to 64.
 const SNAPPY_RATIO_MAX: usize = 22;
 
 const SNAPPY_STREAM_START: &[u8] = b"\xff\x06\x00\x00sNaPpY";
@@ -86,7 +86,7 @@ impl Encoding {
         }
     }
 
-    /// The usual name.
+    /// The canonical header value.
     pub fn name(self) -> &'static str {
         match self {
             Self::Identity => "identity",
@@ -100,10 +100,10 @@ impl Encoding {
     }
 }
 
-/// Decompresses `body` whole. [`Encoding::Identity`] gives back the same bytes without copying them.
+/// Decompresses all of `body`. [`Encoding::Identity`] returns the same bytes without copying them.
 ///
-/// Errors: [`Error::BodyTooLarge`] and [`Error::Bomb`] as soon as a limit is crossed, [`Error::Decompress`] for a broken
-/// or cut stream, [`Error::TrailingBytes`] when something follows it.
+/// Errors: [`Error::BodyTooLarge`] and [`Error::Bomb`] as soon as a limit is crossed, [`Error::Decompress`] for a
+/// corrupt or truncated stream, [`Error::TrailingBytes`] if bytes follow the stream.
 pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Result<Bytes, Error> {
     let framed_snappy = body.starts_with(SNAPPY_STREAM_START);
     let input: &[u8] = &body;
@@ -132,12 +132,13 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
             sink.check_no_trailing_bytes(stream.get_ref())?;
         }
         Encoding::Zstd => {
-            let mut stream = zstd::stream::read::Decoder::with_buffer(input).map_err(|e| sink.broken(e))?;
+            let mut stream = zstd::stream::read::Decoder::with_buffer(input).map_err(|e| sink.decompress_error(e))?;
             let window_log = usize::BITS - limits.bytes_max.saturating_sub(1).leading_zeros();
-            // Exporters' usual windows go up to 8 MiB whatever the size of the body; none is needed beyond the body.
+            // Exporters commonly use windows of up to 8 MiB even for small bodies. Above that, a window never needs to
+            // be larger than the body.
             stream
                 .window_log_max(window_log.clamp(23, 27))
-                .map_err(|e| sink.broken(e))?;
+                .map_err(|e| sink.decompress_error(e))?;
             sink.drain(stream)?;
         }
         Encoding::Snappy if !framed_snappy => sink.snappy_block(input)?,
@@ -149,7 +150,7 @@ pub fn inflate(encoding: Encoding, body: Bytes, limits: &InflateLimits) -> Resul
             };
             sink.drain(lz4_flex::frame::FrameDecoder::new(&mut source))?;
             if source.read_past_end {
-                return Err(sink.broken(io::Error::from(io::ErrorKind::UnexpectedEof)));
+                return Err(sink.decompress_error(io::Error::from(io::ErrorKind::UnexpectedEof)));
             }
             sink.check_no_trailing_bytes(source.rest)?;
         }
@@ -183,29 +184,29 @@ impl Sink<'_> {
         loop {
             let before = self.out.len();
             // One byte beyond the limit is enough to know that it is crossed.
-            let room = (self.limits.bytes_max + 1).saturating_sub(before).min(CHUNK_BYTES);
+            let capacity = (self.limits.bytes_max + 1).saturating_sub(before).min(CHUNK_BYTES);
             stream
                 .by_ref()
-                .take(room as u64)
+                .take(capacity as u64)
                 .read_to_end(&mut self.out)
-                .map_err(|e| self.broken(e))?;
+                .map_err(|e| self.decompress_error(e))?;
             self.check(self.out.len())?;
-            if self.out.len() < before + room {
+            if self.out.len() < before + capacity {
                 return Ok(());
             }
         }
     }
 
     fn snappy_block(&mut self, input: &[u8]) -> Result<(), Error> {
-        let length = snap::raw::decompress_len(input).map_err(|e| self.broken(e.into()))?;
+        let length = snap::raw::decompress_len(input).map_err(|e| self.decompress_error(e.into()))?;
         self.check(length)?;
-        // The block declares its length up front; one that its bytes cannot reach is not allocated.
+        // The block declares its length up front; a length that the input cannot expand to is not allocated.
         if length > input.len().saturating_mul(SNAPPY_RATIO_MAX) {
-            return Err(self.broken(io::Error::from(io::ErrorKind::InvalidData)));
+            return Err(self.decompress_error(io::Error::from(io::ErrorKind::InvalidData)));
         }
         self.out = snap::raw::Decoder::new()
             .decompress_vec(input)
-            .map_err(|e| self.broken(e.into()))?;
+            .map_err(|e| self.decompress_error(e.into()))?;
         Ok(())
     }
 
@@ -233,7 +234,7 @@ impl Sink<'_> {
         }
     }
 
-    fn broken(&self, source: io::Error) -> Error {
+    fn decompress_error(&self, source: io::Error) -> Error {
         Error::Decompress {
             encoding: self.encoding.name(),
             source,

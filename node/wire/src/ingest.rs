@@ -1,13 +1,13 @@
 //! Parses and validates an OTLP export request in one pass, and sorts its spans by shard.
 //!
 //! [`scan`] borrows the decompressed body: every byte is checked before any span is accepted, so malformed input (wire
-//! types, nesting, number of values) refuses the request as a whole, while spans that are merely unwanted (bad ids, too
-//! old, too large) are left out one by one and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad
-//! character must not lose the other spans in a Collector's batch. Nothing is left out or changed
-//! silently: [`Outcome::partial_success`] says it to the exporter, the counters in [`Outcome`] to the operator.
+//! types, nesting, number of values) refuses the request as a whole, while invalid spans (bad ids, too old, too large)
+//! are rejected individually and counted. Repairable spans are repaired ([`rewrite`], [`times`]): one bad character
+//! must not lose the other spans in a Collector's batch. Nothing is left out or changed silently:
+//! [`Outcome::partial_success`] reports it to the exporter, and the counters in [`Outcome`] report it to the operator.
 //!
 //! Postcondition: every accepted span is a well-formed OTLP `Span` whose strings are UTF-8 and whose ids have the right
-//! length and are not zero. The crates below rely on it and do not check again.
+//! length and are not zero. Downstream crates rely on this and do not check again.
 //!
 //! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`server`).
 
@@ -43,7 +43,7 @@ pub struct Scan<'a> {
     resources: SharedTable<'a>,
     scopes: SharedTable<'a>,
     rows: Vec<Row<'a>>,
-    /// Sorted by shard, part and trace id; those of one trace in the order of the request.
+    /// Sorted by shard, part and trace id; the runs of one trace stay in request order.
     runs: Vec<Run>,
     body_bytes: usize,
     /// The number of rows that were removed from their runs, and a hash of those rows.
@@ -54,13 +54,13 @@ pub struct Scan<'a> {
 #[derive(Debug)]
 struct Row<'a> {
     span: Cow<'a, [u8]>,
-    /// Known when its `ResourceSpans` ends, as its scope is when the `ScopeSpans` does.
+    /// Set when the enclosing `ResourceSpans` ends, as `scope` is when the `ScopeSpans` ends.
     resource: u32,
     scope: u32,
     start_unix_nanos: u64,
 }
 
-/// Neighbouring spans of one trace. Exporters mostly send a trace's spans together, so sorting runs is much cheaper than
+/// Consecutive spans of one trace. Exporters mostly send a trace's spans together, so sorting runs is much cheaper than
 /// sorting spans.
 #[derive(Debug, Clone, Copy)]
 struct Run {
@@ -71,7 +71,7 @@ struct Run {
     row_count: u32,
 }
 
-/// A sub-batch and the shard whose leader it goes to.
+/// A sub-batch and its destination shard.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Routed {
     /// The shard that owns every trace in it.
@@ -79,7 +79,7 @@ pub struct Routed {
     pub sub_batch: SubBatch,
 }
 
-/// Reads `body`, an `ExportTraceServiceRequest`, under `limits`. `shard_of` places a trace.
+/// Reads `body`, an `ExportTraceServiceRequest`, under `limits`. `shard_of` maps a trace to its shard.
 ///
 /// Blocking CPU work of about 0.3 µs per span: callers run it on their CPU pool.
 ///
@@ -116,7 +116,7 @@ pub fn scan<'a>(
         shard_of,
         checker: Checker::new(limits),
         known: [BTreeMap::new(), BTreeMap::new()],
-        seen: [0; 2],
+        distinct: [0; 2],
         resource_start: Mark::default(),
         scope_start: Mark::default(),
         has_untimed: false,
@@ -131,35 +131,35 @@ pub fn scan<'a>(
             left_out: None,
         },
     };
-    otlp::walk(body, &mut scanner).map_err(|(place, source)| Error::Otlp {
-        position: offset(body, place),
+    otlp::walk(body, &mut scanner).map_err(|(location, source)| Error::Otlp {
+        position: offset(body, location),
         source,
     })?;
     let has_untimed = scanner.has_untimed && limits.received_unix_nanos > 0;
     let mut scan = scanner.scan;
     if has_untimed {
-        let placed = scan.place_in_time(limits.received_unix_nanos);
-        placed.map_err(|source| Error::Otlp { position: 0, source })?;
+        let assigned = scan.assign_missing_starts(limits.received_unix_nanos);
+        assigned.map_err(|source| Error::Otlp { position: 0, source })?;
     }
     scan.runs.sort_by_key(|run| (run.shard, run.part, run.trace_id));
     Ok(scan)
 }
 
-/// Different resources, and equally scopes, in one request. Real requests have tens; without a bound a request of tiny ones
-/// would grow tenfold in memory.
+/// Maximum number of distinct resources in one request, and also of distinct scopes. Real requests have tens; without a
+/// bound, a request of tiny resources would grow tenfold in memory.
 const DISTINCT_MAX: usize = 1 << 17;
 
-/// Spans are seldom smaller; a body of smaller ones makes the vector grow.
+/// Estimated bytes per span, to preallocate the rows. Spans are seldom smaller.
 const ROW_BODY_BYTES_GUESS: usize = 256;
 
 /// A resource or scope of the request: its index, or why none of its spans can be accepted.
-type Shared = Result<u32, Rejection>;
+type OwnerIndex = Result<u32, Rejection>;
 
 /// The key that deduplicates resources or scopes: message and schema url.
-type Name<'a> = (Option<&'a [u8]>, &'a [u8]);
+type OwnerKey<'a> = (Option<&'a [u8]>, &'a [u8]);
 
-/// A resource or scope before it has an index: the message as it is stored.
-type Kept<'a> = Result<Option<Cow<'a, [u8]>>, Rejection>;
+/// A resource or scope after validation and before it has an index: the message to store, or the rejection.
+type ValidatedOwner<'a> = Result<Option<Cow<'a, [u8]>>, Rejection>;
 
 /// The parts of scanning that differ between resources and scopes.
 struct OwnerKind {
@@ -188,10 +188,10 @@ struct Scanner<'a, 'l, F> {
     shard_of: F,
     checker: Checker<'l>,
     /// By [`OwnerKind::number`].
-    known: [BTreeMap<Name<'a>, Shared>; 2],
+    known: [BTreeMap<OwnerKey<'a>, OwnerIndex>; 2],
     /// Distinct resources and scopes so far, by [`OwnerKind::number`].
-    seen: [usize; 2],
-    /// Where the present `ResourceSpans` and `ScopeSpans` began.
+    distinct: [usize; 2],
+    /// Where the current `ResourceSpans` and `ScopeSpans` began.
     resource_start: Mark,
     scope_start: Mark,
     /// Whether a span had neither start nor end.
@@ -214,8 +214,8 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
         self.scan_span(span)
     }
 
-    fn scope_ends(&mut self, scope: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>> {
-        match self.shared(scope, &SCOPE, place)? {
+    fn scope_ends(&mut self, scope: Owner<'a>, location: &'a [u8]) -> Result<(), Fault<'a>> {
+        match self.shared(scope, &SCOPE, location)? {
             Ok(scope) => {
                 let rows = &mut self.scan.rows[self.scope_start.rows..];
                 rows.iter_mut().for_each(|row| row.scope = scope);
@@ -226,8 +226,8 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
         Ok(())
     }
 
-    fn resource_ends(&mut self, resource: Owner<'a>, place: &'a [u8]) -> Result<(), Fault<'a>> {
-        match self.shared(resource, &RESOURCE, place)? {
+    fn resource_ends(&mut self, resource: Owner<'a>, location: &'a [u8]) -> Result<(), Fault<'a>> {
+        match self.shared(resource, &RESOURCE, location)? {
             Ok(resource) => {
                 let rows = &mut self.scan.rows[self.resource_start.rows..];
                 rows.iter_mut().for_each(|row| row.resource = resource);
@@ -241,8 +241,8 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Visit<'a> for Scanner<'a, '_, F> {
 }
 
 impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
-    /// The index of a resource or scope. `place` locates it for errors.
-    fn shared(&mut self, owner: Owner<'a>, kind: &OwnerKind, place: &'a [u8]) -> Result<Shared, Fault<'a>> {
+    /// The index of a resource or scope. `location` locates it for errors.
+    fn shared(&mut self, owner: Owner<'a>, kind: &OwnerKind, location: &'a [u8]) -> Result<OwnerIndex, Fault<'a>> {
         let schema_url = owner.schema_url;
         // Owners split into pieces do not occur in practice, so they are not deduplicated.
         let name = match &owner.message {
@@ -256,7 +256,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         // U+FFFD takes three bytes in place of one; the repair must not push the message over its limit.
         let is_long = schema_url.len() > self.span_bytes_max() / 4;
         let repaired_url = rewrite::repair(schema_url, if is_long { "?" } else { "\u{fffd}" });
-        let kept = self.keep(owner.message, &repaired_url, place, kind)?;
+        let kept = self.validate_owner(owner.message, &repaired_url, location, kind)?;
         if kept.is_ok() && matches!(repaired_url, Cow::Owned(_)) {
             self.scan.outcome.repaired.texts += 1;
         }
@@ -266,21 +266,22 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         Ok(shared)
     }
 
-    /// Checks a resource or scope, and cuts or rejects one that is beyond the limits. `place` locates it for errors.
-    fn keep(
+    /// Checks a resource or scope, and truncates or rejects it if it exceeds the limits. `location` locates it for
+    /// errors.
+    fn validate_owner(
         &mut self,
         message: Option<Cow<'a, [u8]>>,
         schema_url: &[u8],
-        place: &'a [u8],
+        location: &'a [u8],
         kind: &OwnerKind,
-    ) -> Result<Kept<'a>, Fault<'a>> {
-        let seen = &mut self.seen[kind.number];
-        if *seen == DISTINCT_MAX {
-            return Err((place, Malformed::TooMany));
+    ) -> Result<ValidatedOwner<'a>, Fault<'a>> {
+        let distinct = &mut self.distinct[kind.number];
+        if *distinct == DISTINCT_MAX {
+            return Err((location, Malformed::TooMany));
         }
-        *seen += 1;
+        *distinct += 1;
         let findings = (kind.check)(&mut self.checker, message.as_deref().unwrap_or_default());
-        let findings = findings.map_err(|e| (place, e))?;
+        let findings = findings.map_err(|e| (location, e))?;
         let Some(message) = message else { return Ok(Ok(None)) };
         if !findings.excess.is_none() && self.limits.oversize == Oversize::Reject {
             return Ok(Err(findings.excess.rejection()));
@@ -290,7 +291,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         let kept = if findings == Findings::default() && message.len() <= bytes_max {
             message
         } else {
-            let rewritten = rewrite::fit(&message, kind.rewrite, self.limits, bytes_max).map_err(|e| (place, e))?;
+            let rewritten = rewrite::fit(&message, kind.rewrite, self.limits, bytes_max).map_err(|e| (location, e))?;
             shortened = rewritten.shortened;
             Cow::Owned(rewritten.bytes)
         };
@@ -309,7 +310,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
             findings,
             in_pieces,
         } = self.checker.span(raw).map_err(|e| (raw, e))?;
-        let trace_id = match self.acceptable(&view, &findings) {
+        let trace_id = match self.validate_span(&view, &findings) {
             Ok(accepted) => accepted,
             Err(reason) => {
                 self.scan.outcome.reject(reason, 1);
@@ -341,7 +342,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
                 self.scan.outcome.repaired.starts += 1;
             }
         }
-        self.place(trace_id, (offset(self.body, raw) / PART_BYTES) as u32);
+        self.add_to_run(trace_id, (offset(self.body, raw) / PART_BYTES) as u32);
         self.scan.rows.push(Row {
             span,
             resource: u32::MAX,
@@ -352,7 +353,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     }
 
     #[inline]
-    fn acceptable(&self, view: &SpanView<'_>, findings: &Findings) -> Result<TraceId, Rejection> {
+    fn validate_span(&self, view: &SpanView<'_>, findings: &Findings) -> Result<TraceId, Rejection> {
         let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| Rejection::TraceId)?;
         if trace_id == [0; 16] {
             return Err(Rejection::TraceId);
@@ -372,7 +373,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
     }
 
     #[inline]
-    fn place(&mut self, trace_id: TraceId, part: u32) {
+    fn add_to_run(&mut self, trace_id: TraceId, part: u32) {
         let scan = &mut self.scan;
         let first_row = scan.rows.len() as u32;
         match scan.runs.last_mut() {
@@ -431,7 +432,7 @@ impl<'a> Scan<'a> {
     /// Packs the accepted spans: one sub-batch per shard, more when the request is larger than [`PART_BYTES`]. Copies each
     /// span once.
     ///
-    /// Shape: sorted by shard; every sub-batch has its own hash, derived from `hash`; empty when nothing was accepted.
+    /// The result is sorted by shard, and empty if no span was accepted. The hash of each part is derived from `hash`.
     pub fn into_sub_batches(mut self, tenant: &TenantId, hash: BatchHash) -> Vec<Routed> {
         let hash = self.left_out.map_or(hash, |(_, rows)| hash.without(rows));
         let mut writer = BodyWriter::new(&mut self.resources, &mut self.scopes);

@@ -1,10 +1,10 @@
-//! JSON at both listeners, converted from and to protobuf bytes by table ([`crate::schema`]) without building structs.
+//! Table-driven conversion between JSON and protobuf bytes ([`crate::schema`]) without building structs.
 //!
-//! In: OTLP/JSON export requests become the same bytes an exporter would have sent as protobuf, so that there is one way in.
-//! Out: answers of the query API in the form of Go's jsonpb, and OTLP's own responses.
+//! In: OTLP/JSON export requests become the same bytes an exporter would have sent as protobuf, so that there is one
+//! ingest path. Out: responses of the query API in the form of Go's jsonpb, and OTLP's own responses.
 //!
 //! Why not serde on the generated types: the public OTLP types do not read enumeration names, `"NaN"` or unknown members of
-//! a value, and every trace answer would be decoded into structs only to be written again.
+//! a value, and every trace response would be decoded into structs only to be written again.
 
 mod base64;
 mod export;
@@ -18,18 +18,18 @@ pub use write::{quote, write, write_as};
 
 use crate::error::Error;
 
-/// Where protobuf's JSON mapping leaves a choice, or OTLP has made another one.
+/// The variant of protobuf's JSON mapping: how ids and enumerations are encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
     /// OTLP/JSON: ids in hexadecimal, enumerations as numbers.
     Otlp,
-    /// Tempo's answers, which are Go's jsonpb: ids in base64, enumerations by name.
+    /// Tempo's responses, as Go's jsonpb writes them: ids in base64, enumerations by name.
     Tempo,
 }
 
 /// Turns an OTLP/JSON export request into the protobuf bytes of `ExportTraceServiceRequest`.
 ///
-/// Only the form is checked here; [`crate::ingest::scan`] validates the spans. For the warnings to the sender, see
+/// Only the structure is checked here; [`crate::ingest::scan`] validates the spans. For the warnings to the sender, see
 /// [`export`].
 pub fn export_request(text: &[u8]) -> Result<Vec<u8>, Error> {
     export(text).map(|request| request.message)

@@ -3,12 +3,12 @@
 //! Ingest: [`inflate`] undoes the content encoding, [`json`] turns OTLP/JSON into protobuf, [`ingest`] checks every byte
 //! of the request in one pass and sorts its spans by shard, [`frame`] packs them into the sub-batches that the log keeps.
 //!
-//! Responses: [`assemble`] builds a trace from spans, [`tempopb`] has the messages of the query API, [`json`] spells them
-//! as Grafana expects, from the tables of [`schema`], [`remote_write`] has the messages that go to Prometheus.
+//! Responses: [`assemble`] builds a trace from spans, [`tempopb`] has the messages of the query API, [`json`] encodes
+//! them as Grafana expects, from the tables of [`schema`], [`remote_write`] has the messages sent to Prometheus.
 //!
 //! Invariants:
-//! - Spans stay the bytes they arrived in. Nothing in ingest builds a struct per span.
-//! - A request is read completely before any of it is accepted: a malformed one is refused whole.
+//! - Spans keep their received encoding. Nothing in ingest builds a struct per span.
+//! - A request is read completely before any of it is accepted: a malformed request is refused entirely.
 //! - Arbitrary bytes never panic, and never allocate more than a small multiple of their size plus a constant.
 //!
 //! Out of scope: sockets, calls, routes and responses to exporters (`server`), the span model (`model`), the log itself

@@ -1,8 +1,8 @@
 //! Prometheus remote write: the messages of 1.0 and 2.0, written series by series.
 //!
-//! Owns the message types and [`RequestWriter`], which makes a request without a struct per series. The types decode
-//! sent requests: to halve a request that was too large, to send one of 2.0 as 1.0, and in tests. Field numbers are
-//! those of the specifications; exemplars and native histograms of 1.0 are Prometheus's own.
+//! Owns the message types and [`RequestWriter`], which builds a request without a struct per series. The types decode
+//! sent requests: to split a request that was too large, to downgrade a 2.0 request to 1.0, and in tests. Field numbers
+//! are those of the specifications; exemplars and native histograms of 1.0 are Prometheus's own.
 //!
 //! Out of scope: HTTP, and scheduling (`server`).
 
@@ -108,7 +108,7 @@ pub enum ZeroCount {
     Float(f64),
 }
 
-/// Neighbouring buckets.
+/// A run of consecutive buckets.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct BucketSpan {
     /// Index of the first bucket in the first span; in the others, how many buckets are skipped.
@@ -124,7 +124,7 @@ pub mod v2 {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct Request {
-        /// The first is empty.
+        /// The first symbol is the empty string.
         #[prost(string, repeated, tag = "4")]
         pub symbols: Vec<String>,
         #[prost(message, repeated, tag = "5")]
@@ -133,7 +133,7 @@ pub mod v2 {
 
     #[derive(Clone, PartialEq, prost::Message)]
     pub struct TimeSeries {
-        /// Names and values in turn, as indexes into `symbols`.
+        /// Alternating names and values, as indexes into `symbols`.
         #[prost(uint32, repeated, tag = "1")]
         pub labels_refs: Vec<u32>,
         #[prost(message, repeated, tag = "2")]
@@ -166,12 +166,12 @@ pub mod v2 {
     impl Request {
         /// Converts to a request of 1.0, which has no start timestamps. Indexes outside the table become empty strings.
         pub fn into_v1(self) -> super::WriteRequest {
-            let text = |place: &u32| {
-                let symbol = usize::try_from(*place).ok().and_then(|place| self.symbols.get(place));
+            let text = |index: &u32| {
+                let symbol = usize::try_from(*index).ok().and_then(|index| self.symbols.get(index));
                 symbol.cloned().unwrap_or_default()
             };
-            let labels = |places: &[u32]| {
-                let pairs = places.chunks_exact(2);
+            let labels = |refs: &[u32]| {
+                let pairs = refs.chunks_exact(2);
                 pairs
                     .map(|pair| super::Label {
                         name: pair.first().map(text).unwrap_or_default(),

@@ -1,8 +1,8 @@
-//! The protobuf message descriptors for JSON conversion: the names, numbers and types of its fields.
+//! The protobuf message descriptors for JSON conversion: the names, numbers and types of their fields.
 //!
-//! One set of tables drives both directions ([`crate::json`]): JSON into bytes at ingest, bytes into JSON in answers. No
-//! struct is ever built in between. The tables are generated from `proto/*.proto` together with the Rust types and checked
-//! in; `tests/generated.rs` regenerates and compares.
+//! One set of tables drives both directions ([`crate::json`]): JSON into bytes at ingest, bytes into JSON in responses.
+//! No struct is ever built in between. The tables are generated from `proto/*.proto` together with the Rust types and
+//! checked in; `tests/generated.rs` regenerates and compares.
 
 #[derive(Debug)]
 pub struct Message {
@@ -25,7 +25,7 @@ pub struct Field {
 /// How often a field occurs and whether a zero is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shape {
-    /// At most once; the last one counts; zero means absent.
+    /// At most once; the last occurrence wins; zero means absent.
     Singular,
     /// At most once, and zero differs from absent (`optional`).
     Optional,
@@ -57,7 +57,7 @@ pub enum Kind {
     Text,
     /// `bytes`: base64 in JSON.
     Bytes,
-    /// `bytes` that hold an id: hex in OTLP/JSON, base64 in Tempo's answers.
+    /// `bytes` that hold an id: hex in OTLP/JSON, base64 in Tempo's responses.
     Id,
     Enum(&'static [(i32, &'static str)]),
     Message(&'static Message),

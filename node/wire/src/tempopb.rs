@@ -1,4 +1,4 @@
-//! The messages of Tempo's query API, and how they are spelled in JSON.
+//! The messages of Tempo's query API, and their JSON encoding.
 //!
 //! The Rust types, the service and the tables are generated from `proto/*.proto` and checked in; `tests/generated.rs`
 //! compares and, with `UPDATE_GENERATED=1`, writes them. A trace's spans are OTLP's: [`trace::v1`] and [`common::v1`] have
@@ -10,7 +10,7 @@
     unused_qualifications,
     rustdoc::broken_intra_doc_links,
     clippy::all,
-    reason = "the generated code is not ours to shape"
+    reason = "generated code"
 )]
 
 use prost::Message;
@@ -42,7 +42,7 @@ pub mod table {
 
     include!("generated/tables.rs");
 
-    /// [`TRACE`] as Tempo's first trace API spells it.
+    /// [`TRACE`] with the field name of Tempo's v1 trace API.
     pub static TRACE_V1: Message = Message {
         name: "Trace",
         fields: &[Field {
@@ -54,8 +54,8 @@ pub mod table {
     };
 
     /// Metrics messages as they were before June 2026, for [`crate::json::write_as`]. Older versions of Grafana's data source
-    /// and tempo-cli refuse a JSON answer with `backendReads`, `backendBytes` or `additionalMetrics`; protobuf readers skip
-    /// them.
+    /// and tempo-cli refuse a JSON response with `backendReads`, `backendBytes` or `additionalMetrics`; protobuf
+    /// readers skip them.
     pub static BEFORE_BACKEND_READS: [(&Message, &Message); 3] = [
         (&SEARCH_METRICS, &first(&SEARCH_METRICS, 7)),
         (&METADATA_METRICS, &first(&METADATA_METRICS, 5)),
@@ -77,18 +77,18 @@ pub trait Tabled: Message {
     const TABLE: &'static crate::schema::Message;
 }
 
-/// The JSON of an answer, as Go's jsonpb writes it.
+/// The JSON of a response, as Go's jsonpb writes it.
 pub fn to_json<M: Tabled>(message: &M) -> Vec<u8> {
     let mut out = Vec::new();
     json::write(M::TABLE, &message.encode_to_vec(), Dialect::Tempo, &mut out)
-        .expect("prost writes what the table generated from the same source reads");
+        .expect("the prost type and the table are generated from the same .proto file");
     out
 }
 
-/// Reads an answer back from its JSON. Unknown fields are ignored.
+/// Parses a response from its JSON. Unknown fields are ignored.
 pub fn from_json<M: Tabled + Default>(text: &[u8]) -> Result<M, Error> {
     let bytes = json::read(M::TABLE, text, Dialect::Tempo)?;
-    Ok(M::decode(&bytes[..]).expect("the table writes what prost generated from the same source reads"))
+    Ok(M::decode(&bytes[..]).expect("both are generated from the same .proto file"))
 }
 
 #[cfg(test)]

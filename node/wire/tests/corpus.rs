@@ -1,5 +1,5 @@
 //! The corpus of the fuzz targets (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 use model::{ShardId, TenantId};
 use prost::Message;
@@ -13,7 +13,7 @@ mod synthetic;
 
 use replay::replay;
 
-/// Some tenths of a second each in a build that is not optimised.
+/// Mutation rounds per target: a few tenths of a second in an unoptimised build.
 const ROUNDS: u32 = 2_000;
 
 fn request(seed: u64) -> Vec<u8> {

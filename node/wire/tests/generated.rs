@@ -1,5 +1,5 @@
-//! The checked-in code equals what `proto/*.proto` generate. Run with `UPDATE_GENERATED=1` to write it.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+//! Checks that `src/generated` is up to date with `proto/*.proto`. Run with `UPDATE_GENERATED=1` to write it.
+#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,16 +13,16 @@ use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, Fi
 fn generated_code_is_up_to_date() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let set = protox::compile(["tempo.proto"], [root.join("proto")]).unwrap();
-    let mut wanted = rust(&set);
-    wanted.insert("tables.rs".to_owned(), tables(&set));
+    let mut expected = rust(&set);
+    expected.insert("tables.rs".to_owned(), tables(&set));
     let folder = root.join("src/generated");
     if std::env::var_os("UPDATE_GENERATED").is_some() {
-        for (name, text) in &wanted {
+        for (name, text) in &expected {
             fs::write(folder.join(name), text).unwrap();
         }
     }
     assert!(
-        read(&folder) == wanted,
+        read(&folder) == expected,
         "src/generated is stale: run UPDATE_GENERATED=1 cargo test -p vivace-wire --test generated"
     );
 }
@@ -157,7 +157,7 @@ fn kind(field: &FieldDescriptorProto, enums: &BTreeMap<String, &EnumDescriptorPr
                 .map(|value| format!("({}, {:?})", value.number(), value.name()));
             return format!("Kind::Enum(&[{}])", values.collect::<Vec<_>>().join(", "));
         }
-        other => panic!("no table knows {other:?}"),
+        other => panic!("unsupported field type {other:?}"),
     };
     format!("Kind::{simple}")
 }
@@ -190,7 +190,7 @@ fn constant(path: &str) -> String {
     out
 }
 
-/// As prost names it: nested messages live in a module called after the outer one.
+/// The Rust path that prost generates: a nested message is in a module named after the outer message.
 fn rust_path(path: &str) -> String {
     let parts: Vec<&str> = path.trim_start_matches(".tempopb.").split('.').collect();
     let (name, scopes) = parts.split_last().unwrap();

@@ -1,7 +1,7 @@
-//! Gives distinct ids to spans of an answer that share one: see [`model::tree`].
+//! Gives distinct ids to the spans of a trace response that share a span id: see [`model::tree`].
 //!
-//! A node does this for its own spans while it assembles an answer. This module handles answers that are merged from several,
-//! and those of other nodes and versions.
+//! A node does this for its own spans while it assembles a response. This module handles responses that are merged from
+//! several sources, and responses from other nodes and versions.
 
 use model::TraceId;
 use model::tree::{Node, distinct_ids};
@@ -9,8 +9,8 @@ use model::tree::{Node, distinct_ids};
 use crate::tempopb::Trace;
 use crate::tempopb::trace::v1::Span;
 
-/// Gives server spans that share their client's id another one, and their children that one as parent. Whether there were
-/// any.
+/// Gives a new id to each server span that shares its client's id, and reparents its children. Returns whether any span
+/// was changed.
 pub fn separate_shared_ids(trace: &mut Trace) -> bool {
     let scopes = trace
         .resource_spans
@@ -23,23 +23,23 @@ pub fn separate_shared_ids(trace: &mut Trace) -> bool {
     let trace_id = TraceId(trace_id[..].try_into().unwrap_or_default());
     let node = |(row, span): (u32, &&mut Span)| Node {
         start: span.start_time_unix_nano,
-        id: number(&span.span_id),
-        parent: number(&span.parent_span_id),
+        id: id_as_u64(&span.span_id),
+        parent: id_as_u64(&span.parent_span_id),
         row,
     };
     let nodes = (0u32..).zip(&spans).map(node).collect();
-    let shown = distinct_ids(trace_id, nodes, |node| {
+    let changed = distinct_ids(trace_id, nodes, |node| {
         u8::try_from(spans[node.row as usize].kind).unwrap_or_default()
     });
-    for one in &shown {
-        let span = &mut spans[one.row as usize];
-        span.span_id = one.id.to_be_bytes().to_vec();
-        span.parent_span_id = one.parent.to_be_bytes().to_vec();
+    for change in &changed {
+        let span = &mut spans[change.row as usize];
+        span.span_id = change.id.to_be_bytes().to_vec();
+        span.parent_span_id = change.parent.to_be_bytes().to_vec();
     }
-    !shown.is_empty()
+    !changed.is_empty()
 }
 
 /// An invalid id is 0, like an absent one.
-fn number(id: &[u8]) -> u64 {
+fn id_as_u64(id: &[u8]) -> u64 {
     id.try_into().map_or(0, u64::from_be_bytes)
 }

@@ -1,4 +1,4 @@
-//! Spans in, one trace out: grouped, without duplicates, bounded.
+//! Tests of trace assembly: grouping, deduplication and the size limit.
 
 use prost::Message;
 
@@ -38,7 +38,7 @@ fn names(trace: &AssembledTrace) -> Vec<Vec<Vec<String>>> {
 }
 
 #[test]
-fn a_trace_taken_apart_comes_back_equal() {
+fn a_trace_round_trips_through_the_assembler() {
     let sent = synthetic::request(1, 200);
     let mut assembler = TraceAssembler::new(usize::MAX);
     for resource in &sent.resource_spans {
@@ -68,7 +68,7 @@ fn a_trace_taken_apart_comes_back_equal() {
 }
 
 #[test]
-fn equal_owners_are_grouped_in_the_order_they_came() {
+fn equal_resources_and_scopes_are_grouped_in_arrival_order() {
     let mut assembler = TraceAssembler::new(usize::MAX);
     let (a, b) = (b"\x10\x01".as_slice(), b"\x10\x02".as_slice());
     let pushes = [
@@ -99,9 +99,9 @@ fn equal_owners_are_grouped_in_the_order_they_came() {
     assert!(data.resource_spans[0].scope_spans[0].scope.is_some());
 }
 
-/// As some exporters write "none": zeros, or texts that are no ids.
+/// Some exporters write an absent id as zeros, or as a value of the wrong length.
 #[test]
-fn an_answer_has_no_invalid_ids() {
+fn a_response_has_no_invalid_ids() {
     let link = |trace: &[u8], span: &[u8]| Link {
         trace_id: trace.to_vec(),
         span_id: span.to_vec(),
@@ -116,20 +116,24 @@ fn an_answer_has_no_invalid_ids() {
         name: "GET /".into(),
         ..Span::default()
     };
-    let answered = |mut assembler: TraceAssembler, parent: &[u8]| {
+    let assembled = |mut assembler: TraceAssembler, parent: &[u8]| {
         let owner = blob(Some(b""), "");
         assembler.push(owner, owner, &sent(parent).encode_to_vec()).unwrap();
         let trace = TracesData::decode(&assembler.finish().bytes[..]).unwrap();
         trace.resource_spans[0].scope_spans[0].spans[0].clone()
     };
-    for none in [&[0; 8][..], &[], &[7; 4], &[7; 16]] {
-        let span = answered(TraceAssembler::for_answer(usize::MAX), none);
-        assert_eq!((&span.parent_span_id[..], &*span.name), (&[][..], "GET /"), "{none:?}");
+    for invalid_id in [&[0; 8][..], &[], &[7; 4], &[7; 16]] {
+        let span = assembled(TraceAssembler::for_answer(usize::MAX), invalid_id);
+        assert_eq!(
+            (&span.parent_span_id[..], &*span.name),
+            (&[][..], "GET /"),
+            "{invalid_id:?}"
+        );
         assert_eq!(span.links, [link(&[], &[]), link(&[3; 16], &[4; 8]), link(&[], &[])]);
         // The span is stored as it was sent.
-        assert_eq!(answered(TraceAssembler::new(usize::MAX), none), sent(none));
+        assert_eq!(assembled(TraceAssembler::new(usize::MAX), invalid_id), sent(invalid_id));
     }
-    let child = answered(TraceAssembler::for_answer(usize::MAX), &[5; 8]);
+    let child = assembled(TraceAssembler::for_answer(usize::MAX), &[5; 8]);
     assert_eq!(child.parent_span_id, [5; 8]);
 }
 
@@ -161,7 +165,7 @@ fn the_same_span_counts_once_however_its_fields_are_ordered() {
 }
 
 #[test]
-fn answers_have_every_message() {
+fn responses_have_a_resource_scope_and_status() {
     let sent = |status: Option<&[u8]>| {
         let mut sent = span(1, "op");
         if let Some(status) = status {
@@ -175,7 +179,7 @@ fn answers_have_every_message() {
     for (resource, scope, status) in [
         (absent, absent, None),
         (empty, absent, Some(&failed[..])),
-        // Sent again with an explicit empty value: another span, as in a trace that is stored.
+        // Sent again with an explicit empty value: another span, as in a stored trace.
         (absent, absent, Some(b"")),
         (absent, absent, None),
         (blob(Some(b"\x10\x01"), ""), empty, None),
@@ -187,7 +191,7 @@ fn answers_have_every_message() {
     assert_eq!((trace.span_count, trace.duplicate_count), (4, 1));
     assert!(trace.bytes.len() <= estimate);
     let data = TracesData::decode(&trace.bytes[..]).unwrap();
-    let seen = data.resource_spans.iter().map(|resource| {
+    let statuses = data.resource_spans.iter().map(|resource| {
         let scope = &resource.scope_spans[0];
         assert!(resource.resource.is_some() && scope.scope.is_some());
         let codes = scope
@@ -197,7 +201,7 @@ fn answers_have_every_message() {
         codes.collect::<Vec<_>>()
     });
     let expected = [vec![Some(0), Some(2), Some(0)], vec![Some(0)]];
-    assert_eq!(seen.collect::<Vec<_>>(), expected);
+    assert_eq!(statuses.collect::<Vec<_>>(), expected);
     let json = String::from_utf8(trace_v1_json(&trace.bytes).unwrap()).unwrap();
     for message in ["resource", "scope", "status"] {
         assert!(json.contains(&format!(r#""{message}":{{}}"#)), "{json}");
@@ -215,8 +219,8 @@ fn the_size_of_a_trace_is_limited() {
         }
         (assembler.bytes(), assembler.finish())
     };
-    let (needed, whole) = fill(usize::MAX);
-    assert!(!whole.truncated && whole.bytes.len() <= needed);
+    let (needed, complete) = fill(usize::MAX);
+    assert!(!complete.truncated && complete.bytes.len() <= needed);
     for (bytes_max, kept, truncated) in [
         (needed - 1, 9, true),
         (needed, 10, false),
@@ -239,7 +243,7 @@ fn the_size_of_a_trace_is_limited() {
 }
 
 #[test]
-fn both_trace_apis_spell_the_same_trace() {
+fn v1_and_v2_trace_apis_encode_the_same_trace() {
     let resource = crate::tempopb::common::v1::Resource::default();
     let mut assembler = TraceAssembler::new(usize::MAX);
     assembler
@@ -258,7 +262,7 @@ fn both_trace_apis_spell_the_same_trace() {
     );
     assert_eq!(text(trace_v1_json(&[]).unwrap()), "{}");
 
-    let answer = TraceAnswer {
+    let response = TraceAnswer {
         trace: &trace.bytes,
         metrics: TraceByIdMetrics {
             inspected_bytes: 77,
@@ -270,14 +274,14 @@ fn both_trace_apis_spell_the_same_trace() {
     let expected = format!(
         r#"{{"trace":{{"resourceSpans":{groups}}},"metrics":{{"inspectedBytes":"77"}},"status":"PARTIAL","message":"trace exceeds max size"}}"#
     );
-    assert_eq!(text(answer.to_json().unwrap()), expected);
-    let decoded = TraceByIdResponse::decode(&answer.to_protobuf()[..]).unwrap();
+    assert_eq!(text(response.to_json().unwrap()), expected);
+    let decoded = TraceByIdResponse::decode(&response.to_protobuf()[..]).unwrap();
     assert_eq!(decoded.trace, Some(Trace::decode(&trace.bytes[..]).unwrap()));
     let missing = TraceAnswer {
         trace: &[],
         status: PartialStatus::Complete,
         message: "",
-        ..answer
+        ..response
     };
     assert_eq!(
         text(missing.to_json().unwrap()),

@@ -25,9 +25,9 @@ pub struct Blob<'a> {
 /// One span of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FrameSpan<'a> {
-    /// Which of [`Contents::resource`] it belongs to.
+    /// The span's index for [`Contents::resource`].
     pub resource: u32,
-    /// Which of [`Contents::scope`] it belongs to.
+    /// The span's index for [`Contents::scope`].
     pub scope: u32,
     /// The OTLP `Span` message.
     pub span: &'a [u8],
@@ -85,9 +85,9 @@ impl<'a> Contents<'a> {
         blob(self.body, self.scopes.get(index as usize))
     }
 
-    /// The spans, sorted by trace id, those of one trace in the order they were sent.
+    /// The spans, sorted by trace id, and within a trace in the order they were sent.
     ///
-    /// Ends after an error; yields one when the body holds more or fewer spans than its header says.
+    /// Yields an error if the body holds more or fewer spans than its header declares, and ends after any error.
     pub fn spans(&self) -> Spans<'a> {
         Spans {
             reader: Some(self.spans),
@@ -152,7 +152,8 @@ fn read_span<'a>(reader: &mut ByteReader<'a>) -> Option<FrameSpan<'a>> {
     })
 }
 
-/// Where each blob starts: four bytes per blob of at least two, so a body cannot make this larger than twice itself.
+/// The start offset of each blob. An offset takes four bytes and a blob at least two, so the result is at most twice as
+/// large as the body.
 fn offsets(reader: &mut ByteReader<'_>, body_len: usize) -> Result<Vec<u32>, FrameReason> {
     let count = reader.varint32().ok_or(FrameReason::Truncated)? as usize;
     if count.saturating_mul(2) > reader.len() {
@@ -194,12 +195,12 @@ struct SharedBlob<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct SharedTable<'a> {
     blobs: Vec<SharedBlob<'a>>,
-    /// Sub-batch that last used the blob, and its index there.
+    /// For each blob: the sub-batch that last used the blob, and its index there.
     used: Vec<(u32, u32)>,
 }
 
 impl<'a> SharedTable<'a> {
-    /// A table of these blobs as they are.
+    /// A table that borrows these blobs unchanged.
     pub(crate) fn of(blobs: impl Iterator<Item = Blob<'a>>) -> Self {
         let mut table = Self::default();
         for blob in blobs {
@@ -208,7 +209,7 @@ impl<'a> SharedTable<'a> {
         table
     }
 
-    /// Adds a blob and gives its index. `message` is `None` when absent.
+    /// Adds a blob and returns its index. `message` is `None` when absent.
     pub(crate) fn push(&mut self, message: Option<Cow<'a, [u8]>>, schema_url: Cow<'a, [u8]>) -> u32 {
         let index = self.blobs.len() as u32;
         self.blobs.push(SharedBlob { message, schema_url });
@@ -232,7 +233,7 @@ impl<'a> SharedTable<'a> {
 pub(crate) struct BodyWriter<'t, 'a> {
     resources: &'t mut SharedTable<'a>,
     scopes: &'t mut SharedTable<'a>,
-    /// Counted from 1: a fresh table entry says 0.
+    /// Number of the current sub-batch. It starts at 1, because 0 marks an unused table entry.
     sub_batch: u32,
 }
 
@@ -252,8 +253,8 @@ impl<'t, 'a> BodyWriter<'t, 'a> {
         let mut length = 0;
         for span in spans.clone() {
             length += span.span.len() + 8;
-            mark(self.resources, span.resource, self.sub_batch, &mut resources);
-            mark(self.scopes, span.scope, self.sub_batch, &mut scopes);
+            mark_used(self.resources, span.resource, self.sub_batch, &mut resources);
+            mark_used(self.scopes, span.scope, self.sub_batch, &mut scopes);
         }
         let blob_len = |blob: Blob<'_>| blob.message.map_or(0, <[u8]>::len) + blob.schema_url.len() + 8;
         length += resources
@@ -265,8 +266,8 @@ impl<'t, 'a> BodyWriter<'t, 'a> {
         write_table(&mut out, self.resources, &resources);
         write_table(&mut out, self.scopes, &scopes);
         for span in spans {
-            write_varint(&mut out, local(self.resources, span.resource));
-            write_varint(&mut out, local(self.scopes, span.scope));
+            write_varint(&mut out, local_index(self.resources, span.resource));
+            write_varint(&mut out, local_index(self.scopes, span.scope));
             write_sized(&mut out, span.span);
         }
         out
@@ -274,7 +275,7 @@ impl<'t, 'a> BodyWriter<'t, 'a> {
 }
 
 #[inline]
-fn mark(table: &mut SharedTable<'_>, index: u32, sub_batch: u32, order: &mut Vec<u32>) {
+fn mark_used(table: &mut SharedTable<'_>, index: u32, sub_batch: u32, order: &mut Vec<u32>) {
     let Some(used) = table.used.get_mut(index as usize) else {
         return;
     };
@@ -285,7 +286,7 @@ fn mark(table: &mut SharedTable<'_>, index: u32, sub_batch: u32, order: &mut Vec
 }
 
 #[inline]
-fn local(table: &SharedTable<'_>, index: u32) -> u64 {
+fn local_index(table: &SharedTable<'_>, index: u32) -> u64 {
     table.used.get(index as usize).map_or(0, |used| u64::from(used.1))
 }
 

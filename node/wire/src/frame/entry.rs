@@ -25,12 +25,12 @@ pub struct EntryBuilder {
 }
 
 impl EntryBuilder {
-    /// Whether `sub_batch` still fits. An empty builder takes any sub-batch that `ingest` made.
+    /// Whether `sub_batch` still fits. An empty builder accepts any sub-batch that `ingest` produces.
     pub fn fits(&self, sub_batch: &SubBatch) -> bool {
         self.body_bytes + sub_batch.body().len() <= ENTRY_BODY_BYTES_MAX
     }
 
-    /// Adds a sub-batch; gives it back when it does not fit.
+    /// Adds a sub-batch; returns it if it does not fit.
     pub fn push(&mut self, sub_batch: SubBatch) -> Result<(), SubBatch> {
         if !self.fits(&sub_batch) {
             return Err(sub_batch);
@@ -62,7 +62,7 @@ impl EntryBuilder {
         for sub_batch in &self.sub_batches {
             sub_batch.header().write(&mut frame);
         }
-        compress(&self.sub_batches, &mut frame).expect("zstd was given room for the worst case");
+        compress(&self.sub_batches, &mut frame).expect("the buffer has the size of zstd's compress bound");
         frame.into()
     }
 }
@@ -86,7 +86,7 @@ impl Scratch {
     fn new() -> std::io::Result<Self> {
         let mut compressor = Compressor::new(LEVEL)?;
         compressor.include_contentsize(true)?;
-        // The log has its own checksum; this one also covers the way through memory and network.
+        // The log has its own checksum; this one also covers corruption in memory and on the network.
         compressor.include_checksum(true)?;
         Ok(Self {
             compressor,
@@ -180,7 +180,7 @@ impl Entry {
         let mut bodies = Vec::with_capacity(length);
         let stream = zstd::stream::read::Decoder::with_buffer(&self.payload[..]);
         let mut stream = stream.map_err(|_| FrameReason::Payload)?;
-        // No window larger than the largest body: the frame, which may be damaged, says how much to allocate.
+        // Caps the window at the largest body, because a corrupt frame could otherwise request a huge allocation.
         stream
             .window_log_max(ENTRY_BODY_BYTES_MAX.ilog2())
             .map_err(|_| FrameReason::Payload)?;

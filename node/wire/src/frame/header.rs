@@ -9,7 +9,7 @@ use crate::error::FrameReason;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubBatchHeader {
     pub tenant: TenantId,
-    /// Recognises a retry.
+    /// The key that deduplicates retries.
     pub hash: BatchHash,
     /// Spans in the body.
     pub span_count: u32,
@@ -57,7 +57,7 @@ impl SubBatchHeader {
     }
 }
 
-/// The two bytes every frame starts with.
+/// Checks the tag and format bytes at the start of a frame.
 pub(super) fn read_tag(reader: &mut ByteReader<'_>, tag: u8) -> Result<(), FrameReason> {
     let [found, format] = reader.array().ok_or(FrameReason::Truncated)?;
     if found != tag {

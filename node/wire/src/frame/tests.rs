@@ -12,7 +12,7 @@ use crate::synthetic;
 use model::ShardId;
 
 /// Fingerprints of the sub-batches in `testdata/v1/entry.bin`; `sub-batch.bin` is the first of them.
-const FROZEN: [&str; 2] = ["team-a 6 8b3aa5067206f6a7", "team-b 3 5bdb0f2a6bfd4f58"];
+const GOLDEN_FINGERPRINTS: [&str; 2] = ["team-a 6 8b3aa5067206f6a7", "team-b 3 5bdb0f2a6bfd4f58"];
 
 fn sub_batches(seed: u64, span_count: usize, tenant: &str) -> Vec<SubBatch> {
     let body = synthetic::request(seed, span_count).encode_to_vec();
@@ -48,12 +48,12 @@ fn entry_of(sub_batches: &[SubBatch]) -> Bytes {
 }
 
 #[test]
-fn a_sub_batch_comes_back_as_it_went_in() {
+fn a_sub_batch_round_trips() {
     for sub_batch in sub_batches(1, 300, "team-a") {
-        let back = SubBatch::decode(sub_batch.frame().clone()).unwrap();
-        assert_eq!(back, sub_batch);
+        let decoded = SubBatch::decode(sub_batch.frame().clone()).unwrap();
+        assert_eq!(decoded, sub_batch);
         assert_eq!(
-            spans(&back.contents().unwrap()).len(),
+            spans(&decoded.contents().unwrap()).len(),
             sub_batch.header().span_count as usize
         );
     }
@@ -123,7 +123,7 @@ fn the_size_of_an_entry_is_limited() {
 }
 
 #[test]
-fn damage_is_found() {
+fn corruption_is_detected() {
     let sub_batch = &sub_batches(4, 20, "team-a")[0];
     let frame = sub_batch.frame();
     for cut in 0..frame.len() {
@@ -146,16 +146,16 @@ fn damage_is_found() {
         assert_eq!(opened.unwrap_err().kind(), Kind::Corrupt, "cut at {cut}");
     }
     let start = entry.len() - Entry::decode(&entry).unwrap().payload_bytes();
-    for place in (start..entry.len()).step_by(7) {
+    for offset in (start..entry.len()).step_by(7) {
         let mut flipped = entry.to_vec();
-        flipped[place] ^= 0x10;
+        flipped[offset] ^= 0x10;
         let opened = Entry::decode(&flipped.into()).unwrap().open().map(drop);
-        assert!(opened.is_err(), "flip at {place}");
+        assert!(opened.is_err(), "flip at {offset}");
     }
 }
 
 #[test]
-fn a_hash_names_tenant_body_and_part() {
+fn the_batch_hash_depends_on_tenant_body_and_part() {
     let (a, b) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
     let hash = BatchHash::of_request(&a, b"body");
     assert_eq!(hash, BatchHash::of_request(&a, b"body"));
@@ -167,7 +167,7 @@ fn a_hash_names_tenant_body_and_part() {
     assert_eq!(format!("{:032x}", hash.0), "aac1654d5b5b89ab79cae7a932fcd33e");
 }
 
-/// Everything a sub-batch holds, in one number.
+/// A hash of the header and all contents of a sub-batch.
 fn fingerprint(header: &SubBatchHeader, contents: &Contents<'_>) -> String {
     let SubBatchHeader {
         tenant,
@@ -192,7 +192,7 @@ fn fingerprint(header: &SubBatchHeader, contents: &Contents<'_>) -> String {
 
 /// The files are never written again: formats are added, not changed. `WRITE_TESTDATA=1` writes missing files.
 #[test]
-fn frames_of_every_released_format_decode_for_ever() {
+fn frames_of_every_released_format_still_decode() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/v1");
     if std::env::var_os("WRITE_TESTDATA").is_some() && !folder.join("entry.bin").exists() {
         let all = [sub_batches(11, 6, "team-a"), sub_batches(12, 3, "team-b")].concat();
@@ -202,12 +202,12 @@ fn frames_of_every_released_format_decode_for_ever() {
     }
     let sub_batch = SubBatch::decode(std::fs::read(folder.join("sub-batch.bin")).unwrap().into()).unwrap();
     let found = fingerprint(sub_batch.header(), &sub_batch.contents().unwrap());
-    assert_eq!(found, FROZEN[0]);
+    assert_eq!(found, GOLDEN_FINGERPRINTS[0]);
     let entry = Entry::decode(&std::fs::read(folder.join("entry.bin")).unwrap().into()).unwrap();
     let body = entry.open().unwrap();
     let found = body.sub_batches().map(|read| read.unwrap());
     let found: Vec<String> = found.map(|(header, contents)| fingerprint(header, &contents)).collect();
-    assert_eq!(found, FROZEN);
+    assert_eq!(found, GOLDEN_FINGERPRINTS);
 }
 
 proptest! {
@@ -218,12 +218,12 @@ proptest! {
     }
 
     #[test]
-    fn damaged_frames_never_panic(place in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn damaged_frames_never_panic(offset in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let sub_batches = sub_batches(9, 5, "t");
         for frame in [sub_batches[0].frame().clone(), entry_of(&sub_batches)] {
             let mut frame = frame.to_vec();
-            let place = place.index(frame.len());
-            frame[place] = byte;
+            let offset = offset.index(frame.len());
+            frame[offset] = byte;
             crate::fuzzing::frame_decode(&frame);
         }
     }

@@ -1,4 +1,4 @@
-//! Every encoding at its limits: limit - 1, limit, limit + 1, bombs, cuts, trailing bytes.
+//! Tests of every content encoding: size limits, decompression bombs, truncated streams and trailing bytes.
 
 use std::io::Write;
 
@@ -61,7 +61,7 @@ fn limits(bytes_max: usize) -> InflateLimits {
 }
 
 #[test]
-fn what_was_packed_comes_back() {
+fn every_encoding_round_trips() {
     for length in [1, 1000, 300_000] {
         let plain = noise(length);
         for encoding in COMPRESSED {
@@ -88,8 +88,8 @@ fn the_size_limit_is_inclusive() {
     let limit = 700_000;
     for encoding in COMPRESSED.into_iter().chain([Encoding::Identity]) {
         for (length, fits) in [(limit - 1, true), (limit, true), (limit + 1, false)] {
-            let got = inflate(encoding, deflate(encoding, &noise(length)), &limits(limit));
-            match got {
+            let result = inflate(encoding, deflate(encoding, &noise(length)), &limits(limit));
+            match result {
                 Ok(body) => assert!(fits && body.len() == length, "{encoding:?} {length}"),
                 Err(error) => assert!(
                     !fits && error.kind() == Kind::TooLarge,
@@ -143,13 +143,13 @@ fn the_ratio_is_checked_only_above_a_size() {
 }
 
 #[test]
-fn cut_streams_and_trailing_bytes_are_refused() {
+fn truncated_streams_and_trailing_bytes_are_refused() {
     let plain = noise(5000);
     for encoding in COMPRESSED {
-        let whole = deflate(encoding, &plain);
-        for cut in [0, 1, whole.len() / 2, whole.len() - 1] {
-            let got = inflate(encoding, whole.slice(..cut), &InflateLimits::default()).map(|body| body.len());
-            let kind = got.as_ref().map_err(Error::kind);
+        let complete = deflate(encoding, &plain);
+        for cut in [0, 1, complete.len() / 2, complete.len() - 1] {
+            let result = inflate(encoding, complete.slice(..cut), &InflateLimits::default()).map(|body| body.len());
+            let kind = result.as_ref().map_err(Error::kind);
             assert_eq!(kind, Err(Kind::Rejected), "{encoding:?} cut at {cut}");
         }
         for tail in [
@@ -157,10 +157,10 @@ fn cut_streams_and_trailing_bytes_are_refused() {
             b"\0",
             b"garbage that is longer than any header could ever be",
         ] {
-            let mut longer = whole.to_vec();
+            let mut longer = complete.to_vec();
             longer.extend_from_slice(tail);
-            let got = inflate(encoding, longer.into(), &InflateLimits::default()).map(|body| body.len());
-            let kind = got.as_ref().map_err(Error::kind);
+            let result = inflate(encoding, longer.into(), &InflateLimits::default()).map(|body| body.len());
+            let kind = result.as_ref().map_err(Error::kind);
             assert_eq!(kind, Err(Kind::Rejected), "{encoding:?} with {tail:?}");
         }
     }
@@ -176,7 +176,7 @@ fn several_gzip_members_and_zstd_frames_are_one_body() {
     }
 }
 
-/// Every piece as a member or frame of its own, one after the other.
+/// Compresses each piece as a separate member or frame, and concatenates the results.
 fn deflate_each<'a>(encoding: Encoding, pieces: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
     pieces
         .into_iter()
@@ -184,7 +184,7 @@ fn deflate_each<'a>(encoding: Encoding, pieces: impl IntoIterator<Item = &'a [u8
         .collect()
 }
 
-/// A zstd frame that decoders pass over (RFC 8878, 3.1.2).
+/// A zstd frame that decoders skip (RFC 8878, 3.1.2).
 fn skippable(length: u32) -> Vec<u8> {
     let mut frame = 0x184D_2A53_u32.to_le_bytes().to_vec();
     frame.extend_from_slice(&length.to_le_bytes());
@@ -193,14 +193,14 @@ fn skippable(length: u32) -> Vec<u8> {
 }
 
 #[test]
-fn limits_are_for_all_members_and_frames_together() {
+fn limits_apply_to_all_members_and_frames_together() {
     let limit = 700_000;
     for encoding in [Encoding::Gzip, Encoding::Zstd] {
         for (length, fits) in [(limit - 1, true), (limit, true), (limit + 1, false)] {
             let plain = noise(length);
             let body = deflate_each(encoding, plain.chunks(999));
-            let got = inflate(encoding, body.into(), &limits(limit));
-            match got {
+            let result = inflate(encoding, body.into(), &limits(limit));
+            match result {
                 Ok(body) => assert!(fits && body == plain, "{encoding:?} {length}"),
                 Err(error) => assert!(
                     matches!(error, Error::BodyTooLarge { .. }) && !fits,
@@ -217,7 +217,7 @@ fn limits_are_for_all_members_and_frames_together() {
 }
 
 #[test]
-fn zstd_frames_to_be_skipped_are_no_part_of_the_body() {
+fn skippable_zstd_frames_are_ignored() {
     let inflate = |body: Vec<u8>| inflate(Encoding::Zstd, body.into(), &limits(1000));
     let frame = |plain: &[u8]| deflate(Encoding::Zstd, plain).to_vec();
     let mixed = [
@@ -241,7 +241,7 @@ fn zstd_frames_to_be_skipped_are_no_part_of_the_body() {
 }
 
 #[test]
-fn a_body_of_nothing_but_empty_members_is_empty() {
+fn a_body_of_only_empty_members_is_empty() {
     // Some 800,000 members of gzip, 2,000,000 frames of zstd.
     for (encoding, empty) in [
         (Encoding::Gzip, deflate(Encoding::Gzip, b"").to_vec()),
@@ -258,7 +258,7 @@ fn a_body_of_nothing_but_empty_members_is_empty() {
 }
 
 #[test]
-fn older_collectors_send_snappy_frames_under_the_name_of_the_block() {
+fn framed_snappy_is_accepted_under_the_name_snappy() {
     let framed = deflate(Encoding::SnappyFramed, b"hello");
     assert_eq!(
         &inflate(Encoding::Snappy, framed, &InflateLimits::default()).unwrap()[..],
@@ -267,7 +267,7 @@ fn older_collectors_send_snappy_frames_under_the_name_of_the_block() {
 }
 
 #[test]
-fn a_snappy_block_cannot_claim_more_than_its_bytes_can_make() {
+fn a_snappy_block_with_an_unreachable_length_is_refused() {
     // Length 32 MiB, then one literal.
     let body = Bytes::from_static(&[0x80, 0x80, 0x80, 0x10, 0x00, b'a']);
     let unbounded = InflateLimits {
@@ -281,7 +281,7 @@ fn a_snappy_block_cannot_claim_more_than_its_bytes_can_make() {
 }
 
 #[test]
-fn encodings_are_known_by_name() {
+fn encodings_are_parsed_from_header_values() {
     let known = |name| Encoding::from_header(Some(name));
     assert_eq!(Encoding::from_header(None).unwrap(), Encoding::Identity);
     assert_eq!(known("").unwrap(), Encoding::Identity);

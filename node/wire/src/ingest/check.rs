@@ -1,4 +1,4 @@
-//! Reads every byte of a span, a resource or a scope once: wire types, nesting, text that is not UTF-8, and limit
+//! Validates a span, a resource or a scope in one pass: wire types, nesting, text that is not UTF-8, and limit
 //! violations.
 //!
 //! This is the hot loop of ingest. It allocates nothing and touches each string once. It only finds violations;
@@ -23,8 +23,8 @@ pub(super) struct Checker<'l> {
 pub(super) struct Findings {
     /// The amounts over the limits.
     pub(super) excess: Excess,
-    /// Texts in it that are not UTF-8.
-    pub(super) bad_texts: u64,
+    /// The number of strings that are not UTF-8.
+    pub(super) invalid_texts: u64,
 }
 
 /// A well-formed span.
@@ -32,7 +32,7 @@ pub(super) struct Findings {
 pub(super) struct Checked<'a> {
     pub(super) view: SpanView<'a>,
     pub(super) findings: Findings,
-    /// The span's status was sent in several pieces, which the crates below do not expect.
+    /// The span's status was sent in several pieces, which downstream crates do not expect.
     pub(super) in_pieces: bool,
 }
 
@@ -277,7 +277,7 @@ impl<'l> Checker<'l> {
 
     #[inline]
     fn text(&mut self, text: &[u8]) {
-        self.findings.bad_texts += u64::from(!is_text(text));
+        self.findings.invalid_texts += u64::from(!is_utf8(text));
     }
 
     #[inline]
@@ -290,7 +290,8 @@ impl<'l> Checker<'l> {
 /// Fast path for the common `KeyValue`: a short key, then one short string, small integer, bool or double. Returns the key,
 /// and the value if it is a string; `None` means that the general path must read the message.
 ///
-/// These are most of the bytes of most requests, and this is several times faster than walking two messages.
+/// Such attributes make up most of a typical request, and this path is several times faster than parsing two nested
+/// messages.
 #[inline]
 fn short_attribute(message: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     let [0x0a, key_length @ 0..=0x7f, rest @ ..] = message else {
@@ -313,7 +314,7 @@ fn short_attribute(message: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
 /// Whether this is UTF-8. Nearly all strings are short and ASCII, where the word-wise check is several times faster than
 /// `from_utf8`.
 #[inline]
-pub(super) fn is_text(bytes: &[u8]) -> bool {
+pub(super) fn is_utf8(bytes: &[u8]) -> bool {
     bytes.is_ascii() || std::str::from_utf8(bytes).is_ok()
 }
 

@@ -1,6 +1,6 @@
 //! Ingest limits per request and per span, and the counts of rejections and truncations.
 //!
-//! Out of scope: the sentences that exporters read about it ([`super::partial_success`]).
+//! Out of scope: the messages to exporters ([`super::partial_success`]).
 
 use model::TraceId;
 use model::limit::Limit;
@@ -10,10 +10,10 @@ use super::check::Findings;
 /// The policy for a span that exceeds a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Oversize {
-    /// The excess is cut and the exporter is told so in a warning.
+    /// The excess is truncated and the exporter gets a warning.
     #[default]
     Truncate,
-    /// The span is rejected and the exporter is told so.
+    /// The span is rejected and reported to the exporter.
     Reject,
 }
 
@@ -22,7 +22,7 @@ pub enum Oversize {
 /// All maxima are inclusive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IngestLimits {
-    /// Attributes of a span, and equally of a resource, a scope, an event or a link.
+    /// Attributes of a span, and also of a resource, a scope, an event or a link.
     pub attributes_max: usize,
     /// Events of a span.
     pub events_max: usize,
@@ -32,16 +32,17 @@ pub struct IngestLimits {
     pub key_bytes_max: usize,
     /// Bytes of one string or bytes value, nested ones included.
     pub value_bytes_max: usize,
-    /// Bytes of one span, and equally of one resource or scope; never more than [`crate::frame::SPAN_BYTES_CEILING`].
+    /// Bytes of one span, and also of one resource or scope; never more than [`crate::frame::SPAN_BYTES_CEILING`].
     /// Larger ones have their values truncated further, and are rejected if still too large.
     pub span_bytes_max: usize,
-    /// Attributes and list members in one request, at any depth. More refuses the whole request.
+    /// Attributes and list members in one request, at any depth. A request with more is refused entirely.
     pub nodes_max: usize,
     /// The policy for a span that exceeds these limits.
     pub oversize: Oversize,
     /// A span that ended and started before this is rejected; zero accepts any age. A span without times is accepted.
     pub oldest_unix_nanos: u64,
-    /// The time of receipt, which is the start of a span that has no other time; zero leaves it without one.
+    /// The time of receipt, which is the start of a span that has no other time; zero leaves such a span without a
+    /// start.
     pub received_unix_nanos: u64,
 }
 
@@ -96,7 +97,7 @@ pub enum Rejection {
     /// A value too long, under [`Oversize::Reject`].
     #[error("attribute value is too long")]
     Value,
-    /// The trace has as many live spans or bytes as it may.
+    /// The trace has reached its limit of live spans or bytes.
     #[error("trace is too large")]
     TraceSize,
 }
@@ -192,16 +193,16 @@ impl Excess {
     }
 }
 
-/// Changes made to accepted spans though no limit of their tenant was reached.
+/// Counts of repairs to accepted spans, and of truncations caused by the total size of a span or trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Repaired {
-    /// Texts with bytes that are not UTF-8, which became U+FFFD.
+    /// Strings whose invalid UTF-8 was replaced by U+FFFD.
     pub texts: u64,
     /// Spans without a start, which were given one.
     pub starts: u64,
-    /// Values that were cut because their span, resource or scope was too large as a whole.
+    /// Values that were truncated because their span, resource or scope was too large as a whole.
     pub large: u64,
-    /// Values that were cut because their trace was becoming too large.
+    /// Values that were truncated because their trace was becoming too large.
     pub crowded: u64,
 }
 
@@ -236,9 +237,9 @@ pub struct Outcome {
     pub cut: Excess,
     /// Other changes to the accepted spans.
     pub repaired: Repaired,
-    /// The first trace that had no room for a span, and the limit that it reached.
+    /// The first trace that had a span rejected for the trace's size, and the limit that it reached.
     pub full_trace: Option<(TraceId, Limit)>,
-    /// The first trace that was so large that values were cut, and its limit.
+    /// The first trace that had values truncated for the trace's size, and its limit.
     pub crowded_trace: Option<(TraceId, Limit)>,
 }
 
@@ -248,21 +249,21 @@ impl Outcome {
         self.rejections.iter().sum()
     }
 
-    /// How often a span was rejected, for each reason that there was.
+    /// The number of rejected spans for each reason that occurred.
     pub fn reasons(&self) -> impl Iterator<Item = (Rejection, u64)> + '_ {
         let counted = Rejection::ALL.into_iter().zip(self.rejections);
         counted.filter(|(_, count)| *count > 0)
     }
 
-    /// Counts the changes to an accepted message. `shortened` values were cut because it was too large as a whole,
-    /// those over the limit for values among them.
+    /// Counts the changes to an accepted message. `shortened` is the number of values truncated because the whole
+    /// message was too large; it includes those over the per-value limit.
     pub(super) fn count(&mut self, findings: Findings, shortened: u64) {
         let mut excess = findings.excess;
         if shortened > 0 {
             excess.values = 0;
         }
         self.cut.add(&excess);
-        self.repaired.texts += findings.bad_texts;
+        self.repaired.texts += findings.invalid_texts;
         self.repaired.large += shortened;
     }
 

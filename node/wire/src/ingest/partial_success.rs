@@ -1,15 +1,15 @@
 //! The `partial_success` messages for an accepted request.
 //!
 //! Every limit is named with its value and its setting, and a trace by its id, so that the exporter's log shows which
-//! setting to change. The words are tested exactly.
+//! setting to change. Tests assert on the exact wording.
 
 use model::limit::{Grouped, Limit};
 
 use super::limits::{IngestLimits, Outcome, Rejection, Repaired};
 
 impl Outcome {
-    /// The contents of `partial_success`: the number of rejected spans and a message. `None` when every span was kept
-    /// as it came. A message with zero rejected spans is OTLP's form of a warning.
+    /// The contents of `partial_success`: the number of rejected spans and a message. `None` when every span was stored
+    /// unchanged. A message with zero rejected spans is OTLP's form of a warning.
     pub fn partial_success(&self, limits: &IngestLimits) -> Option<(u64, String)> {
         let mut parts = Vec::new();
         if let Some(first) = self.first_rejection {
@@ -27,9 +27,9 @@ impl Outcome {
             (self.cut.events, "dropped", "event", Rejection::Events),
             (self.cut.links, "dropped", "link", Rejection::Links),
         ];
-        for (count, verb, what, limit) in cuts {
+        for (count, verb, noun, limit) in cuts {
             if let (1.., Some(limit)) = (count, limit_of(limit, limits)) {
-                parts.push(format!("{verb} {}, {limit}", counted(count, what)));
+                parts.push(format!("{verb} {}, {limit}", counted(count, noun)));
             }
         }
         let Repaired {
@@ -58,7 +58,7 @@ impl Outcome {
         if starts > 0 {
             let spans = counted(starts, "span");
             parts.push(format!(
-                "gave {spans} without a start time one: the end, else the start of the trace, else now"
+                "set the missing start time of {spans} to the end, else the start of the trace, else now"
             ));
         }
         (!parts.is_empty()).then(|| (self.rejected(), parts.join("; ")))
@@ -81,9 +81,9 @@ impl Outcome {
 }
 
 /// `1 span`, `2 spans`
-fn counted(count: u64, what: &str) -> String {
+fn counted(count: u64, noun: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
-    format!("{} {what}{plural}", Grouped(count))
+    format!("{} {noun}{plural}", Grouped(count))
 }
 
 /// The limit behind a rejection, where it is a number.
@@ -100,7 +100,7 @@ fn limit_of(reason: Rejection, limits: &IngestLimits) -> Option<Limit> {
     Some(Limit::new(setting, max as u64))
 }
 
-/// As settings spell it, in the largest unit that fits.
+/// Formats a duration in the syntax of the settings, in the largest unit that divides it.
 fn period(nanos: u64) -> String {
     let seconds = nanos / 1_000_000_000;
     let units = [("d", 86_400), ("h", 3_600), ("m", 60)];

@@ -1,7 +1,7 @@
 //! Truncates and repairs a message that cannot be stored as sent. This is the slow path, so it may allocate: it sees only
-//! messages in which [`super::check`] found a violation, oversized ones, and spans whose status came in pieces.
+//! messages in which [`super::check`] found a violation, oversized ones, and spans whose status was sent in pieces.
 //!
-//! - Of attributes, events and links the first ones are kept; the rest is counted into the message's own `dropped_…_count`.
+//! - The first attributes, events and links are kept; the rest are counted in the message's own `dropped_…_count`.
 //! - An overlong string is cut at a character boundary and ends with a marker: `… [cut: 81,234 bytes, limit
 //!   attribute_value_bytes_max 65,536]`, or only `…` if the limit is too small for that. The result never exceeds the limit.
 //! - Each invalid UTF-8 sequence becomes one U+FFFD.
@@ -15,7 +15,7 @@ use model::otlp::span_field;
 use model::proto::{self, Entry, Field, Fields, Malformed};
 use model::value::field;
 
-use super::check::is_text;
+use super::check::is_utf8;
 use super::limits::{IngestLimits, Oversize};
 
 const ELLIPSIS: &str = "…";
@@ -26,15 +26,15 @@ const SHORTER_BYTES: [usize; 4] = [16 << 10, 4 << 10, 1 << 10, 256];
 /// Rewrites one kind of message.
 pub(super) type Rewrite = fn(&Rewriter<'_>, &[u8]) -> Result<Vec<u8>, Malformed>;
 
-/// A message as it is kept.
+/// A rewritten message, ready to be stored.
 #[derive(Debug)]
 pub(super) struct Rewritten {
     pub(super) bytes: Vec<u8>,
-    /// Values that were cut because the message or its trace was too large, whatever the limit for values.
+    /// Values that were cut because the message or its trace was too large, regardless of the per-value limit.
     pub(super) shortened: u64,
 }
 
-/// Rewrites `message` so that it keeps to `limits` and, if possible, has at most `bytes_max` bytes.
+/// Rewrites `message` so that it stays within `limits` and, if possible, has at most `bytes_max` bytes.
 pub(super) fn fit(
     message: &[u8],
     rewrite: Rewrite,
@@ -65,7 +65,7 @@ pub(super) fn fit(
     Ok(Rewritten { bytes, shortened })
 }
 
-/// Rewrites a span with values of at most `value_bytes_max` bytes, because of `reason`.
+/// Rewrites a span with values of at most `value_bytes_max` bytes. `reason` is quoted in the truncation marker.
 pub(super) fn shorten(
     span: &[u8],
     limits: &IngestLimits,
@@ -86,7 +86,7 @@ pub(super) struct Rewriter<'l> {
     limits: &'l IngestLimits,
     /// The configured limit, or a smaller one.
     value_bytes_max: usize,
-    /// Why values are cut to it.
+    /// The reason for the truncation, quoted in the marker.
     reason: String,
     /// Replaces bytes that are not UTF-8.
     replacement: &'static str,
@@ -94,29 +94,29 @@ pub(super) struct Rewriter<'l> {
     values_cut: Cell<u64>,
 }
 
-/// A message with attributes: which fields hold them, the count of dropped ones, and texts.
-struct Shape {
+/// Field numbers of a message with attributes: the attributes, the dropped count, and the strings.
+struct FieldNumbers {
     attributes: u32,
     dropped: u32,
     texts: &'static [u32],
 }
 
-const EVENT: Shape = Shape {
+const EVENT: FieldNumbers = FieldNumbers {
     attributes: 3,
     dropped: 4,
     texts: &[2],
 };
-const LINK: Shape = Shape {
+const LINK: FieldNumbers = FieldNumbers {
     attributes: 4,
     dropped: 5,
     texts: &[3],
 };
-const RESOURCE: Shape = Shape {
+const RESOURCE: FieldNumbers = FieldNumbers {
     attributes: 1,
     dropped: 2,
     texts: &[],
 };
-const SCOPE: Shape = Shape {
+const SCOPE: FieldNumbers = FieldNumbers {
     attributes: 3,
     dropped: 4,
     texts: &[1, 2],
@@ -148,7 +148,7 @@ impl<'l> Rewriter<'l> {
         let mut fields = Fields::new(message);
         while let Some(entry) = fields.next_field()? {
             match entry.number {
-                // To protobuf, the pieces of a message are one message.
+                // Protobuf merges repeated occurrences of a message field.
                 span_field::STATUS => status.get_or_insert_default().extend_from_slice(entry.bytes()?),
                 span_field::ATTRIBUTES => attributes.keep(&mut out, entry, |pair| self.key_value(pair))?,
                 span_field::EVENTS => events.keep(&mut out, entry, |event| self.owner(event, &EVENT))?,
@@ -186,16 +186,16 @@ impl<'l> Rewriter<'l> {
         self.owner(message, &SCOPE)
     }
 
-    fn owner(&self, message: &[u8], shape: &Shape) -> Result<Vec<u8>, Malformed> {
-        let mut quota = Quota::new(self.limits.attributes_max, shape.dropped);
+    fn owner(&self, message: &[u8], numbers: &FieldNumbers) -> Result<Vec<u8>, Malformed> {
+        let mut quota = Quota::new(self.limits.attributes_max, numbers.dropped);
         let mut out = Vec::with_capacity(message.len());
         let mut fields = Fields::new(message);
         while let Some(entry) = fields.next_field()? {
-            if entry.number == shape.attributes {
+            if entry.number == numbers.attributes {
                 quota.keep(&mut out, entry, |pair| self.key_value(pair))?;
-            } else if entry.number == shape.dropped {
+            } else if entry.number == numbers.dropped {
                 quota.add_sender_count(entry)?;
-            } else if shape.texts.contains(&entry.number) {
+            } else if numbers.texts.contains(&entry.number) {
                 self.text(&mut out, entry)?;
             } else {
                 out.extend_from_slice(entry.raw);
@@ -205,7 +205,7 @@ impl<'l> Rewriter<'l> {
         Ok(out)
     }
 
-    /// A message of which these fields are texts, and nothing else has to be changed.
+    /// Repairs the given string fields of a message and copies the other fields.
     fn texts(&self, message: &[u8], texts: &[u32]) -> Result<Vec<u8>, Malformed> {
         rebuild(message, |out, entry| match texts.contains(&entry.number) {
             true => self.text(out, entry),
@@ -270,20 +270,20 @@ impl<'l> Rewriter<'l> {
         self.values_cut.set(self.values_cut.get() + u64::from(is_cut));
     }
 
-    /// At most `max` bytes of UTF-8 text, the mark that it was cut included; a limit too small for the mark cuts without.
-    fn cut<'t>(&self, text: &'t [u8], max: usize, mark: &str) -> Cow<'t, [u8]> {
+    /// Truncates text to at most `max` bytes of UTF-8, including `marker`. The marker is omitted if it does not fit.
+    fn cut<'t>(&self, text: &'t [u8], max: usize, marker: &str) -> Cow<'t, [u8]> {
         if text.len() <= max {
             return self.repair(text);
         }
-        let mark = if max >= mark.len() { mark } else { "" };
+        let marker = if max >= marker.len() { marker } else { "" };
         // A character split by this slice becomes invalid, but lies beyond `end`.
         let mut cut = self.repair(&text[..max]).into_owned();
-        let mut end = max - mark.len();
+        let mut end = max - marker.len();
         while end > 0 && cut.get(end).is_some_and(|byte| byte & 0xc0 == 0x80) {
             end -= 1;
         }
         cut.truncate(end);
-        cut.extend_from_slice(mark.as_bytes());
+        cut.extend_from_slice(marker.as_bytes());
         cut.into()
     }
 
@@ -299,9 +299,9 @@ impl<'l> Rewriter<'l> {
     }
 }
 
-/// The text as UTF-8, with `replacement` for each sequence of bytes that is not.
+/// The text as UTF-8, with `replacement` for each invalid byte sequence.
 pub(super) fn repair<'t>(text: &'t [u8], replacement: &str) -> Cow<'t, [u8]> {
-    if is_text(text) {
+    if is_utf8(text) {
         return Cow::Borrowed(text);
     }
     let mut out = Vec::with_capacity(text.len() + 16);

@@ -54,7 +54,7 @@ fn body_of(spans: Vec<Span>) -> Vec<u8> {
     request(spans).encode_to_vec()
 }
 
-/// Spans as they come out of the frames, in order.
+/// The spans decoded from the scan's sub-batches, in order.
 fn stored(scan: Scan<'_>) -> Vec<Span> {
     let mut spans = Vec::new();
     for routed in scan.into_sub_batches(&TenantId::single(), BatchHash(7)) {
@@ -73,7 +73,7 @@ fn ingest(span: Span, limits: &IngestLimits) -> (Option<Span>, Outcome) {
     (stored(scan).pop(), outcome)
 }
 
-fn small(oversize: Oversize) -> IngestLimits {
+fn small_limits(oversize: Oversize) -> IngestLimits {
     IngestLimits {
         attributes_max: 3,
         events_max: 3,

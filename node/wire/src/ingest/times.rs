@@ -1,7 +1,8 @@
 //! Assigns a start time to spans that lack one, so that a search by time range finds them.
 //!
-//! A span that only has an end starts there. One that has neither starts and ends with the earliest span of its trace in the
-//! same request, or else at the time of receipt. A retry is still recognised, because the hash covers the bytes as sent.
+//! A span that has only an end starts at its end. A span with neither time starts and ends at the start of the earliest
+//! span of its trace in the same request, or else at the time of receipt. A retry is still recognised, because the hash
+//! covers the bytes as sent.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +13,7 @@ use model::proto::{self, Fields, Malformed};
 
 use super::{Scan, rows_of};
 
-/// The span with this start and, if it has none, this end.
+/// Sets the span's start to `start_unix_nanos`, and also its end if it has none.
 pub(super) fn with_start(span: &[u8], start_unix_nanos: u64) -> Result<Vec<u8>, Malformed> {
     let mut out = Vec::with_capacity(span.len() + 18);
     let mut has_end = false;
@@ -35,8 +36,8 @@ pub(super) fn with_start(span: &[u8], start_unix_nanos: u64) -> Result<Vec<u8>, 
 }
 
 impl Scan<'_> {
-    /// Gives spans that still have no start that of their trace, or `received_unix_nanos`.
-    pub(super) fn place_in_time(&mut self, received_unix_nanos: u64) -> Result<(), Malformed> {
+    /// Gives each span that still has no start the earliest start of its trace, or else `received_unix_nanos`.
+    pub(super) fn assign_missing_starts(&mut self, received_unix_nanos: u64) -> Result<(), Malformed> {
         let mut earliest: BTreeMap<TraceId, u64> = BTreeMap::new();
         for run in &self.runs {
             let starts = rows_of(&self.rows, run).map(|row| row.start_unix_nanos);

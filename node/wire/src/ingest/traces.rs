@@ -23,9 +23,9 @@ use crate::error::{Error, FrameReason};
 use crate::frame::{BodyWriter, FrameSpan, SharedTable, SubBatch, SubBatchHeader};
 
 /// The length to which values are truncated once a trace is half full.
-const CROWDED_VALUE_BYTES: usize = 2 << 10;
+const LARGE_TRACE_VALUE_BYTES: usize = 2 << 10;
 
-/// How much of one trace may be live. Both maxima are inclusive.
+/// Limits on the live spans of one trace. Both maxima are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceLimits {
     /// OTLP bytes of its spans.
@@ -34,15 +34,15 @@ pub struct TraceLimits {
 }
 
 impl TraceLimits {
-    /// Whether a whole sub-batch fits into any trace of its shard, the largest of which is `largest`: then
+    /// Whether the entire sub-batch fits into `largest`, the largest trace of its shard. If so,
     /// [`SubBatch::limit_traces`] would change nothing.
     pub fn let_pass(&self, sub_batch: &SubBatch, largest: TraceSize) -> bool {
         let header = sub_batch.header();
-        self.have_room(largest, header.span_count.into(), header.body_bytes.into())
+        self.has_capacity(largest, header.span_count.into(), header.body_bytes.into())
     }
 
-    /// Whether `spans` more with `bytes` fit into any trace, the largest of which is `largest`, without a value being cut.
-    fn have_room(&self, largest: TraceSize, spans: u64, bytes: u64) -> bool {
+    /// Whether `spans` more spans of `bytes` in total fit into the trace `largest` without any truncation.
+    fn has_capacity(&self, largest: TraceSize, spans: u64, bytes: u64) -> bool {
         u64::from(largest.spans) + spans <= self.spans_max && largest.bytes.saturating_add(bytes) <= self.bytes_max / 2
     }
 }
@@ -50,13 +50,13 @@ impl TraceLimits {
 /// Spans dropped and values truncated because their traces are large.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TraceExcess {
-    /// Spans that their traces had no room for.
+    /// Spans rejected because their trace was full.
     pub spans: u64,
-    /// The first trace that had no room for a span, and the limit that it reached.
+    /// The first trace that was full, and the limit that it reached.
     pub full_trace: Option<(TraceId, Limit)>,
-    /// Values that were cut.
+    /// Values that were truncated.
     pub values: u64,
-    /// The first trace that was so large that values were cut, and its limit.
+    /// The first trace that had values truncated for the trace's size, and its limit.
     pub crowded_trace: Option<(TraceId, Limit)>,
 }
 
@@ -97,7 +97,8 @@ struct TraceQuotas<'l> {
 }
 
 impl<'l> TraceQuotas<'l> {
-    /// `traces` in any order; `live` says how large they are, in ascending order, and omitted sizes count as zero.
+    /// `traces` may be in any order. `live` returns their sizes, in ascending order of trace id; omitted sizes count as
+    /// zero.
     fn new(
         limits: &'l TraceLimits,
         ingest: &'l IngestLimits,
@@ -118,9 +119,9 @@ impl<'l> TraceQuotas<'l> {
         }
     }
 
-    /// Adds a span to its trace, shortened if that is half full. `false` when there is no room for it, and then for no other
-    /// span of the trace.
-    fn take(&mut self, trace_id: TraceId, span: &mut Cow<'_, [u8]>) -> bool {
+    /// Adds a span to its trace, truncating its values if the trace is half full. Returns `false` if the span does not
+    /// fit, and then for every later span of the trace.
+    fn admit(&mut self, trace_id: TraceId, span: &mut Cow<'_, [u8]>) -> bool {
         let Ok(at) = self.traces.binary_search(&trace_id) else {
             return true;
         };
@@ -128,7 +129,7 @@ impl<'l> TraceQuotas<'l> {
             if self.sizes[at].bytes.saturating_add(span.len() as u64) > self.limits.bytes_max / 2 {
                 self.shorten(trace_id, span);
             }
-            match grown(self.sizes[at], span.len(), self.limits) {
+            match size_with_span(self.sizes[at], span.len(), self.limits) {
                 Ok(size) => {
                     self.sizes[at] = size;
                     return true;
@@ -145,13 +146,13 @@ impl<'l> TraceQuotas<'l> {
 
     /// Cuts the long values of a span whose trace is half full.
     fn shorten(&mut self, trace_id: TraceId, span: &mut Cow<'_, [u8]>) {
-        if span.len() <= CROWDED_VALUE_BYTES || self.ingest.oversize == Oversize::Reject {
+        if span.len() <= LARGE_TRACE_VALUE_BYTES || self.ingest.oversize == Oversize::Reject {
             return;
         }
         let limit = Limit::new("trace_bytes_max", self.limits.bytes_max);
         let reason = format!("the trace is large, {limit}");
-        // A span that was checked can be read.
-        let Ok(shorter) = rewrite::shorten(span, self.ingest, CROWDED_VALUE_BYTES, &reason) else {
+        // The span was validated at ingest, so this cannot fail.
+        let Ok(shorter) = rewrite::shorten(span, self.ingest, LARGE_TRACE_VALUE_BYTES, &reason) else {
             return;
         };
         if shorter.shortened > 0 {
@@ -191,7 +192,7 @@ impl SubBatch {
         let (mut start_min_unix_nanos, mut start_max_unix_nanos) = (u64::MAX, 0);
         for (row, (trace_id, start_unix_nanos, span)) in (0_u32..).zip(&spans) {
             let mut bytes = Cow::Borrowed(span.span);
-            if quotas.take(*trace_id, &mut bytes) {
+            if quotas.admit(*trace_id, &mut bytes) {
                 kept.push((span, bytes));
                 start_min_unix_nanos = start_min_unix_nanos.min(*start_unix_nanos);
                 start_max_unix_nanos = start_max_unix_nanos.max(*start_unix_nanos);
@@ -236,7 +237,7 @@ impl SubBatch {
     }
 }
 
-/// Trace and start of a span that was checked.
+/// The trace id and start time of a validated span.
 fn trace_and_start(span: &[u8]) -> Result<(TraceId, u64), FrameReason> {
     let view = otlp::read_span(span, |_: Repeated<'_>| Ok::<_, Malformed>(())).map_err(|_| FrameReason::Count)?;
     let trace_id = <[u8; 16]>::try_from(view.trace_id).map_err(|_| FrameReason::Count)?;
@@ -252,7 +253,7 @@ impl Scan<'_> {
         largest: TraceSize,
         mut live: impl FnMut(ShardId, &[TraceId]) -> Vec<TraceSize>,
     ) {
-        if limits.have_room(largest, self.rows.len() as u64, self.body_bytes as u64) {
+        if limits.has_capacity(largest, self.rows.len() as u64, self.body_bytes as u64) {
             return;
         }
         let Self {
@@ -262,20 +263,20 @@ impl Scan<'_> {
             limits: ingest,
             ..
         } = self;
-        let (mut rejected, mut which) = (0, XxHash3_64::new());
+        let (mut rejected, mut rejected_rows) = (0, XxHash3_64::new());
         for runs in runs.chunk_by_mut(|a, b| a.shard == b.shard) {
             let (shard, traces) = (runs[0].shard, runs.iter().map(|run| run.trace_id).collect());
             let mut quotas = TraceQuotas::new(limits, ingest, traces, |traces| live(shard, traces));
             for run in runs {
                 let first = run.first_row as usize;
-                let taken = rows[first..first + run.row_count as usize]
+                let admitted = rows[first..first + run.row_count as usize]
                     .iter_mut()
-                    .map_while(|row| quotas.take(run.trace_id, &mut row.span).then_some(()))
+                    .map_while(|row| quotas.admit(run.trace_id, &mut row.span).then_some(()))
                     .count();
-                let kept = u32::try_from(taken).unwrap_or(u32::MAX);
+                let kept = u32::try_from(admitted).unwrap_or(u32::MAX);
                 if kept < run.row_count {
-                    which.write_u32(run.first_row + kept);
-                    which.write_u32(run.row_count - kept);
+                    rejected_rows.write_u32(run.first_row + kept);
+                    rejected_rows.write_u32(run.row_count - kept);
                     rejected += (run.row_count - kept) as usize;
                     run.row_count = kept;
                 }
@@ -288,14 +289,14 @@ impl Scan<'_> {
         }
         if rejected > 0 {
             runs.retain(|run: &Run| run.row_count > 0);
-            self.left_out = Some((rejected, which.finish()));
+            self.left_out = Some((rejected, rejected_rows.finish()));
             outcome.reject(Rejection::TraceSize, rejected as u64);
         }
     }
 }
 
 /// The size of a trace with one more span, or which limit that would exceed.
-fn grown(size: TraceSize, span_bytes: usize, limits: &TraceLimits) -> Result<TraceSize, Limit> {
+fn size_with_span(size: TraceSize, span_bytes: usize, limits: &TraceLimits) -> Result<TraceSize, Limit> {
     let (bytes, spans) = (
         size.bytes.saturating_add(span_bytes as u64),
         size.spans.saturating_add(1),

@@ -1,4 +1,4 @@
-//! Base64 as protobuf's JSON mapping has it: written in the standard alphabet with padding, read in either alphabet with or
+//! Base64 for protobuf's JSON mapping: written in the standard alphabet with padding, read in either alphabet with or
 //! without.
 
 use base64::Engine as _;
@@ -19,7 +19,7 @@ pub(super) fn encode(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// `None` when the text is not base64.
 pub(super) fn decode(text: &[u8]) -> Option<Vec<u8>> {
-    // Padding is complete or absent; the engine would accept a part of it.
+    // Padding must be complete or absent; the engine would also accept partial padding.
     if text.ends_with(b"=") && !text.len().is_multiple_of(4) {
         return None;
     }
@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_pairs() {
+    fn known_vectors_round_trip() {
         let pairs: [(&[u8], &str); 6] = [
             (b"", ""),
             (b"f", "Zg=="),

@@ -1,8 +1,8 @@
 //! Tolerant parsing of export requests: OTLP/JSON and its common deviations.
 //!
-//! A request refused as a whole may not be sent again, so the parser accepts all that it can and warns the sender of
-//! deviations ([`ExportRequest::note`], OTLP's warning beside success): a byte order mark, UTF-16, several documents in
-//! one body, fields of another spelling, the JSON of another product. A body that is not JSON at all is refused.
+//! A sender may not retry a refused request, so the parser accepts as much as it can and warns the sender of
+//! deviations ([`ExportRequest::note`], returned as OTLP's partial success warning): a byte order mark, UTF-16, several
+//! documents in one body, misspelt fields, the JSON of another product. A body that is not JSON at all is refused.
 
 use std::borrow::Cow;
 
@@ -15,7 +15,7 @@ use crate::error::{Error, JsonReason};
 use crate::schema::Message;
 use crate::tempopb::table;
 
-/// An export request that came as JSON.
+/// An export request decoded from JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ExportRequest {
     /// The `ExportTraceServiceRequest`. Its texts may have bytes that are not UTF-8, which [`crate::ingest::scan`] replaces.
@@ -28,7 +28,7 @@ pub struct ExportRequest {
 const EXPECTED: &str = r#"expected OTLP/JSON: {"resourceSpans":[{"scopeSpans":[{"spans":[…]}]}]}"#;
 
 /// Fields that reveal another JSON format than OTLP's, each with that format's name.
-const FOREIGN: [(&str, &str); 7] = [
+const FOREIGN_FIELDS: [(&str, &str); 7] = [
     (
         "instrumentationLibrarySpans",
         "OTLP before 0.16 and called scopeSpans now",
@@ -47,7 +47,7 @@ const FOREIGN: [(&str, &str); 7] = [
     ),
 ];
 
-/// Bytes of an unknown field's name that are repeated to the sender.
+/// Bytes of an unknown field's name that are echoed to the sender.
 const NAME_BYTES_MAX: usize = 64;
 
 /// Reads an export request.
@@ -63,8 +63,8 @@ pub fn export(text: &[u8]) -> Result<ExportRequest, Error> {
 /// The top-level structure of a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Documents {
-    /// This many requests, one a line, as the Collector's file exporter writes them. Protobuf of several messages one
-    /// after the other is that of all of them.
+    /// The number of requests, one per line, as the Collector's file exporter writes them. Concatenated protobuf
+    /// messages decode as one merged message.
     Requests(u64),
     /// A JSON array, which is never a valid request.
     List,
@@ -141,9 +141,9 @@ impl Tolerated {
             && !has_spans()
         {
             if self.misspelt.is_none() {
-                let foreign = FOREIGN.iter().find(|(known, _)| known == name);
-                let whose = foreign.map_or_else(String::new, |(_, whose)| format!(", it is from {whose}"));
-                parts.push(format!("field \"{name}\" is not understood{whose}"));
+                let foreign = FOREIGN_FIELDS.iter().find(|(known, _)| known == name);
+                let origin = foreign.map_or_else(String::new, |(_, origin)| format!(", it is from {origin}"));
+                parts.push(format!("field \"{name}\" is not understood{origin}"));
             }
             parts.push(format!("no span was found; {EXPECTED}"));
         }
@@ -174,7 +174,7 @@ fn printable(name: &[u8]) -> String {
     .collect()
 }
 
-/// The text without a byte order mark, and from UTF-16 if it is that, as Windows PowerShell writes files.
+/// Strips a byte order mark and converts from UTF-16, which Windows PowerShell writes.
 fn as_utf8(text: &[u8]) -> Cow<'_, [u8]> {
     match text {
         [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),

@@ -1,14 +1,14 @@
-//! JSON's tokens.
+//! The JSON tokenizer.
 //!
 //! Strict: RFC 8259 and nothing more. Strings without escapes are borrowed. Invalid text (half a surrogate pair, or
-//! bytes that are not UTF-8) is an error or left to the reader, as [`InvalidText`] says.
+//! bytes that are not UTF-8) is an error or left to the reader, depending on [`InvalidText`].
 
 use std::borrow::Cow;
 
 use crate::error::JsonReason;
 
-/// Objects and arrays inside each other. An attribute nested to [`crate::ingest::VALUE_DEPTH_MAX`] takes four levels of JSON
-/// per level of value.
+/// Maximum nesting depth of objects and arrays. An attribute nested to [`crate::ingest::VALUE_DEPTH_MAX`] takes four
+/// levels of JSON per level of value.
 pub(super) const DEPTH_MAX: usize = 160;
 
 /// How invalid Unicode in strings is handled.
@@ -76,7 +76,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Whether another member follows in an object or array that ends with `bracket`; leaves it when not.
+    /// Whether another member follows in an object or array that ends with `bracket`; if not, consumes the bracket.
     #[inline]
     pub(super) fn next_member(&mut self, bracket: u8, is_first: bool) -> Result<bool, JsonReason> {
         let next = self.peek()?;
@@ -162,21 +162,21 @@ impl<'a> Lexer<'a> {
             self.at += 1;
             return Ok(Cow::Borrowed(plain));
         }
-        let mut whole = plain.to_vec();
+        let mut unescaped = plain.to_vec();
         loop {
             match self.byte() {
                 Some(b'"') => {
                     self.at += 1;
-                    return Ok(Cow::Owned(whole));
+                    return Ok(Cow::Owned(unescaped));
                 }
                 Some(b'\\') => {
                     self.at += 1;
                     match self.escape()? {
-                        Some(character) => whole.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-                        None => whole.push(NO_CHARACTER),
+                        Some(character) => unescaped.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+                        None => unescaped.push(NO_CHARACTER),
                     }
                 }
-                _ => whole.extend_from_slice(self.plain()?),
+                _ => unescaped.extend_from_slice(self.plain()?),
             }
         }
     }
@@ -196,7 +196,7 @@ impl<'a> Lexer<'a> {
         Ok(&rest[..end])
     }
 
-    /// `None`: half a surrogate pair, which is kept.
+    /// Decodes an escape sequence. Returns `None` for a lone surrogate under [`InvalidText::Kept`].
     fn escape(&mut self) -> Result<Option<char>, JsonReason> {
         let byte = self.byte().ok_or(JsonReason::End)?;
         self.at += 1;
@@ -220,7 +220,7 @@ impl<'a> Lexer<'a> {
             if (0xdc00..0xe000).contains(&second) {
                 return Ok(char::from_u32(0x1_0000 + ((first - 0xd800) << 10) + (second - 0xdc00)));
             }
-            // Another character, which is read next.
+            // The second escape is a separate character, and is read next.
             self.at = after_first;
         }
         match char::from_u32(first) {

@@ -1,4 +1,4 @@
-//! JSON into protobuf bytes, by table.
+//! Table-driven conversion of JSON to protobuf bytes.
 //!
 //! The rules are those of OTLP/JSON, which are protobuf's with hexadecimal ids: unknown fields are ignored, `null`
 //! means absent, 64-bit integers may be strings or numbers, enumerations numbers or names, doubles also `"NaN"`,
@@ -16,7 +16,7 @@ use super::{Dialect, base64};
 use crate::error::{Error, JsonReason};
 use crate::schema::{Field, Kind, Message, Shape};
 
-/// Reads a JSON text as `message` and gives its protobuf bytes, which are not longer than the text plus a constant.
+/// Reads a JSON text as `message` and returns its protobuf bytes, which are not longer than the text plus a constant.
 pub fn read(message: &'static Message, text: &[u8], dialect: Dialect) -> Result<Vec<u8>, Error> {
     std::str::from_utf8(text).map_err(|error| Error::Json {
         position: error.valid_up_to(),
@@ -74,41 +74,41 @@ impl<'t> Reader<'t> {
         }
         self.lexer.open(b'{')?;
         let mut seen = 0u64;
-        // Where the member of a value begins.
-        let mut member = 0;
+        // Offset in `out` of the oneof member, so that a later member can replace it.
+        let mut oneof_start = 0;
         let mut is_first = true;
         while self.lexer.next_member(b'}', is_first)? {
             is_first = false;
             let key = self.lexer.key()?;
-            let Some(place) = message.fields.iter().position(|f| f.json.as_bytes() == &*key) else {
+            let Some(index) = message.fields.iter().position(|f| f.json.as_bytes() == &*key) else {
                 if let Some(tolerated) = &mut self.tolerated {
                     tolerated.unknown(message, &key);
                 }
                 self.lexer.skip()?;
                 continue;
             };
-            let field = &message.fields[place];
+            let field = &message.fields[index];
             if self.lexer.null()? {
                 continue;
             }
             let bit = if field.shape == Shape::Oneof {
                 1 << 63
             } else {
-                1 << place
+                1 << index
             };
             if seen & bit != 0 {
                 match &mut self.tolerated {
-                    // As protobuf has it, the last one counts.
+                    // As in protobuf, the last member of a oneof wins.
                     Some(tolerated) if field.shape == Shape::Oneof => {
                         tolerated.values_with_members += 1;
-                        self.out.truncate(member);
+                        self.out.truncate(oneof_start);
                     }
                     _ => return Err(JsonReason::Duplicate(field.json)),
                 }
             }
             seen |= bit;
             if field.shape == Shape::Oneof {
-                member = self.out.len();
+                oneof_start = self.out.len();
             }
             self.field(field)?;
         }
@@ -258,22 +258,22 @@ impl<'t> Reader<'t> {
     where
         T: std::str::FromStr + TryFrom<i128>,
     {
-        let wants_number = JsonReason::Type(field.json, "an integer");
+        let not_an_integer = JsonReason::Type(field.json, "an integer");
         let text;
         let number = match self.lexer.peek()? {
             b'"' => {
                 text = self.lexer.string()?;
-                quoted_number(&text).ok_or(wants_number)?
+                quoted_number(&text).ok_or(not_an_integer)?
             }
             b'-' | b'0'..=b'9' => self.lexer.number()?,
-            _ => return Err(wants_number),
+            _ => return Err(not_an_integer),
         };
         if let Ok(value) = number.parse() {
             return Ok(value);
         }
         match scaled(number) {
             Scaled::Integer(value) => T::try_from(value).map_err(|_| JsonReason::Range(field.json)),
-            Scaled::Fraction => Err(wants_number),
+            Scaled::Fraction => Err(not_an_integer),
             Scaled::TooLarge => Err(JsonReason::Range(field.json)),
         }
     }
@@ -294,7 +294,7 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// The number in a string, when it is one by JSON's grammar and nothing else.
+/// The number in a string, if the entire string is a JSON number.
 fn quoted_number(text: &[u8]) -> Option<&str> {
     let mut lexer = Lexer::new(text, InvalidText::Refused);
     let number = lexer.number().ok()?;
@@ -309,8 +309,8 @@ enum Scaled {
     TooLarge,
 }
 
-/// Reads a number of JSON exactly: `5.0` is an integer, and so is `1.766e+18`, as Python writes a time. A double would not do,
-/// since it has 53 bits.
+/// Parses a JSON number exactly: `5.0` is an integer, and so is `1.766e+18`, as Python writes a time. A double has only
+/// 53 bits of precision.
 fn scaled(number: &str) -> Scaled {
     let (sign, number) = match number.strip_prefix('-') {
         Some(rest) => (-1, rest),

@@ -1,4 +1,4 @@
-//! OTLP/JSON against the same request as protobuf, the odd spellings one by one, and invalid input.
+//! Tests of OTLP/JSON: equivalence with protobuf, alternative encodings of values, and invalid input.
 
 mod export;
 
@@ -18,7 +18,7 @@ fn in_span(members: &str) -> String {
     format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{{{members}}}]}}]}}]}}"#)
 }
 
-/// As prost writes it: our reader writes fields in the order of the text.
+/// Re-encodes a request with prost, because our reader writes fields in the order of the text.
 fn canonical(bytes: &[u8]) -> Vec<u8> {
     ExportTraceServiceRequest::decode(bytes).unwrap().encode_to_vec()
 }
@@ -71,15 +71,15 @@ fn the_example_of_the_specification_is_read() {
 }
 
 #[test]
-fn the_same_request_as_json_and_as_protobuf_is_the_same() {
+fn json_and_protobuf_decode_to_the_same_request() {
     for seed in 0..5 {
         let bytes = synthetic::request(seed, 120).encode_to_vec();
         // By our own writer, and by the serde of the public types.
         let mut ours = Vec::new();
         write(&table::TRACE, &bytes, Dialect::Otlp, &mut ours).unwrap();
         assert!(canonical(&export_request(&ours).unwrap()) == bytes);
-        let theirs = serde_json::to_vec(&synthetic::request(seed, 120)).unwrap();
-        let read = ExportTraceServiceRequest::decode(&export_request(&theirs).unwrap()[..]).unwrap();
+        let by_serde = serde_json::to_vec(&synthetic::request(seed, 120)).unwrap();
+        let read = ExportTraceServiceRequest::decode(&export_request(&by_serde).unwrap()[..]).unwrap();
         assert!(read == synthetic::request(seed, 120));
         // An independent parser accepts our JSON and reads the same values.
         let back: ExportTraceServiceRequest = serde_json::from_slice(&ours).unwrap();
@@ -181,7 +181,7 @@ fn enumerations_are_numbers_or_names() {
 }
 
 #[test]
-fn doubles_have_names_for_what_json_cannot_say() {
+fn doubles_accept_nan_and_infinity_as_strings() {
     for (text, value) in [
         ("1.5", 1.5),
         ("\"1.5\"", 1.5),
@@ -264,7 +264,7 @@ fn absent_null_and_unknown_fields() {
     assert_eq!(attribute("{}"), None);
     assert_eq!(attribute(r#"{"stringValue":null}"#), None);
     assert_eq!(attribute(r#"{"newValue":[{"x":1}]}"#), None);
-    // The zero of a member is a value.
+    // A oneof member with a zero value is still set.
     assert_eq!(
         attribute(r#"{"stringValue":""}"#),
         Some(Value::StringValue(String::new()))
@@ -274,7 +274,7 @@ fn absent_null_and_unknown_fields() {
 }
 
 #[test]
-fn what_is_given_twice_is_refused() {
+fn duplicate_fields_are_refused() {
     assert_eq!(
         reason(&in_span(r#""name":"a","name":"b""#)),
         JsonReason::Duplicate("name")
@@ -283,7 +283,7 @@ fn what_is_given_twice_is_refused() {
         reason(&in_span(r#""attributes":[],"attributes":[]"#)),
         JsonReason::Duplicate("attributes")
     );
-    // A null counts for nothing, an unknown field may repeat.
+    // A null does not count as an occurrence, and an unknown field may repeat.
     assert_eq!(span(r#""name":null,"name":"b","x":1,"x":2"#).name, "b");
 }
 
@@ -303,15 +303,15 @@ fn strings_are_decoded() {
 
 /// Our own output is parsed strictly.
 #[test]
-fn only_requests_may_have_broken_text_and_values_with_members() {
+fn strict_mode_refuses_invalid_text_and_several_oneof_members() {
     let strict = |text: &[u8]| match read(&table::TRACE, text, Dialect::Tempo) {
         Err(Error::Json { reason, position }) => (reason, position),
         other => panic!("{other:?}"),
     };
     let mut bytes = in_span(r#""name":"X""#).into_bytes();
-    let place = bytes.iter().position(|byte| *byte == b'X').unwrap();
-    bytes[place] = 0xff;
-    assert_eq!(strict(&bytes), (JsonReason::Utf8, place));
+    let offset = bytes.iter().position(|byte| *byte == b'X').unwrap();
+    bytes[offset] = 0xff;
+    assert_eq!(strict(&bytes), (JsonReason::Utf8, offset));
     for half in [r"\ud83d", r"\ud83dx", r"\ud83d\u0041", r"\ude00"] {
         let text = in_span(&format!(r#""name":"{half}""#));
         assert_eq!(strict(text.as_bytes()).0, JsonReason::Escape, "{half}");
@@ -360,7 +360,7 @@ fn nesting_is_limited() {
     ] {
         assert_eq!(export_request(nested(levels).as_bytes()).is_ok(), fits, "{levels}");
     }
-    // The deepest value that `ingest` takes fits, also as a map of maps.
+    // The deepest value that `ingest` accepts fits, also as a map of maps.
     let mut value = r#"{"intValue":1}"#.to_owned();
     for _ in 1..ingest::VALUE_DEPTH_MAX {
         value = format!(r#"{{"kvlistValue":{{"values":[{{"key":"k","value":{value}}}]}}}}"#);
@@ -378,19 +378,19 @@ proptest! {
     fn agrees_with_serde_on_damaged_texts(seed in 0u64..20, damage in prop::collection::vec((any::<prop::sample::Index>(), 0x20u8..0x7f), 1..4)) {
         let mut text = Vec::new();
         write(&table::TRACE, &synthetic::request(seed, 3).encode_to_vec(), Dialect::Otlp, &mut text).unwrap();
-        for (place, byte) in &damage {
-            let place = place.index(text.len());
-            text[place] = *byte;
+        for (offset, byte) in &damage {
+            let offset = offset.index(text.len());
+            text[offset] = *byte;
         }
-        let theirs = serde_json::from_slice::<serde_json::Value>(&text);
+        let by_serde = serde_json::from_slice::<serde_json::Value>(&text);
         match export_request(&text) {
             Ok(bytes) => {
-                prop_assert!(theirs.is_ok());
+                prop_assert!(by_serde.is_ok());
                 prop_assert!(ExportTraceServiceRequest::decode(&bytes[..]).is_ok());
                 prop_assert!(bytes.len() <= text.len() + 64);
             }
             Err(Error::Json { reason: JsonReason::Character | JsonReason::End | JsonReason::Trailing | JsonReason::Number | JsonReason::Escape, .. }) => {
-                prop_assert!(theirs.is_err());
+                prop_assert!(by_serde.is_err());
             }
             Err(_) => {}
         }
@@ -401,9 +401,9 @@ proptest! {
         crate::fuzzing::otlp_json(text.as_bytes());
     }
 
-    /// JSON and back is the identity on bytes that prost wrote.
+    /// A round trip through JSON is the identity on bytes that prost wrote.
     #[test]
-    fn json_and_back(seed in any::<u64>()) {
+    fn requests_round_trip_through_json(seed in any::<u64>()) {
         let bytes = synthetic::request(seed, 20).encode_to_vec();
         for dialect in [Dialect::Otlp, Dialect::Tempo] {
             let mut text = Vec::new();

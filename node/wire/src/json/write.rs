@@ -1,8 +1,8 @@
-//! Protobuf bytes into JSON, by table.
+//! Table-driven conversion of protobuf bytes to JSON.
 //!
 //! In [`Dialect::Tempo`] the form is that of Go's jsonpb, which Grafana and tempo-cli parse: zero values left out, 64-bit
 //! integers as strings, enumerations by name, bytes in base64, present but empty messages as `{}`, fields in the order of
-//! declaration. Fields the table does not know are left out: tempo-cli refuses answers with fields it does not know.
+//! declaration. Fields missing from the table are left out, because tempo-cli refuses responses with unknown fields.
 
 use std::ptr;
 
@@ -19,8 +19,8 @@ pub fn write(message: &'static Message, bytes: &[u8], dialect: Dialect, out: &mu
     write_as(&[], message, bytes, dialect, out)
 }
 
-/// As [`write`], but a message whose table is the first of a pair is written by the second: how a reader gets only the
-/// fields that it knows.
+/// As [`write`], but each pair in `tables` replaces its first table by its second. This hides newer fields from older
+/// clients.
 pub fn write_as(
     tables: &[(&'static Message, &'static Message)],
     message: &'static Message,
@@ -41,12 +41,12 @@ impl Writer<'_> {
     fn message(&mut self, message: &'static Message, bytes: &[u8], depth: usize) -> Result<(), Malformed> {
         let depth = depth.checked_sub(1).ok_or(Malformed::TooDeep)?;
         let other = self.tables.iter().find(|(table, _)| ptr::eq(*table, message));
-        let message = other.map_or(message, |(_, by)| by);
+        let message = other.map_or(message, |(_, replacement)| replacement);
         let present = Present::of(message, bytes)?;
         self.out.push(b'{');
         let mut is_first = true;
-        for (place, field) in message.fields.iter().enumerate() {
-            if !present.has(place, field) {
+        for (index, field) in message.fields.iter().enumerate() {
+            if !present.has(index, field) {
                 continue;
             }
             let before = self.out.len();
@@ -65,7 +65,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes the value of a field; false when it turned out to be zero and is left out.
+    /// Writes the value of a field; returns false if the value is zero and is omitted.
     fn field(&mut self, field: &'static Field, bytes: &[u8], depth: usize) -> Result<bool, Malformed> {
         match field.shape {
             Shape::Repeated => self.list(field, bytes, depth).map(|()| true),
@@ -76,7 +76,7 @@ impl Writer<'_> {
 
     fn single(&mut self, field: &'static Field, bytes: &[u8], depth: usize) -> Result<bool, Malformed> {
         let (mut last, mut count) = (None, 0);
-        each(field, bytes, |entry| {
+        for_each_occurrence(field, bytes, |entry| {
             last = Some(entry);
             count += 1;
             Ok(())
@@ -84,12 +84,12 @@ impl Writer<'_> {
         let Some(last) = last else { return Ok(false) };
         if let (Kind::Message(message), 2..) = (field.kind, count) {
             // A message given in pieces is their concatenation.
-            let mut whole = Vec::new();
-            each(field, bytes, |entry| {
-                whole.extend_from_slice(entry.bytes()?);
+            let mut merged = Vec::new();
+            for_each_occurrence(field, bytes, |entry| {
+                merged.extend_from_slice(entry.bytes()?);
                 Ok(())
             })?;
-            self.message(message, &whole, depth)?;
+            self.message(message, &merged, depth)?;
             return Ok(true);
         }
         if field.shape == Shape::Singular && is_zero(field.kind, last)? {
@@ -102,7 +102,7 @@ impl Writer<'_> {
     fn list(&mut self, field: &'static Field, bytes: &[u8], depth: usize) -> Result<(), Malformed> {
         self.out.push(b'[');
         let mut is_first = true;
-        each(field, bytes, |entry| {
+        for_each_occurrence(field, bytes, |entry| {
             if !std::mem::take(&mut is_first) {
                 self.out.push(b',');
             }
@@ -122,7 +122,7 @@ impl Writer<'_> {
         };
         self.out.push(b'{');
         let mut is_first = true;
-        each(field, bytes, |entry| {
+        for_each_occurrence(field, bytes, |entry| {
             if !std::mem::take(&mut is_first) {
                 self.out.push(b',');
             }
@@ -146,7 +146,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The zero of a map's value, which protobuf leaves out and JSON cannot.
+    /// Writes the zero value of a map entry, which protobuf omits but JSON requires.
     fn absent(&mut self, kind: Kind) -> Result<(), Malformed> {
         let zero: &[u8] = match kind {
             Kind::Message(_) => b"{}",
@@ -224,7 +224,7 @@ impl Writer<'_> {
     }
 }
 
-/// Which fields of a message occur; of a oneof only the member that came last.
+/// Which fields of a message occur; of a oneof, only the last member counts.
 struct Present {
     fields: u64,
     oneof: Option<usize>,
@@ -235,22 +235,22 @@ impl Present {
         let mut present = Self { fields: 0, oneof: None };
         let mut fields = Fields::new(bytes);
         while let Some(entry) = fields.next_field()? {
-            if let Some(place) = message.fields.iter().position(|field| field.number == entry.number) {
-                present.fields |= 1 << place;
-                if message.fields[place].shape == Shape::Oneof {
-                    present.oneof = Some(place);
+            if let Some(index) = message.fields.iter().position(|field| field.number == entry.number) {
+                present.fields |= 1 << index;
+                if message.fields[index].shape == Shape::Oneof {
+                    present.oneof = Some(index);
                 }
             }
         }
         Ok(present)
     }
 
-    fn has(&self, place: usize, field: &Field) -> bool {
-        self.fields & (1 << place) != 0 && (field.shape != Shape::Oneof || self.oneof == Some(place))
+    fn has(&self, index: usize, field: &Field) -> bool {
+        self.fields & (1 << index) != 0 && (field.shape != Shape::Oneof || self.oneof == Some(index))
     }
 }
 
-fn each<'b>(
+fn for_each_occurrence<'b>(
     field: &Field,
     bytes: &'b [u8],
     mut visit: impl FnMut(Entry<'b>) -> Result<(), Malformed>,
@@ -278,7 +278,7 @@ fn is_zero(kind: Kind, entry: Entry<'_>) -> Result<bool, Malformed> {
 /// Appends a JSON string. Text was checked at ingest; any invalid UTF-8 that remains is replaced, never written raw.
 pub fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
-    // Without a branch for each byte, so that most texts are looked at sixteen bytes at a time.
+    // Branch-free, so that most strings are checked sixteen bytes at a time.
     let is_special = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\') | (*byte >= 0x80);
     if text.iter().fold(false, |any, byte| any | is_special(byte)) {
         escape(text, out);

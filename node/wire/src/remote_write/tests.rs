@@ -10,7 +10,7 @@ use super::*;
 type Labels = BTreeMap<String, String>;
 
 #[derive(Debug, Clone)]
-struct Given {
+struct InputSeries {
     labels: Labels,
     name: String,
     le: Option<String>,
@@ -20,12 +20,12 @@ struct Given {
 
 fn labels() -> impl Strategy<Value = Labels> {
     // Names on both sides of `__name__` and `le`.
-    let name =
-        prop_oneof!["[A-Z]{1,2}", "_[a-z]", "[a-z]{1,3}"].prop_filter("le is the histogram's", |name| name != "le");
+    let name = prop_oneof!["[A-Z]{1,2}", "_[a-z]", "[a-z]{1,3}"]
+        .prop_filter("le is reserved for histograms", |name| name != "le");
     prop::collection::btree_map(name, "[a-zé]{1,3}", 0..5)
 }
 
-fn given() -> impl Strategy<Value = Given> {
+fn input() -> impl Strategy<Value = InputSeries> {
     let sample = (any::<f64>(), any::<i64>()).prop_map(|(value, timestamp)| {
         Point::Sample(Sample {
             value,
@@ -56,7 +56,7 @@ fn given() -> impl Strategy<Value = Given> {
         prop_oneof![sample, native],
         prop::option::of(exemplar),
     );
-    (labels(), rest).prop_map(|(labels, (name, le, point, exemplar))| Given {
+    (labels(), rest).prop_map(|(labels, (name, le, point, exemplar))| InputSeries {
         labels,
         name,
         le,
@@ -65,19 +65,19 @@ fn given() -> impl Strategy<Value = Given> {
     })
 }
 
-/// The slow way to the same request of 1.0.
-fn expected(series: &[Given]) -> WriteRequest {
-    let timeseries = series.iter().map(|given| {
-        let mut labels = given.labels.clone();
-        labels.insert("__name__".to_owned(), given.name.clone());
-        labels.extend(given.le.clone().map(|le| ("le".to_owned(), le)));
+/// Reference implementation: builds the expected 1.0 request from structs.
+fn expected(series: &[InputSeries]) -> WriteRequest {
+    let timeseries = series.iter().map(|input| {
+        let mut labels = input.labels.clone();
+        labels.insert("__name__".to_owned(), input.name.clone());
+        labels.extend(input.le.clone().map(|le| ("le".to_owned(), le)));
         let labels = labels.into_iter().map(|(name, value)| Label { name, value });
         let mut series = TimeSeries {
             labels: labels.collect(),
-            exemplars: given.exemplar.clone().into_iter().collect(),
+            exemplars: input.exemplar.clone().into_iter().collect(),
             ..TimeSeries::default()
         };
-        match given.point.clone() {
+        match input.point.clone() {
             Point::Sample(sample) => series.samples.push(Sample {
                 start_timestamp: 0,
                 ..sample
@@ -94,12 +94,12 @@ fn expected(series: &[Given]) -> WriteRequest {
     }
 }
 
-fn write(version: Version, series: &[Given]) -> Vec<u8> {
+fn write(version: Version, series: &[InputSeries]) -> Vec<u8> {
     let mut writer = RequestWriter::new(version);
-    for given in series {
-        writer.labels(given.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-        let (le, exemplar) = (given.le.as_deref(), given.exemplar.clone());
-        writer.series(Metric::Counter, &given.name, le, &given.point, exemplar);
+    for input in series {
+        writer.labels(input.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let (le, exemplar) = (input.le.as_deref(), input.exemplar.clone());
+        writer.series(Metric::Counter, &input.name, le, &input.point, exemplar);
     }
     assert_eq!(writer.samples(), series.len());
     writer.finish()
@@ -107,14 +107,14 @@ fn write(version: Version, series: &[Given]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn what_is_written_decodes_to_the_same(series in prop::collection::vec(given(), 0..6)) {
+    fn written_requests_decode_to_the_input_series(series in prop::collection::vec(input(), 0..6)) {
         let expected = expected(&series);
         let v1 = write(Version::V1, &series);
         prop_assert_eq!(&v1, &expected.encode_to_vec());
         let v2 = v2::Request::decode(&*write(Version::V2, &series)).unwrap();
         prop_assert_eq!(v2.symbols.first().map(String::as_str), Some(""));
-        for (given, written) in series.iter().zip(&v2.timeseries) {
-            let start = match &given.point {
+        for (input, written) in series.iter().zip(&v2.timeseries) {
+            let start = match &input.point {
                 Point::Sample(_) => written.samples[0].start_timestamp,
                 Point::Native(_) => written.histograms[0].start_timestamp,
             };

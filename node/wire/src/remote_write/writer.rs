@@ -1,7 +1,8 @@
-//! Requests written series by series: the labels of a metric are encoded once and copied to each of its series.
+//! Encodes remote write requests series by series. The labels of a metric are encoded once and copied to each of its
+//! series.
 //!
-//! Labels of a series must be sorted, and a histogram has a label `le` between its others; so the encoded labels are kept in
-//! three parts, with the name and `le` written between them.
+//! Labels of a series must be sorted, and a histogram has an `le` label that sorts among the others, so the encoded
+//! labels are kept in three parts, with the name and `le` written between them.
 
 use std::collections::HashMap;
 
@@ -40,7 +41,7 @@ pub struct RequestWriter {
     symbols: Symbols,
     /// Labels before `__name__`, between it and `le`, and after `le`: encoded (1.0), or indexes into the symbol table (2.0).
     encoded: [Vec<u8>; 3],
-    places: [Vec<u32>; 3],
+    refs: [Vec<u32>; 3],
     labels: Vec<u8>,
     points: Vec<u8>,
     samples: usize,
@@ -56,7 +57,7 @@ impl RequestWriter {
             series: Vec::new(),
             symbols: Symbols::default(),
             encoded: Default::default(),
-            places: Default::default(),
+            refs: Default::default(),
             labels: Vec::new(),
             points: Vec::new(),
             samples: 0,
@@ -71,12 +72,12 @@ impl RequestWriter {
     /// Sets the labels of the series that follow: sorted, unique, without `__name__` and `le`.
     pub fn labels<'a>(&mut self, labels: impl IntoIterator<Item = (&'a str, &'a str)>) {
         self.encoded.iter_mut().for_each(Vec::clear);
-        self.places.iter_mut().for_each(Vec::clear);
+        self.refs.iter_mut().for_each(Vec::clear);
         for (name, value) in labels {
             let part = usize::from(name > NAME) + usize::from(name > LE);
             match self.version {
                 Version::V1 => label(&mut self.encoded[part], name, value),
-                Version::V2 => self.places[part].extend([self.symbols.place(name), self.symbols.place(value)]),
+                Version::V2 => self.refs[part].extend([self.symbols.intern(name), self.symbols.intern(value)]),
             }
         }
     }
@@ -127,24 +128,24 @@ impl RequestWriter {
     }
 
     fn series_v2(&mut self, metric: Metric, name: &str, le: Option<&str>, point: &Point, exemplar: Option<Exemplar>) {
-        let mut places = self.places[0].clone();
-        places.extend([self.symbols.place(NAME), self.symbols.place(name)]);
-        places.extend_from_slice(&self.places[1]);
+        let mut refs = self.refs[0].clone();
+        refs.extend([self.symbols.intern(NAME), self.symbols.intern(name)]);
+        refs.extend_from_slice(&self.refs[1]);
         if let Some(le) = le {
-            places.extend([self.symbols.place(LE), self.symbols.place(le)]);
+            refs.extend([self.symbols.intern(LE), self.symbols.intern(le)]);
         }
-        places.extend_from_slice(&self.places[2]);
+        refs.extend_from_slice(&self.refs[2]);
         let exemplars = exemplar.into_iter().map(|exemplar| v2::Exemplar {
             labels_refs: exemplar
                 .labels
                 .iter()
-                .flat_map(|Label { name, value }| [self.symbols.place(name), self.symbols.place(value)])
+                .flat_map(|Label { name, value }| [self.symbols.intern(name), self.symbols.intern(value)])
                 .collect(),
             value: exemplar.value,
             timestamp: exemplar.timestamp,
         });
         let mut series = v2::TimeSeries {
-            labels_refs: places,
+            labels_refs: refs,
             exemplars: exemplars.collect(),
             metadata: Some(v2::Metadata { r#type: metric as i32 }),
             ..v2::TimeSeries::default()
@@ -173,25 +174,25 @@ impl RequestWriter {
 /// The symbol table of a 2.0 request.
 #[derive(Debug, Default)]
 struct Symbols {
-    places: HashMap<Box<str>, u32>,
+    refs: HashMap<Box<str>, u32>,
 }
 
 impl Symbols {
-    fn place(&mut self, symbol: &str) -> u32 {
+    fn intern(&mut self, symbol: &str) -> u32 {
         if symbol.is_empty() {
             return 0;
         }
-        if let Some(place) = self.places.get(symbol) {
-            return *place;
+        if let Some(index) = self.refs.get(symbol) {
+            return *index;
         }
-        let place = u32::try_from(self.places.len() + 1).unwrap_or(u32::MAX);
-        self.places.insert(symbol.into(), place);
-        place
+        let index = u32::try_from(self.refs.len() + 1).unwrap_or(u32::MAX);
+        self.refs.insert(symbol.into(), index);
+        index
     }
 
     fn take(&mut self) -> Vec<Box<str>> {
-        let mut symbols: Vec<_> = std::mem::take(&mut self.places).into_iter().collect();
-        symbols.sort_unstable_by_key(|(_, place)| *place);
+        let mut symbols: Vec<_> = std::mem::take(&mut self.refs).into_iter().collect();
+        symbols.sort_unstable_by_key(|(_, index)| *index);
         let first = std::iter::once("".into());
         first.chain(symbols.into_iter().map(|(symbol, _)| symbol)).collect()
     }
@@ -206,5 +207,5 @@ fn label(into: &mut Vec<u8>, name: &str, value: &str) {
 
 fn message(into: &mut Vec<u8>, number: u32, message: &impl prost::Message) {
     write_bytes_head(into, number, message.encoded_len());
-    message.encode(into).expect("a Vec grows");
+    message.encode(into).expect("encoding into a Vec cannot fail");
 }

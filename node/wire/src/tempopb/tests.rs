@@ -1,4 +1,4 @@
-//! The JSON of every answer, as Grafana and tempo-cli read it.
+//! Tests of the JSON of every response, as Grafana and tempo-cli read it.
 
 use super::common::v1::any_value::Value;
 use super::common::v1::{AnyValue, ArrayValue, KeyValue};
@@ -25,7 +25,7 @@ fn text(value: &str) -> Value {
 }
 
 #[test]
-fn empty_answers_are_empty_objects() {
+fn empty_responses_are_empty_objects() {
     check(SearchResponse::default(), "{}");
     check(SearchTagsResponse::default(), "{}");
     check(QueryRangeResponse::default(), "{}");
@@ -182,14 +182,14 @@ fn metrics() {
         }],
     };
     let message = "Response exceeds maximum series limit of 1".to_owned();
-    let answer = QueryRangeResponse {
+    let response = QueryRangeResponse {
         series: vec![series],
         metrics: None,
         status: PartialStatus::Partial as i32,
         message,
     };
     check(
-        answer,
+        response,
         r#"{"series":[{"labels":[{"key":"resource.service.name","value":{"stringValue":"web"}}],"samples":[{"timestampMs":"1700000000000","value":1},{"timestampMs":"1700000015000"}],"exemplars":[{"labels":[{"key":"trace:id","value":{"stringValue":"abc"}}],"value":2.5,"timestampMs":"1700000000001"}]}],"status":"PARTIAL","message":"Response exceeds maximum series limit of 1"}"#,
     );
     let series = InstantSeries {
@@ -206,7 +206,7 @@ fn metrics() {
 }
 
 #[test]
-fn requests_have_the_names_of_tempo() {
+fn requests_use_tempos_field_names() {
     let request = SearchRequest {
         tags: [("service.name".into(), "web".into())].into(),
         min_duration_ms: 1,
@@ -230,7 +230,7 @@ fn requests_have_the_names_of_tempo() {
 }
 
 #[test]
-fn a_trace_keeps_what_is_present_but_empty() {
+fn a_trace_keeps_present_but_empty_messages() {
     use super::common::v1::{InstrumentationScope, Resource};
     use super::trace::v1::span::{Event, Link};
     use super::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
@@ -306,7 +306,7 @@ fn metrics_without_the_newest_fields() {
         additional_metrics: [("a".to_owned(), 1)].into(),
         ..SearchMetrics::default()
     };
-    let answer = SearchResponse {
+    let response = SearchResponse {
         metrics: Some(metrics),
         ..SearchResponse::default()
     };
@@ -315,7 +315,7 @@ fn metrics_without_the_newest_fields() {
     json::write_as(
         tables,
         &table::SEARCH_RESPONSE,
-        &answer.encode_to_vec(),
+        &response.encode_to_vec(),
         Dialect::Tempo,
         &mut out,
     )

@@ -1,11 +1,11 @@
-//! Every limit of a span, a resource and a scope at limit - 1, limit and limit + 1.
+//! Tests of every limit of a span, a resource and a scope at limit - 1, limit and limit + 1.
 
 use super::*;
 
-type Make = fn(usize) -> Span;
+type MakeSpan = fn(usize) -> Span;
 
-/// Spans with `n` of something, and the limit's rejection.
-fn countable() -> Vec<(Make, Rejection)> {
+/// For each count limit: a builder of a span with `n` items, and the rejection for exceeding the limit.
+fn count_limits() -> Vec<(MakeSpan, Rejection)> {
     fn attributes(n: usize) -> Vec<KeyValue> {
         (0..n)
             .map(|i| pair(&format!("k{i}"), Value::IntValue(i as i64)))
@@ -65,15 +65,15 @@ fn countable() -> Vec<(Make, Rejection)> {
 
 #[test]
 fn counts_are_limited() {
-    for (make, reason) in countable() {
+    for (make, reason) in count_limits() {
         for n in [2, 3] {
             for oversize in [Oversize::Truncate, Oversize::Reject] {
-                let (stored, outcome) = ingest(make(n), &small(oversize));
+                let (stored, outcome) = ingest(make(n), &small_limits(oversize));
                 assert_eq!(stored, Some(make(n)));
                 assert!(outcome.cut.is_none() && outcome.rejected() == 0);
             }
         }
-        let (stored, outcome) = ingest(make(4), &small(Oversize::Reject));
+        let (stored, outcome) = ingest(make(4), &small_limits(Oversize::Reject));
         assert_eq!((stored, outcome.first_rejection), (None, Some(reason)));
 
         let mut expected = make(3);
@@ -84,16 +84,16 @@ fn counts_are_limited() {
             _ if !expected.links.is_empty() => expected.links[0].dropped_attributes_count += 1,
             _ => expected.dropped_attributes_count += 1,
         }
-        let (stored, outcome) = ingest(make(4), &small(Oversize::Truncate));
+        let (stored, outcome) = ingest(make(4), &small_limits(Oversize::Truncate));
         assert_eq!(stored, Some(expected));
         assert_eq!(outcome.rejected(), 0);
-        let (rejected, message) = outcome.partial_success(&small(Oversize::Truncate)).unwrap();
+        let (rejected, message) = outcome.partial_success(&small_limits(Oversize::Truncate)).unwrap();
         assert!(rejected == 0 && message.starts_with("dropped 1 "), "{message}");
     }
 }
 
 #[test]
-fn keys_and_values_are_limited_wherever_they_are() {
+fn keys_and_values_are_limited_in_spans_events_and_links() {
     let array = |values: Vec<Value>| {
         let values = values
             .into_iter()
@@ -172,17 +172,17 @@ fn keys_and_values_are_limited_wherever_they_are() {
     for (within, beyond, kept, reason) in cases {
         for place in places {
             for oversize in [Oversize::Truncate, Oversize::Reject] {
-                let (stored, outcome) = ingest(place(within.clone()), &small(oversize));
+                let (stored, outcome) = ingest(place(within.clone()), &small_limits(oversize));
                 assert!(stored == Some(place(within.clone())) && outcome.cut.is_none());
             }
-            let (stored, outcome) = ingest(place(beyond.clone()), &small(Oversize::Truncate));
+            let (stored, outcome) = ingest(place(beyond.clone()), &small_limits(Oversize::Truncate));
             assert_eq!(stored, Some(place(kept.clone())));
             assert_eq!(outcome.cut.keys + outcome.cut.values, 1);
-            let (stored, outcome) = ingest(place(beyond.clone()), &small(Oversize::Reject));
+            let (stored, outcome) = ingest(place(beyond.clone()), &small_limits(Oversize::Reject));
             assert_eq!((stored, outcome.first_rejection), (None, Some(reason)));
         }
     }
-    let limits = small(Oversize::Truncate);
+    let limits = small_limits(Oversize::Truncate);
     let outcome = ingest(places[0](pair("k", text(long))), &limits).1;
     assert_eq!(
         outcome.partial_success(&limits),
@@ -192,7 +192,7 @@ fn keys_and_values_are_limited_wherever_they_are() {
 
 /// A truncated value carries a marker that names the limit, and uses the full allowed length.
 #[test]
-fn a_value_that_was_cut_says_so_itself() {
+fn a_truncated_value_ends_with_a_marker() {
     let limits = IngestLimits {
         value_bytes_max: 200,
         ..IngestLimits::default()
@@ -201,8 +201,8 @@ fn a_value_that_was_cut_says_so_itself() {
         let attributes = vec![pair("exception.stacktrace", text(sent))];
         let (stored, outcome) = ingest(Span { attributes, ..span() }, &limits);
         let note = "… [cut: 81,234 bytes, limit attribute_value_bytes_max 200]";
-        let whole = (200 - note.len()) / kept.len();
-        let expected = format!("{}{note}", kept.repeat(whole));
+        let repeats = (200 - note.len()) / kept.len();
+        let expected = format!("{}{note}", kept.repeat(repeats));
         assert!((199..=200).contains(&expected.len()));
         assert_eq!(
             stored.unwrap().attributes,
@@ -212,9 +212,9 @@ fn a_value_that_was_cut_says_so_itself() {
     }
 }
 
-/// Many long values make a span too large: it is kept, with shorter ones.
+/// Many long values make a span too large: the span is kept and its values are truncated.
 #[test]
-fn a_span_that_is_too_large_has_its_values_cut_before_it_is_given_up() {
+fn an_oversized_span_has_its_values_truncated_before_it_is_rejected() {
     let limits = IngestLimits {
         span_bytes_max: 100_000,
         ..IngestLimits::default()
@@ -241,7 +241,7 @@ fn a_span_that_is_too_large_has_its_values_cut_before_it_is_given_up() {
     let stored = stored.unwrap();
     assert_eq!((stored.events.len(), stored.attributes), (10, failed(1, 1).attributes));
     let Some(Value::StringValue(stack)) = &stored.events[9].attributes[0].value.as_ref().unwrap().value else {
-        panic!("it was a text")
+        panic!("expected a string value")
     };
     assert!(
         stack.len() > 4000 && stack.ends_with("… [cut: 29,982 bytes, the whole is over 100,000 bytes]"),
@@ -255,7 +255,7 @@ fn a_span_that_is_too_large_has_its_values_cut_before_it_is_given_up() {
             "cut 10 attribute values of spans that were too large, fixed limit 100,000".into()
         ))
     );
-    // Where nothing may be cut, it is rejected.
+    // Under `Oversize::Reject` the span is rejected instead.
     let limits = IngestLimits {
         oversize: Oversize::Reject,
         ..limits
@@ -268,14 +268,14 @@ fn a_span_that_is_too_large_has_its_values_cut_before_it_is_given_up() {
     );
 }
 
-/// The message to an exporter names the limit, its value and its setting, and the trace where it is about one.
+/// The message to an exporter names the limit, its value and its setting, and the trace if the limit is per trace.
 #[test]
 fn rejections_name_their_limit() {
     let limits = IngestLimits {
         oversize: Oversize::Reject,
         oldest_unix_nanos: 1_700_000_000_000_000_000,
         received_unix_nanos: 1_700_000_000_000_000_000 + 14 * 86_400 * 1_000_000_000,
-        ..small(Oversize::Reject)
+        ..small_limits(Oversize::Reject)
     };
     let recent = || Span {
         start_time_unix_nano: limits.received_unix_nanos,
@@ -322,8 +322,8 @@ fn rejections_name_their_limit() {
     ];
     for (span, reason) in cases {
         let outcome = ingest(span, &limits).1;
-        let told = format!("rejected 1 of 1 spans, first: {reason}");
-        assert_eq!(outcome.partial_success(&limits), Some((1, told)));
+        let expected = format!("rejected 1 of 1 spans, first: {reason}");
+        assert_eq!(outcome.partial_success(&limits), Some((1, expected)));
     }
 }
 
@@ -345,7 +345,7 @@ fn resources_and_scopes_have_the_limits_of_spans() {
         request.encode_to_vec()
     };
     let blobs = |body: &[u8]| {
-        let scan = scan(body, &small(Oversize::Truncate), one_shard).unwrap();
+        let scan = scan(body, &small_limits(Oversize::Truncate), one_shard).unwrap();
         let cut = scan.outcome().cut.values;
         let routed = scan.into_sub_batches(&TenantId::single(), BatchHash(7));
         let contents = routed[0].sub_batch.contents().unwrap();
@@ -366,13 +366,13 @@ fn resources_and_scopes_have_the_limits_of_spans() {
     assert_eq!(blobs(&make("abcdefghij")).0, 0);
 
     let body = make("abcdefghijk");
-    let rejected = scan(&body, &small(Oversize::Reject), one_shard).unwrap();
+    let rejected = scan(&body, &small_limits(Oversize::Reject), one_shard).unwrap();
     assert_eq!((rejected.span_count(), rejected.outcome().rejected()), (0, 2));
     assert!(rejected.into_sub_batches(&TenantId::single(), BatchHash(7)).is_empty());
 }
 
 #[test]
-fn spans_resources_and_scopes_have_a_size() {
+fn the_size_of_spans_and_scopes_is_limited() {
     let sized = |length: usize| Span {
         name: "n".repeat(length),
         ..span()
@@ -399,7 +399,7 @@ fn spans_resources_and_scopes_have_a_size() {
             usize::from(accepted)
         );
     }
-    // The frame's own ceiling holds whatever the tenant's limits say.
+    // The frame's own ceiling applies regardless of the tenant's limits.
     for (length, accepted) in [(SPAN_BYTES_CEILING, true), (SPAN_BYTES_CEILING + 1, false)] {
         let limits = IngestLimits {
             span_bytes_max: usize::MAX,
@@ -455,7 +455,7 @@ fn nesting_and_the_number_of_values_are_limited() {
 }
 
 #[test]
-fn different_resources_are_limited() {
+fn distinct_resources_are_limited() {
     for (count, accepted) in [
         (DISTINCT_MAX - 1, true),
         (DISTINCT_MAX, true),

@@ -1,4 +1,4 @@
-//! How large a trace may become in the live window.
+//! Tests of the size limits of a live trace.
 
 use super::*;
 
@@ -48,7 +48,7 @@ fn limited(spans: Vec<Span>, limits: &TraceLimits, live: TraceSize) -> (Option<S
 
 fn spans_in(sub_batch: Option<SubBatch>) -> Vec<Span> {
     let Some(sub_batch) = sub_batch else { return Vec::new() };
-    // As it arrives in the log.
+    // Decoded from its frame, as on the way into the log.
     let sub_batch = SubBatch::decode(sub_batch.frame().clone()).unwrap();
     let contents = sub_batch.contents().unwrap();
     let spans: Vec<Span> = contents
@@ -76,7 +76,7 @@ fn kept(spans: Vec<Span>, limits: TraceLimits, live: TraceSize) -> (Vec<(u8, u8)
 }
 
 #[test]
-fn a_trace_has_so_many_live_spans() {
+fn the_live_spans_of_a_trace_are_limited() {
     let limits = TraceLimits {
         bytes_max: u64::MAX,
         spans_max: 5,
@@ -97,14 +97,14 @@ fn a_trace_has_so_many_live_spans() {
         spans.extend(spans_of(2, 2, 50));
         let (kept, found) = kept(spans, limits, live);
         assert_eq!(found, rejected, "{live:?} and {of_request}");
-        // The first ones of the trace, and all of the other.
+        // The first spans of trace 1 are kept, and all spans of trace 2.
         let first = (1..=of_request - rejected as u8).map(|id| (1, id));
         assert_eq!(kept, first.chain([(2, 1), (2, 2)]).collect::<Vec<_>>());
     }
 }
 
 #[test]
-fn a_trace_has_so_many_live_bytes() {
+fn the_live_bytes_of_a_trace_are_limited() {
     for (bytes_max, rejected) in [(399, 1), (400, 0), (401, 0), (349, 2), (0, 3)] {
         let limits = TraceLimits {
             bytes_max,
@@ -114,7 +114,7 @@ fn a_trace_has_so_many_live_bytes() {
         let (kept, found) = kept(spans_of(1, 3, 50), limits, live);
         assert_eq!((kept.len() as u64 + found, found), (3, rejected), "{bytes_max}");
     }
-    // After one that does not fit nothing more is taken, though it would fit.
+    // After a span that does not fit, later spans are rejected even if they would fit.
     let mut spans = spans_of(1, 2, 80);
     spans[1].name.truncate(1);
     let limits = TraceLimits {
@@ -139,7 +139,7 @@ fn a_sub_batch_that_fits_the_largest_trace_skips_the_limit() {
 }
 
 #[test]
-fn what_was_left_out_for_a_full_trace_may_be_sent_again() {
+fn a_batch_with_rejected_spans_gets_a_different_hash() {
     let hash = |spans_max: u64| {
         let limits = TraceLimits {
             bytes_max: u64::MAX,
@@ -161,8 +161,8 @@ fn what_was_left_out_for_a_full_trace_may_be_sent_again() {
 
 /// The older whole-request API applies the same limits.
 #[test]
-#[expect(deprecated, reason = "it is kept for others")]
-fn a_whole_request_is_limited_likewise() {
+#[expect(deprecated, reason = "tests the deprecated public API")]
+fn scan_applies_the_same_trace_limits() {
     let limits = TraceLimits {
         bytes_max: 1 << 20,
         spans_max: 5,
@@ -182,8 +182,8 @@ fn a_whole_request_is_limited_likewise() {
 }
 
 #[test]
-fn a_full_trace_is_named_with_the_limit_that_it_reached() {
-    let told = |spans: Vec<Span>, limits: TraceLimits| {
+fn the_rejection_names_the_trace_and_its_limit() {
+    let message = |spans: Vec<Span>, limits: TraceLimits| {
         let (_, outcome) = limited(spans, &limits, TraceSize::default());
         outcome.partial_success(&IngestLimits::default()).unwrap().1
     };
@@ -193,7 +193,7 @@ fn a_full_trace_is_named_with_the_limit_that_it_reached() {
         spans_max: 5,
     };
     assert_eq!(
-        told(spans(), many),
+        message(spans(), many),
         "rejected 1 of 8 spans, first: trace 01010101010101010101010101010101 is too large, limit trace_spans_max 5"
     );
     let large = TraceLimits {
@@ -201,14 +201,14 @@ fn a_full_trace_is_named_with_the_limit_that_it_reached() {
         spans_max: 50_000,
     };
     assert_eq!(
-        told(spans(), large),
+        message(spans(), large),
         "rejected 1 of 8 spans, first: trace 01010101010101010101010101010101 is too large, limit trace_bytes_max 260"
     );
 }
 
-/// Prompts and stack traces of its first spans do not cost a trace its last ones.
+/// Long values (prompts, stack traces) in a trace's first spans must not cause its last spans to be rejected.
 #[test]
-fn a_trace_that_is_half_full_keeps_the_beginning_of_long_values() {
+fn long_values_are_truncated_once_a_trace_is_half_full() {
     let with_value = |id: u8, bytes: usize| Span {
         span_id: vec![id; 8],
         attributes: vec![pair("gen_ai.input.messages", text("x".repeat(bytes)))],

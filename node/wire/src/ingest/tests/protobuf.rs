@@ -3,11 +3,11 @@
 use super::*;
 
 #[test]
-fn a_resource_or_scope_in_pieces_is_one() {
-    let whole = synthetic::request(1, 1);
+fn a_resource_or_scope_in_pieces_is_merged() {
+    let original = synthetic::request(1, 1);
     let (resource, scope) = (
-        whole.resource_spans[0].resource.clone().unwrap(),
-        whole.resource_spans[0].scope_spans[0].scope.clone().unwrap(),
+        original.resource_spans[0].resource.clone().unwrap(),
+        original.resource_spans[0].scope_spans[0].scope.clone().unwrap(),
     );
     let (early, late) = resource.attributes.split_at(2);
     let piece = |attributes: &[KeyValue]| Resource {
@@ -58,7 +58,7 @@ fn a_resource_or_scope_in_pieces_is_one() {
     assert_eq!(Some(found.0), expected.resource);
     assert_eq!(Some(found.1), expected.scope_spans[0].scope);
 
-    // The limits see the whole.
+    // The limits apply to the merged message.
     let limits = IngestLimits {
         attributes_max: resource.attributes.len() - 1,
         oversize: Oversize::Reject,
@@ -69,7 +69,7 @@ fn a_resource_or_scope_in_pieces_is_one() {
 }
 
 #[test]
-fn a_cut_request_is_refused_unless_it_ends_between_messages() {
+fn a_truncated_request_is_refused_unless_it_ends_between_messages() {
     let body = synthetic::request(3, 12).encode_to_vec();
     for end in 0..body.len() {
         let ours = scan(&body[..end], &IngestLimits::default(), one_shard).is_ok();
@@ -85,7 +85,7 @@ fn a_cut_request_is_refused_unless_it_ends_between_messages() {
 /// A span, followed by fields that it has already or that belong elsewhere: the stored span must match prost's
 /// decoding.
 #[test]
-fn a_field_that_is_sent_again_is_checked_and_counts_as_protobuf_says() {
+fn a_duplicate_field_is_validated_and_merged_by_protobuf_rules() {
     let field = |number: u32, bytes: &[u8]| {
         let mut out = Vec::new();
         model::proto::write_bytes(&mut out, number, bytes);
@@ -133,31 +133,31 @@ fn a_field_that_is_sent_again_is_checked_and_counts_as_protobuf_says() {
             false,
         ),
     ];
-    for (what, more, good) in rows {
-        let bytes = [first.encode_to_vec(), more].concat();
+    for (case, suffix, is_valid) in rows {
+        let bytes = [first.encode_to_vec(), suffix].concat();
         let body = field(1, &field(2, &field(2, &bytes)));
-        let theirs = Span::decode(&bytes[..]);
-        assert_eq!(theirs.is_ok(), good, "{what}");
+        let reference = Span::decode(&bytes[..]);
+        assert_eq!(reference.is_ok(), is_valid, "{case}");
         match scan(&body, &IngestLimits::default(), one_shard) {
             Ok(scan) => {
                 // The accepted span also survives the span table.
                 let kept = stored(scan);
-                assert_eq!(kept, [theirs.expect(what)], "{what}");
+                assert_eq!(kept, [reference.expect(case)], "{case}");
                 let mut table = model::SpanTable::new();
                 let (resource, scope) = (table.intern_resource(None, b""), table.intern_scope(None, b""));
                 let row = table.append(resource, scope, &kept[0].encode_to_vec()).unwrap();
                 let mut out = Vec::new();
                 table.write_span(row, &mut out);
-                assert_eq!([Span::decode(&out[..]).unwrap()], kept[..], "{what}");
+                assert_eq!([Span::decode(&out[..]).unwrap()], kept[..], "{case}");
             }
-            Err(error) => assert!(!good, "{what}: {error}"),
+            Err(error) => assert!(!is_valid, "{case}: {error}"),
         }
     }
 }
 
-/// The last one counts; that the first was no text does no harm.
+/// The last occurrence wins, even if an earlier one was invalid UTF-8.
 #[test]
-fn a_text_that_was_bad_and_is_sent_again_is_the_good_one() {
+fn an_invalid_string_is_overridden_by_a_valid_duplicate() {
     let again = |number: u32| {
         let mut bytes = span().encode_to_vec();
         model::proto::write_bytes(&mut bytes, number, b"\xff");
@@ -181,7 +181,7 @@ fn a_text_that_was_bad_and_is_sent_again_is_the_good_one() {
 
 /// Repeated fields of resources and scopes: pieces are joined, and each must be a message.
 #[test]
-fn a_schema_url_or_resource_that_is_sent_again_is_checked() {
+fn a_duplicate_schema_url_or_resource_is_validated() {
     let field = |number: u32, bytes: &[u8]| {
         let mut out = Vec::new();
         model::proto::write_bytes(&mut out, number, bytes);
@@ -200,25 +200,28 @@ fn a_schema_url_or_resource_that_is_sent_again_is_checked() {
             [field(1, b""), field(1, b"\x0a\x02")].concat(),
         ),
     ];
-    for (what, more) in rows {
+    for (case, suffix) in rows {
         for body in [
-            field(1, &[&scope_spans[..], &more].concat()),
-            field(1, &field(2, &[&field(2, &span().encode_to_vec())[..], &more].concat())),
+            field(1, &[&scope_spans[..], &suffix].concat()),
+            field(
+                1,
+                &field(2, &[&field(2, &span().encode_to_vec())[..], &suffix].concat()),
+            ),
         ] {
-            let theirs = ExportTraceServiceRequest::decode(&body[..]);
+            let reference = ExportTraceServiceRequest::decode(&body[..]);
             let ours = scan(&body, &IngestLimits::default(), one_shard);
             assert_eq!(
                 ours.is_ok(),
-                theirs.is_ok(),
-                "{what}: {:?}, {:?}",
+                reference.is_ok(),
+                "{case}: {:?}, {:?}",
                 ours.err(),
-                theirs.err()
+                reference.err()
             );
         }
     }
 }
 
-/// A request that has every field once, and no long ones.
+/// A request that has every field once, with short values.
 fn every_field() -> ExportTraceServiceRequest {
     let mut values = vec![
         Value::StringValue("v".into()),
@@ -286,12 +289,12 @@ fn every_field() -> ExportTraceServiceRequest {
 /// prost reads every input that we accept, except text that we repair. We refuse input that prost reads only for legacy
 /// groups or deep nesting. prost always reads the stored form.
 fn agrees_with_prost(body: &[u8]) -> Result<(), TestCaseError> {
-    let theirs = ExportTraceServiceRequest::decode(body);
+    let reference = ExportTraceServiceRequest::decode(body);
     match scan(body, &IngestLimits::default(), one_shard) {
         Ok(scan) => {
-            match theirs {
-                Ok(theirs) => {
-                    let scopes = theirs.resource_spans.iter().flat_map(|r| &r.scope_spans);
+            match reference {
+                Ok(reference) => {
+                    let scopes = reference.resource_spans.iter().flat_map(|r| &r.scope_spans);
                     let count: usize = scopes.map(|s| s.spans.len()).sum();
                     prop_assert_eq!(scan.outcome().received, count as u64);
                 }
@@ -304,19 +307,19 @@ fn agrees_with_prost(body: &[u8]) -> Result<(), TestCaseError> {
             source: Malformed::Tag | Malformed::TooDeep,
             ..
         }) => {}
-        Err(error) => prop_assert!(theirs.is_err(), "{}", error),
+        Err(error) => prop_assert!(reference.is_err(), "{}", error),
     }
     Ok(())
 }
 
 #[test]
-fn agrees_with_prost_whatever_one_byte_is() {
-    let whole = every_field().encode_to_vec();
-    for place in 0..whole.len() {
-        let mut body = whole.clone();
+fn agrees_with_prost_on_every_single_byte_change() {
+    let original = every_field().encode_to_vec();
+    for offset in 0..original.len() {
+        let mut body = original.clone();
         for byte in 0..=255 {
-            body[place] = byte;
-            agrees_with_prost(&body).unwrap_or_else(|error| panic!("byte {place} is {byte}: {error}"));
+            body[offset] = byte;
+            agrees_with_prost(&body).unwrap_or_else(|error| panic!("byte {offset} is {byte}: {error}"));
         }
     }
 }
@@ -327,9 +330,9 @@ proptest! {
     #[test]
     fn agrees_with_prost_on_damaged_requests(seed in 0u64..50, damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6)) {
         let mut body = synthetic::request(seed, 6).encode_to_vec();
-        for (place, byte) in &damage {
-            let place = place.index(body.len());
-            body[place] = *byte;
+        for (offset, byte) in &damage {
+            let offset = offset.index(body.len());
+            body[offset] = *byte;
         }
         agrees_with_prost(&body)?;
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn every_span_of_a_real_request_is_stored_as_it_came() {
+fn every_span_of_a_realistic_request_is_stored_unchanged() {
     let sent = synthetic::request(1, 3000);
     let body = sent.encode_to_vec();
     let tenant = TenantId::single();
@@ -96,7 +96,7 @@ fn equal_resources_are_kept_once_and_absent_is_not_empty() {
 }
 
 #[test]
-fn bad_ids_reject_their_span_alone() {
+fn an_invalid_id_rejects_only_its_span() {
     let with = |trace_id: &[u8], span_id: &[u8]| Span {
         trace_id: trace_id.to_vec(),
         span_id: span_id.to_vec(),
@@ -132,7 +132,7 @@ fn bad_ids_reject_their_span_alone() {
 }
 
 #[test]
-fn odd_times_are_kept_and_only_old_spans_are_rejected() {
+fn unusual_times_are_kept_and_only_old_spans_are_rejected() {
     let limits = IngestLimits {
         oldest_unix_nanos: 1000,
         ..IngestLimits::default()
@@ -174,7 +174,7 @@ fn odd_times_are_kept_and_only_old_spans_are_rejected() {
 }
 
 #[test]
-fn a_large_request_is_cut_into_the_same_parts_by_every_retry() {
+fn a_large_request_is_split_into_the_same_parts_on_every_retry() {
     let body = synthetic::request(5, 20_000).encode_to_vec();
     assert!(body.len() > 2 * PART_BYTES);
     let hash = BatchHash::of_request(&TenantId::single(), &body);
@@ -187,7 +187,7 @@ fn a_large_request_is_cut_into_the_same_parts_by_every_retry() {
     assert_eq!(first.len(), body.len().div_ceil(PART_BYTES));
     assert_eq!(first[0].header().hash, hash);
     let mut hashes: Vec<_> = first.iter().map(|part| part.header().hash).collect();
-    // The retry comes later: meanwhile some spans have become too old. The parts keep their names and their borders.
+    // By the time of the retry some spans are too old. The parts keep their hashes and boundaries.
     let retry = parts(&IngestLimits {
         oldest_unix_nanos: 1_700_000_000_000_000_000 + 20_000_000_000,
         ..IngestLimits::default()
@@ -214,10 +214,10 @@ fn a_large_request_is_cut_into_the_same_parts_by_every_retry() {
     assert_eq!(hashes.len(), first.len());
 }
 
-/// A span's resource and scope are known only after it was read: rejecting it then leaves its neighbours of the same
-/// trace alone.
+/// A span's resource and scope are known only after the span was read. Rejecting it then must not affect adjacent spans
+/// of the same trace.
 #[test]
-fn spans_of_a_rejected_resource_or_scope_go_without_their_neighbours() {
+fn a_rejected_resource_or_scope_rejects_only_its_own_spans() {
     let long = || vec![pair("a key that is too long", text("v"))];
     let numbered = |n: u8| Span {
         span_id: vec![n; 8],
@@ -258,7 +258,7 @@ fn spans_of_a_rejected_resource_or_scope_go_without_their_neighbours() {
         ],
     }
     .encode_to_vec();
-    let scan = scan(&body, &small(Oversize::Reject), one_shard).unwrap();
+    let scan = scan(&body, &small_limits(Oversize::Reject), one_shard).unwrap();
     assert_eq!(
         (scan.outcome().received, scan.outcome().rejected(), scan.span_count()),
         (10, 6, 4)

@@ -1,50 +1,50 @@
-//! Text that is not UTF-8, in every string field: it is repaired, and nothing else of the request is touched or lost.
+//! Tests that invalid UTF-8 is repaired in every string field, and that the rest of the request is unchanged.
 
 use opentelemetry_proto::tonic::common::v1::EntityRef;
 
 use super::*;
 
 /// A request with `marked` in one field, beside a valid span.
-type Place = fn(marked: &str) -> ExportTraceServiceRequest;
+type StringField = fn(marked: &str) -> ExportTraceServiceRequest;
 
-fn beside_others(marked: Span) -> ExportTraceServiceRequest {
-    let innocent = |id: u8| Span {
+fn between_valid_spans(marked: Span) -> ExportTraceServiceRequest {
+    let valid_span = |id: u8| Span {
         span_id: vec![id; 8],
         name: "innocent".into(),
         attributes: vec![pair("k", text("värde"))],
         ..span()
     };
-    request(vec![innocent(7), marked, innocent(9)])
+    request(vec![valid_span(7), marked, valid_span(9)])
 }
 
 fn of_resource(resource: Resource) -> ExportTraceServiceRequest {
-    let mut request = beside_others(span());
+    let mut request = between_valid_spans(span());
     request.resource_spans[0].resource = Some(resource);
     request
 }
 
 fn of_scope(scope: InstrumentationScope) -> ExportTraceServiceRequest {
-    let mut request = beside_others(span());
+    let mut request = between_valid_spans(span());
     request.resource_spans[0].scope_spans[0].scope = Some(scope);
     request
 }
 
 fn of_attribute(attribute: KeyValue) -> ExportTraceServiceRequest {
-    beside_others(Span {
+    between_valid_spans(Span {
         attributes: vec![pair("before", text("b")), attribute, pair("after", text("a"))],
         ..span()
     })
 }
 
 fn of_event(event: Event) -> ExportTraceServiceRequest {
-    beside_others(Span {
+    between_valid_spans(Span {
         events: vec![Event::default(), event],
         ..span()
     })
 }
 
 fn of_link(link: Link) -> ExportTraceServiceRequest {
-    beside_others(Span {
+    between_valid_spans(Span {
         links: vec![link, Link::default()],
         ..span()
     })
@@ -70,21 +70,21 @@ fn map(key: &str, value: Value) -> Value {
     })
 }
 
-const PLACES: [(&str, Place); 26] = [
+const STRING_FIELDS: [(&str, StringField); 26] = [
     ("span name", |marked| {
-        beside_others(Span {
+        between_valid_spans(Span {
             name: marked.into(),
             ..span()
         })
     }),
     ("span trace state", |marked| {
-        beside_others(Span {
+        between_valid_spans(Span {
             trace_state: marked.into(),
             ..span()
         })
     }),
     ("status message", |marked| {
-        beside_others(Span {
+        between_valid_spans(Span {
             status: Some(Status {
                 message: marked.into(),
                 code: 2,
@@ -195,24 +195,24 @@ const PLACES: [(&str, Place); 26] = [
         })
     }),
     ("schema url of the resource", |marked| {
-        let mut request = beside_others(span());
+        let mut request = between_valid_spans(span());
         request.resource_spans[0].schema_url = marked.into();
         request
     }),
     ("schema url of the scope", |marked| {
-        let mut request = beside_others(span());
+        let mut request = between_valid_spans(span());
         request.resource_spans[0].scope_spans[0].schema_url = marked.into();
         request
     }),
 ];
 
-/// Where the bytes of [`body_with`] begin.
+/// Marks the position at which [`body_with`] inserts its bytes.
 const MARK: &str = "MARK";
 
-/// The request's bytes with [`MARK`] and `bytes` at this place.
-fn body_with(place: Place, bytes: &[u8]) -> Vec<u8> {
+/// The request's bytes with [`MARK`] and `bytes` in the given field.
+fn body_with(field: StringField, bytes: &[u8]) -> Vec<u8> {
     let marked = format!("{MARK}{}", "x".repeat(bytes.len()));
-    let mut body = place(&marked).encode_to_vec();
+    let mut body = field(&marked).encode_to_vec();
     let at = body
         .windows(marked.len())
         .position(|window| window == marked.as_bytes());
@@ -224,7 +224,7 @@ fn body_with(place: Place, bytes: &[u8]) -> Vec<u8> {
 /// Everything that is stored of a request: each span with its resource, its scope and their schema urls.
 type Stored = (Option<Resource>, String, Option<InstrumentationScope>, String, Span);
 
-fn everything(scan: Scan<'_>) -> Vec<Stored> {
+fn stored_contents(scan: Scan<'_>) -> Vec<Stored> {
     let mut found = Vec::new();
     for routed in scan.into_sub_batches(&TenantId::single(), BatchHash(7)) {
         let contents = routed.sub_batch.contents().unwrap();
@@ -247,40 +247,40 @@ fn everything(scan: Scan<'_>) -> Vec<Stored> {
 }
 
 #[test]
-fn text_that_is_not_utf8_is_mended_wherever_it_is() {
-    // Latin-1, half an emoji as some write it, a character that ends too early.
+fn invalid_utf8_is_repaired_in_every_string_field() {
+    // Latin-1, a byte that never occurs in UTF-8, and a truncated character.
     for (bytes, repaired) in [
         (&b"/caf\xe9/menu"[..], "/caf\u{fffd}/menu"),
         (b"thank you\xff!", "thank you\u{fffd}!"),
         (b"thank you!\xe2\x82", "thank you!\u{fffd}"),
     ] {
-        for (what, place) in PLACES {
+        for (case, field) in STRING_FIELDS {
             for oversize in [Oversize::Truncate, Oversize::Reject] {
                 let limits = IngestLimits {
                     oversize,
                     ..IngestLimits::default()
                 };
-                let body = body_with(place, bytes);
-                assert!(ExportTraceServiceRequest::decode(&body[..]).is_err(), "{what}");
+                let body = body_with(field, bytes);
+                assert!(ExportTraceServiceRequest::decode(&body[..]).is_err(), "{case}");
                 let found = scan(&body, &limits, one_shard).unwrap();
-                assert_eq!(found.outcome().repaired.texts, 1, "{what}");
+                assert_eq!(found.outcome().repaired.texts, 1, "{case}");
                 assert_eq!(
                     found.outcome().partial_success(&limits),
                     Some((0, "replaced invalid UTF-8 by U+FFFD in 1 text".to_owned()))
                 );
-                let expected = place(&format!("{MARK}{repaired}")).encode_to_vec();
+                let expected = field(&format!("{MARK}{repaired}")).encode_to_vec();
                 let expected = scan(&expected, &limits, one_shard).unwrap();
-                assert_eq!(expected.outcome().partial_success(&limits), None, "{what}");
-                assert_eq!(everything(found), everything(expected), "{what}");
+                assert_eq!(expected.outcome().partial_success(&limits), None, "{case}");
+                assert_eq!(stored_contents(found), stored_contents(expected), "{case}");
             }
         }
     }
 }
 
-/// A request whose bytes are bad is the same batch when it is sent again.
+/// A retry of a request with invalid UTF-8 yields the same batch.
 #[test]
-fn a_mended_request_is_recognised_when_it_is_sent_again() {
-    let body = body_with(PLACES[4].1, b"caf\xe9");
+fn a_retry_of_a_repaired_request_is_the_same_batch() {
+    let body = body_with(STRING_FIELDS[4].1, b"caf\xe9");
     let hashes = || {
         let found = scan(&body, &IngestLimits::default(), one_shard).unwrap();
         let hash = BatchHash::of_request(&TenantId::single(), &body);
@@ -291,19 +291,19 @@ fn a_mended_request_is_recognised_when_it_is_sent_again() {
     assert_eq!(hashes(), hashes());
 }
 
-/// A text of nothing but bad bytes becomes three times as long, which must not make its span too large.
+/// A string of only invalid bytes becomes three times as long, which must not make its span too large.
 #[test]
-fn no_span_is_lost_for_being_mended() {
+fn a_repair_never_makes_a_span_too_large() {
     let limits = IngestLimits {
         span_bytes_max: 1000,
         value_bytes_max: 5000,
         ..IngestLimits::default()
     };
-    for (what, place) in PLACES {
-        let body = body_with(place, &[0xff; 600]);
+    for (case, field) in STRING_FIELDS {
+        let body = body_with(field, &[0xff; 600]);
         let found = scan(&body, &limits, one_shard).unwrap();
-        assert_eq!((found.span_count(), found.outcome().rejected()), (3, 0), "{what}");
-        assert_eq!(everything(found).len(), 3, "{what}");
+        assert_eq!((found.span_count(), found.outcome().rejected()), (3, 0), "{case}");
+        assert_eq!(stored_contents(found).len(), 3, "{case}");
     }
 }
 
@@ -312,22 +312,22 @@ proptest! {
 
     /// With any bytes in a text, every span is stored and valid text is unchanged.
     #[test]
-    fn any_bytes_in_a_text_cost_nothing_else(
-        place in 0..PLACES.len(),
+    fn arbitrary_bytes_in_a_string_affect_only_that_string(
+        field in 0..STRING_FIELDS.len(),
         bytes in prop_oneof![
             prop::collection::vec(any::<u8>(), 1..40),
             prop::collection::vec(prop_oneof![Just(0xe2u8), Just(0x82), Just(0xac), Just(0xf0), Just(0xed), Just(0xa0), Just(b'a')], 1..12),
         ],
     ) {
-        let place = PLACES[place].1;
-        let body = body_with(place, &bytes);
+        let field = STRING_FIELDS[field].1;
+        let body = body_with(field, &bytes);
         let limits = IngestLimits::default();
         let found = scan(&body, &limits, one_shard).unwrap();
         let is_bad = std::str::from_utf8(&bytes).is_err();
         prop_assert_eq!(found.outcome().repaired.texts, u64::from(is_bad));
         prop_assert_eq!(found.span_count(), 3);
-        let expected = place(&format!("{MARK}{}", String::from_utf8_lossy(&bytes))).encode_to_vec();
+        let expected = field(&format!("{MARK}{}", String::from_utf8_lossy(&bytes))).encode_to_vec();
         let expected = scan(&expected, &limits, one_shard).unwrap();
-        prop_assert_eq!(everything(found), everything(expected));
+        prop_assert_eq!(stored_contents(found), stored_contents(expected));
     }
 }

@@ -1,4 +1,4 @@
-//! Spans without a start are given one by which a search finds them.
+//! Tests of the start time that is assigned to spans without one.
 
 use super::*;
 
@@ -8,7 +8,7 @@ const RECEIVED: u64 = 1_700_000_000_000_000_000;
 type Times = (u8, u64, u64);
 
 /// The stored times of these spans, and the outcome.
-fn placed(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outcome) {
+fn stored_times(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outcome) {
     let spans = spans.iter().zip(1..).map(|((trace, start, end), id)| Span {
         trace_id: vec![*trace; 16],
         span_id: vec![id; 8],
@@ -40,38 +40,38 @@ fn placed(spans: &[Times], received_unix_nanos: u64) -> (Vec<Times>, Outcome) {
 }
 
 #[test]
-fn spans_without_a_start_are_given_one() {
+fn spans_without_a_start_time_are_assigned_one() {
     let (now, early, late) = (RECEIVED, RECEIVED - 2_000, RECEIVED - 1_000);
     let cases: [(&[Times], &[Times], u64); 5] = [
         (&[(1, early, late)], &[(1, early, late)], 0),
         // Only an end.
         (&[(1, 0, late)], &[(1, late, late)], 1),
-        // Neither: the earliest start of the trace in the request, wherever it stands.
+        // Neither: the earliest start of the trace in the request, at any position.
         (
             &[(1, 0, 0), (2, 7, 8), (1, late, now), (1, early, now)],
             &[(1, early, early), (1, late, now), (1, early, now), (2, 7, 8)],
             1,
         ),
         (&[(1, 0, 0), (1, 0, late)], &[(1, late, late), (1, late, late)], 2),
-        // Nothing else of the trace has a time.
+        // No other span of the trace has a time.
         (&[(1, 0, 0), (2, early, late)], &[(1, now, now), (2, early, late)], 1),
     ];
     for (sent, expected, count) in cases {
-        let (kept, outcome) = placed(sent, now);
+        let (kept, outcome) = stored_times(sent, now);
         assert_eq!(
             (kept.as_slice(), outcome.repaired.starts),
             (expected, count),
             "{sent:?}"
         );
     }
-    let (_, outcome) = placed(&[(1, 0, 0)], now);
+    let (_, outcome) = stored_times(&[(1, 0, 0)], now);
     assert_eq!(
         outcome.partial_success(&IngestLimits::default()),
         Some((
             0,
-            "gave 1 span without a start time one: the end, else the start of the trace, else now".into()
+            "set the missing start time of 1 span to the end, else the start of the trace, else now".into()
         ))
     );
     // The time of receipt is unknown.
-    assert_eq!(placed(&[(1, 0, 0)], 0).0, [(1, 0, 0)]);
+    assert_eq!(stored_times(&[(1, 0, 0)], 0).0, [(1, 0, 0)]);
 }

@@ -1,16 +1,16 @@
-//! Input that is nearly OTLP/JSON: the spans read from it, and the warnings.
+//! Tests of the tolerant parser on input that is nearly OTLP/JSON: the spans read, and the warnings.
 
 use super::*;
 use crate::ingest::scan;
 
 const SPAN: &str = r#"{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"b7ad6b7169203331","name":"x"}"#;
 
-fn with(spans: &str) -> String {
+fn request_with(spans: &str) -> String {
     format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{spans}]}}]}}]}}"#)
 }
 
 /// The number of spans read, and the warning for the sender.
-fn read_as(text: &[u8]) -> (usize, String) {
+fn spans_and_warning(text: &[u8]) -> (usize, String) {
     let request = export(text).unwrap();
     let decoded = ExportTraceServiceRequest::decode(&request.message[..]).unwrap();
     let scopes = decoded.resource_spans.iter().flat_map(|r| &r.scope_spans);
@@ -19,17 +19,22 @@ fn read_as(text: &[u8]) -> (usize, String) {
 
 #[test]
 fn a_valid_request_has_no_warning() {
-    for text in ["{}", &with(""), &with(SPAN), &with(&format!("{SPAN},{SPAN}"))] {
-        assert_eq!(read_as(text.as_bytes()).1, "", "{text}");
+    for text in [
+        "{}",
+        &request_with(""),
+        &request_with(SPAN),
+        &request_with(&format!("{SPAN},{SPAN}")),
+    ] {
+        assert_eq!(spans_and_warning(text.as_bytes()).1, "", "{text}");
     }
-    // A newer sender may know more than we do.
-    let newer = with(SPAN).replace(r#""name""#, r#""novelty":{"a":[1]},"name""#);
-    assert_eq!(read_as(newer.as_bytes()), (1, String::new()));
+    // A newer sender may add unknown fields.
+    let newer = request_with(SPAN).replace(r#""name""#, r#""novelty":{"a":[1]},"name""#);
+    assert_eq!(spans_and_warning(newer.as_bytes()), (1, String::new()));
 }
 
 #[test]
-fn files_as_windows_writes_them_are_read() {
-    let text = with(&SPAN.replace("\"x\"", "\"grüße 😀\""));
+fn utf16_and_byte_order_marks_are_accepted() {
+    let text = request_with(&SPAN.replace("\"x\"", "\"grüße 😀\""));
     let utf16 = |order: fn(u16) -> [u8; 2], mark: &[u8]| {
         let units = text.encode_utf16().flat_map(order);
         mark.iter().copied().chain(units).collect::<Vec<u8>>()
@@ -56,7 +61,7 @@ fn files_as_windows_writes_them_are_read() {
 }
 
 #[test]
-fn json_of_another_shape_is_named() {
+fn the_warning_names_a_foreign_json_format() {
     let expected = r#"expected OTLP/JSON: {"resourceSpans":[{"scopeSpans":[{"spans":[…]}]}]}"#;
     let cases = [
         (
@@ -85,13 +90,17 @@ fn json_of_another_shape_is_named() {
             "nothing was stored: a list is not understood, as Zipkin's JSON is one; ",
         ),
     ];
-    for (text, told) in cases {
-        assert_eq!(read_as(text.as_bytes()), (0, format!("{told}{expected}")), "{text}");
+    for (text, warning) in cases {
+        assert_eq!(
+            spans_and_warning(text.as_bytes()),
+            (0, format!("{warning}{expected}")),
+            "{text}"
+        );
     }
-    // A misspelt field of a span, which is there all the same.
-    let (spans, told) = read_as(with(&SPAN.replace("spanId", "span_id")).as_bytes());
+    // A span with a misspelt field is still read.
+    let (spans, warning) = spans_and_warning(request_with(&SPAN.replace("spanId", "span_id")).as_bytes());
     assert_eq!(
-        (spans, told.as_str()),
+        (spans, warning.as_str()),
         (1, r#"field "span_id" is not understood, it is spelt "spanId""#)
     );
     // Invalid JSON is refused, regardless of how it begins.
@@ -102,10 +111,10 @@ fn json_of_another_shape_is_named() {
 
 #[test]
 fn a_file_of_the_collector_is_read_line_by_line() {
-    let line = with(SPAN);
-    let (spans, told) = read_as(format!("{line}\n{line}\r\n\n{line}\n").as_bytes());
+    let line = request_with(SPAN);
+    let (spans, warning) = spans_and_warning(format!("{line}\n{line}\r\n\n{line}\n").as_bytes());
     assert_eq!(
-        (spans, told.as_str()),
+        (spans, warning.as_str()),
         (3, "the body has 3 JSON documents where OTLP has one; all were read")
     );
     for text in [format!("{line}{line}"), format!("{line} {line}"), format!("{line}\nx")] {
@@ -113,11 +122,11 @@ fn a_file_of_the_collector_is_read_line_by_line() {
     }
 }
 
-/// As protobuf says of a `oneof`, and as the Collector reads it.
+/// This follows protobuf's rule for a `oneof`, and matches the Collector.
 #[test]
-fn the_last_member_of_a_value_counts() {
+fn the_last_member_of_a_oneof_wins() {
     let value = |members: &str| {
-        with(&SPAN.replace(
+        request_with(&SPAN.replace(
             r#""name""#,
             &format!(r#""attributes":[{{"key":"k","value":{members}}}],"name""#),
         ))
@@ -142,9 +151,9 @@ fn the_last_member_of_a_value_counts() {
 
 /// Lone surrogates and invalid UTF-8 reach ingest, which repairs and counts them; nothing else is lost.
 #[test]
-fn broken_text_is_mended_later() {
+fn invalid_text_is_repaired_by_ingest() {
     let name = |name: &[u8]| {
-        let text = with(&SPAN.replace("\"x\"", "\"@\""));
+        let text = request_with(&SPAN.replace("\"x\"", "\"@\""));
         let at = text.find('@').unwrap();
         let body = [&text.as_bytes()[..at], name, &text.as_bytes()[at + 1..]].concat();
         let message = export_request(&body).unwrap();
