@@ -1,10 +1,11 @@
-//! The cost of a span in each encoding, beside OTLP: `cargo bench -p vivace-compat`.
+//! Benchmark of the ingest cost per span in each encoding, compared with OTLP: `cargo bench -p vivace-compat`.
 //!
-//! All rows carry the same spans and end with the same log entry. "To entry" is all that a node computes between a request's
-//! body and the WAL: conversion, hash, check, framing and compression. Each figure is the best of several interleaved runs.
+//! All rows carry the same spans and end with the same log entry. "To entry" is all the work of a node between a
+//! request's body and the WAL: conversion, hash, check, framing and compression. Each figure is the best of several
+//! interleaved runs.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a benchmark may stop at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark may panic on any error")]
 
 mod senders;
 

@@ -141,7 +141,7 @@ pub(crate) enum Thrift<'a> {
     I32(i32),
     I64(u64),
     Text(&'a str),
-    /// Of structs.
+    /// A list of structs.
     List(Vec<Self>),
     Struct(Vec<(u8, Self)>),
 }

@@ -1,4 +1,4 @@
-//! Calls between services, counted from the stored spans when they are asked for.
+//! The service dependency graph: calls between services, counted from the stored spans at query time.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::plan::{Counts, Plan};
 
-/// Calls from one service to another, in the JSON of both systems.
+/// Calls from one service to another, in the JSON format of both Jaeger and Zipkin.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Dependency {
@@ -38,7 +38,7 @@ pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) 
 
 /// Zipkin also counts errors, and calls to services that send no spans, such as databases.
 pub(crate) fn zipkin(window: TimeRange) -> Plan {
-    let unanswered = |peer: &str, condition: &str| {
+    let leaf_calls = |peer: &str, condition: &str| {
         format!(
             "{{ {peer} != nil{condition} && (kind = client || kind = producer) && span:childCount = 0 && {SERVICE} != nil }} \
              | count_over_time() by ({SERVICE}, {peer}, status)"
@@ -47,8 +47,8 @@ pub(crate) fn zipkin(window: TimeRange) -> Plan {
     Plan::Counts {
         queries: vec![
             between_services(", status, parent.span:status, parent.span:kind"),
-            unanswered("span.peer.service", ""),
-            unanswered("span.service.peer.name", " && span.peer.service = nil"),
+            leaf_calls("span.peer.service", ""),
+            leaf_calls("span.service.peer.name", " && span.peer.service = nil"),
         ],
         window,
         encode: Box::new(|counts| Ok(serde_json::to_vec(&sum(&counts, str::to_lowercase))?)),

@@ -9,7 +9,7 @@ use crate::{Converter, jaeger, xray, zipkin};
 const BYTES_MAX: usize = 1 << 20;
 const NOW: u64 = 1_700_000_000_000_000_000;
 
-/// The output of a converter is deterministic, within its bound, and a request that ingest reads.
+/// Checks that a converter's output is deterministic, within its size limit, and accepted by ingest.
 fn check(convert: Converter, bytes: &[u8]) {
     let converted = convert(bytes, BYTES_MAX);
     assert_eq!(converted, convert(bytes, BYTES_MAX));
@@ -57,7 +57,7 @@ pub fn jaeger_strategies(bytes: &[u8]) {
     }
 }
 
-/// A path, `?`, and a query string, a gRPC message or a body.
+/// The input is a path, then `?`, then a query string, a gRPC message or a body.
 pub fn compat_queries(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let body = bytes.splitn(2, |byte| *byte == b'?').nth(1).unwrap_or_default();
@@ -76,7 +76,7 @@ pub fn compat_queries(bytes: &[u8]) {
     }
 }
 
-/// The request of a URL without percent escapes.
+/// Builds a request from a URL that has no percent escapes.
 pub fn request(url: &str) -> Request {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let pairs = query.split('&').filter_map(|pair| pair.split_once('='));

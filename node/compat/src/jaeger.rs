@@ -40,7 +40,7 @@ pub struct Process<'a> {
 pub struct Span<'a> {
     pub trace_id: TraceId,
     pub span_id: SpanId,
-    /// Zero: the parent is among the references, if there is one.
+    /// If zero, the parent (if any) is taken from the references.
     pub parent_span_id: SpanId,
     pub operation_name: &'a [u8],
     pub references: Vec<Reference>,
@@ -117,18 +117,25 @@ impl<'a> Span<'a> {
 
     /// A `FOLLOWS_FROM` reference to the parent also stays a link, since OTLP's parent has no type.
     fn map_references(&self, span: &mut otlp::Span<'a>) {
-        let references = self.references.iter().filter(|other| !other.span_id.is_zero());
-        let in_trace = references.clone().filter(|other| other.trace_id == self.trace_id);
-        span.parent_span_id = match in_trace.min_by_key(|other| other.follows_from) {
+        let references = self.references.iter().filter(|reference| !reference.span_id.is_zero());
+        let in_trace = references
+            .clone()
+            .filter(|reference| reference.trace_id == self.trace_id);
+        span.parent_span_id = match in_trace.min_by_key(|reference| reference.follows_from) {
             Some(first) if self.parent_span_id.is_zero() => first.span_id,
             _ => self.parent_span_id,
         };
-        for other in references {
-            if other.follows_from || (other.trace_id, other.span_id) != (self.trace_id, span.parent_span_id) {
-                let kind = if other.follows_from { "follows_from" } else { "child_of" };
+        for reference in references {
+            if reference.follows_from || (reference.trace_id, reference.span_id) != (self.trace_id, span.parent_span_id)
+            {
+                let kind = if reference.follows_from {
+                    "follows_from"
+                } else {
+                    "child_of"
+                };
                 span.link(
-                    other.trace_id,
-                    other.span_id,
+                    reference.trace_id,
+                    reference.span_id,
                     b"",
                     [(REF_TYPE.as_bytes(), Value::Text(kind.as_bytes()))],
                 );
@@ -139,7 +146,7 @@ impl<'a> Span<'a> {
     fn map_tags(&self, span: &mut otlp::Span<'a>) {
         let mut has_error_tag = false;
         for &(key, value) in &self.tags {
-            match (key == b"error").then(|| truth(value)).flatten() {
+            match (key == b"error").then(|| as_bool(value)).flatten() {
                 Some(true) => span.status = Status::Error,
                 Some(false) => has_error_tag = true,
                 None => span.tag(key, value),
@@ -168,7 +175,7 @@ fn find<'a>(tags: &[Attribute<'a>], wanted: &[u8]) -> Option<Value<'a>> {
     tags.iter().find(|(key, _)| *key == wanted).map(|(_, value)| *value)
 }
 
-fn truth(value: Value<'_>) -> Option<bool> {
+fn as_bool(value: Value<'_>) -> Option<bool> {
     match value {
         Value::Bool(flag) => Some(flag),
         Value::Text(text) if text.eq_ignore_ascii_case(b"true") => Some(true),
@@ -180,7 +187,7 @@ fn truth(value: Value<'_>) -> Option<bool> {
 /// The state that both decoders keep while they read a batch.
 struct Batch {
     builder: RequestBuilder,
-    /// Of the span or process that is being read.
+    /// The list items of the span or process that is being read.
     items: ItemCount,
 }
 

@@ -1,8 +1,8 @@
-//! The protocols of other tracing systems, as pure functions.
+//! The Zipkin, Jaeger and AWS X-Ray protocols, as pure functions.
 //!
 //! ```text
 //! spans:    request body ─► Converter ─► OTLP bytes ─► ingest, as if OTLP had been sent
-//! queries:  request ─► plan::Plan (TraceQL and an encoder) ─► the server runs it ─► answer in the caller's format
+//! queries:  request ─► plan::Plan (TraceQL and an encoder) ─► the server runs it ─► response in the caller's format
 //! ```
 //!
 //! Invariants:
@@ -29,7 +29,8 @@ pub mod zipkin;
 
 use model::proto::Malformed;
 
-/// Tags, logs, log fields, references or annotations of one span. An item of one byte decodes to about a hundred.
+/// Maximum number of tags, logs, log fields, references or annotations of one span. An item of one byte decodes to
+/// about a hundred bytes.
 pub const ITEMS_MAX: usize = 65_536;
 
 /// Converts a request body to at most the given number of OTLP bytes.
@@ -42,7 +43,7 @@ pub struct Converted {
     pub request: Vec<u8>,
     /// Parts of spans that were left out, by metric label.
     pub cut: Vec<(&'static str, u64)>,
-    /// Spans that the protocol does not mean to be stored, by metric label.
+    /// Spans that were skipped as incomplete or invalid, by metric label.
     pub skipped: Vec<(&'static str, u64)>,
 }
 

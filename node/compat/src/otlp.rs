@@ -166,7 +166,8 @@ pub(crate) fn status_of(text: &[u8]) -> Option<Status> {
     statuses.find(|status| text.eq_ignore_ascii_case(status.word().as_bytes()))
 }
 
-/// 16 bytes, or 8 with zeros in front. Any other length gives the zero id, whose span ingest rejects.
+/// Accepts 16 bytes, or 8 bytes that are padded with leading zeros. Any other length yields the zero id, whose span
+/// ingest rejects.
 pub(crate) fn trace_id_of(bytes: &[u8]) -> TraceId {
     let mut id = TraceId::default();
     if matches!(bytes.len(), 8 | 16) {
@@ -175,7 +176,7 @@ pub(crate) fn trace_id_of(bytes: &[u8]) -> TraceId {
     id
 }
 
-/// Any length but 8 gives the zero id.
+/// Any length but 8 yields the zero id.
 pub(crate) fn span_id_of(bytes: &[u8]) -> SpanId {
     SpanId(bytes.try_into().unwrap_or_default())
 }
@@ -194,7 +195,7 @@ pub struct RequestBuilder {
     scratch: Vec<u8>,
 }
 
-/// Members by the encoded resource or scope that they belong to.
+/// Values grouped by their encoded resource or scope.
 #[derive(Debug, Default)]
 struct Groups<T> {
     groups: Vec<(Vec<u8>, T)>,
@@ -228,7 +229,7 @@ impl RequestBuilder {
         }
     }
 
-    /// Equal attributes give the same id. A resource without spans is not written.
+    /// Interns a resource: equal attributes yield the same id. A resource without spans is not written.
     pub fn resource<'a>(&mut self, attributes: impl IntoIterator<Item = Attribute<'a>>) -> Result<ResourceId> {
         self.scratch.clear();
         write_attributes(&mut self.scratch, 1, attributes);

@@ -1,7 +1,7 @@
-//! A request to Zipkin's or Jaeger's query API, and the [`Plan`] that answers it.
+//! A request to Zipkin's or Jaeger's query API, and the [`Plan`] that serves it.
 //!
 //! A plan names the TraceQL queries to run and carries the function that encodes their results, so each route is defined in one
-//! place and the server has one executor for all of them. Tenants, limits and deadlines are the executor's.
+//! place and the server has one executor for all of them. Tenants, limits and deadlines are handled by the executor.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ pub(crate) const MICROSECOND: u64 = 1_000;
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 pub(crate) const HOUR: u64 = 3_600_000 * MILLISECOND;
 
-/// Turns results into the body of the answer; for gRPC into its length-prefixed messages.
+/// Turns results into the response body; for gRPC into its length-prefixed messages.
 pub type Encoder<T> = Box<dyn FnOnce(T) -> Result<Vec<u8>> + Send>;
 
 /// Encodes one trace from OTLP bytes. An encoder whose output can be many times its input stops at the given size.
@@ -28,7 +28,7 @@ pub type TraceEncoder = fn(&[u8], usize) -> Result<Vec<u8>>;
 pub type Counts = BTreeMap<Vec<String>, u64>;
 
 pub enum Plan {
-    /// An answer that needs no query.
+    /// A response that needs no query.
     Ready(Vec<u8>),
     /// The values of each field among the spans that match its TraceQL filter, over the whole retention.
     Values {
@@ -53,7 +53,7 @@ pub enum Plan {
         search: Search,
         encode: Encoder<Vec<(TraceId, TimeRange)>>,
     },
-    /// Whole traces, encoded one by one and then joined.
+    /// Complete traces, encoded one by one and then joined.
     Traces {
         selection: Selection,
         each: TraceEncoder,
@@ -117,7 +117,7 @@ pub struct Found {
     /// Encoded, in the order of the selection.
     pub traces: Vec<Vec<u8>>,
     pub absent: Vec<TraceId>,
-    /// Reasons why the answer is incomplete.
+    /// Reasons why the result is incomplete.
     pub warnings: Vec<String>,
 }
 
@@ -142,7 +142,7 @@ impl Found {
     }
 }
 
-/// An HTTP request with its percent escapes undone.
+/// An HTTP request after percent-decoding.
 #[derive(Debug, Clone, Default)]
 pub struct Request {
     /// The path's segments, without empty ones.
@@ -184,7 +184,7 @@ impl Request {
         self.parse_with(name, |text| text.parse().ok())
     }
 
-    /// A whole number of a unit, in nanoseconds.
+    /// An integer parameter in multiples of `unit`, converted to nanoseconds.
     pub(crate) fn nanos(&self, name: &str, unit: u64) -> Result<Option<u64>> {
         Ok(self.parse(name)?.map(|count: u64| count.saturating_mul(unit)))
     }
@@ -194,14 +194,14 @@ impl Request {
         self.parse_with(name, |text| query::value::parse_duration(text)?.try_into().ok())
     }
 
-    /// `endTs` and `lookback` in milliseconds, as both systems have them.
+    /// `endTs` and `lookback` in milliseconds, as in both Jaeger and Zipkin.
     pub(crate) fn lookback(&self, default_nanos: u64) -> Result<TimeRange> {
         let end = self.nanos("endTs", MILLISECOND)?.unwrap_or(self.now_unix_nanos);
         window(None, end, self.nanos("lookback", MILLISECOND)?.unwrap_or(default_nanos))
     }
 }
 
-/// From `start`, or else from `lookback_nanos` before the end.
+/// A time range that begins at `start`, or else `lookback_nanos` before the end.
 pub(crate) fn window(start: Option<u64>, end_unix_nanos: u64, lookback_nanos: u64) -> Result<TimeRange> {
     let start_unix_nanos = start.unwrap_or(end_unix_nanos.saturating_sub(lookback_nanos));
     if start_unix_nanos > end_unix_nanos {
@@ -230,7 +230,7 @@ pub(crate) fn invalid(name: &str) -> Error {
     Error::Malformed(format!("parameter '{name}' has an invalid value"))
 }
 
-/// People open these ports in a browser and expect the UI that used to be there.
+/// The message points to Vivace's UI, because users open these ports in a browser and expect Jaeger's or Zipkin's UI.
 pub(crate) fn no_route() -> Error {
     let message = "no such path: this is a query API without a UI. Vivace's own page is at / of listen.http";
     Error::NotFound(message.to_owned())

@@ -1,4 +1,5 @@
-//! Single fields of small protobuf messages, for which a loop over all fields would be more code than it saves time.
+//! Accessors for single fields of small protobuf messages. Each call scans the message, which is slower than one loop
+//! over all fields but needs less code.
 
 use model::proto::{Entry, Fields};
 

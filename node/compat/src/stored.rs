@@ -1,4 +1,4 @@
-//! A stored trace as the encoders of answers see it: a flat list of spans, and attribute values as text or JSON.
+//! The response encoders' view of a stored trace: a flat list of spans, and attribute values as text or JSON.
 
 use std::borrow::Cow;
 
@@ -69,7 +69,7 @@ impl<'a> StoredSpan<'a> {
         !span_id_of(&self.span.parent_span_id).is_zero()
     }
 
-    /// Without `service.name`.
+    /// The resource's attributes without `service.name`.
     pub(crate) fn resource_attributes(&self) -> impl Iterator<Item = &'a KeyValue> + use<'a> {
         self.resource.iter().filter(|attribute| attribute.key != "service.name")
     }
@@ -129,7 +129,7 @@ fn to_json(value: Option<&Value>) -> serde_json::Value {
     }
 }
 
-/// 16 digits while the upper half is zero, as both systems write trace ids.
+/// Formats a trace id as Jaeger and Zipkin do: 16 digits if the upper half is zero, else 32.
 pub(crate) fn trace_id_text(id: &[u8]) -> String {
     match trace_id_of(id).to_u128() {
         short if short >> 64 == 0 => format!("{short:016x}"),

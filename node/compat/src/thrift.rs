@@ -6,7 +6,7 @@ use model::ByteReader;
 
 use crate::{Error, Result};
 
-/// Nesting of a field that is skipped.
+/// Maximum nesting depth of a skipped field.
 const DEPTH_MAX: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,8 +39,8 @@ pub(crate) struct Reader<'a> {
 pub(crate) struct Fields(i16);
 
 #[cold]
-fn invalid(what: &str) -> Error {
-    Error::Malformed(format!("invalid Thrift: {what}"))
+fn invalid(reason: &str) -> Error {
+    Error::Malformed(format!("invalid Thrift: {reason}"))
 }
 
 #[cold]

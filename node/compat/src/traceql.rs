@@ -1,4 +1,4 @@
-//! Pieces of the TraceQL that Zipkin's and Jaeger's searches become.
+//! Builders of the TraceQL that Zipkin and Jaeger searches are translated to.
 //!
 //! A caller's text enters a query only through [`string`] or a [`Field`], whose printers in `query` escape it.
 
@@ -52,8 +52,8 @@ pub(crate) fn durations(min_nanos: Option<u64>, max_nanos: Option<u64>) -> Resul
         .collect())
 }
 
-/// The condition for a tag: the span field that the tag stands for, or an attribute in any of the scopes. Both systems compare
-/// text, so `200` matches the string and the number.
+/// The condition for a tag: the span field that the tag stands for, or an attribute in any of the scopes. Jaeger and
+/// Zipkin compare text, so `200` matches the string and the number.
 pub(crate) fn tag(scopes: &[Scope], key: &str, value: &str) -> String {
     let text = string(value);
     match (key, status_of(value.as_bytes())) {

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 pub use self::segment::parse_trace_id;
 use crate::{Converted, Error, Result};
 
-/// X-Ray itself takes 64 KB.
+/// X-Ray itself accepts up to 64 KB.
 const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// The daemon sends 50 per request.
+/// The daemon sends 50 documents per request.
 const DOCUMENTS_MAX: usize = 10_000;
 /// SDKs apply the rule of this name to every request.
 const RULE: &str = "Default";
-/// SDKs ask for their quota at this interval, and may use it for several.
+/// SDKs request their quota at this interval. A quota stays valid for several intervals.
 const TARGET_INTERVAL_SECONDS: u64 = 10;
 const QUOTA_SECONDS: u64 = 300;
 
@@ -96,7 +96,7 @@ impl<'de> Visitor<'de> for Documents {
     }
 }
 
-/// The one sampling rule of a node.
+/// The only sampling rule of a node.
 #[derive(Debug, Clone, Copy)]
 pub struct Sampling {
     pub rate: f64,
@@ -105,7 +105,7 @@ pub struct Sampling {
 }
 
 impl Sampling {
-    /// The answer to `POST /GetSamplingRules`.
+    /// The response to `POST /GetSamplingRules`.
     pub fn rules(self) -> Value {
         let rule = json!({
             "RuleName": RULE, "RuleARN": format!("arn:aws:xray:::sampling-rule/{RULE}"), "Priority": 10_000, "Version": 1,
@@ -115,7 +115,8 @@ impl Sampling {
         json!({"SamplingRuleRecords": [{"SamplingRule": rule, "CreatedAt": 0, "ModifiedAt": 0}]})
     }
 
-    /// The answer to `POST /SamplingTargets`. It carries the rate, so SDKs follow a change without asking for the rule again.
+    /// The response to `POST /SamplingTargets`. It carries the rate, so SDKs follow a change without fetching the rule
+    /// again.
     pub fn targets(self, now_unix_seconds: u64) -> Value {
         let target = json!({
             "RuleName": RULE, "FixedRate": self.rate, "ReservoirQuota": self.reservoir,

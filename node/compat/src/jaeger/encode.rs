@@ -172,7 +172,7 @@ pub(super) fn to_json(trace: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
     spans_to_json(&stored::spans(&stored::decode(trace)?), bytes_max)
 }
 
-/// One trace, from its spans in the order of their resources.
+/// Encodes one trace. Its spans must be ordered by resource.
 pub(super) fn spans_to_json(spans: &[StoredSpan<'_>], bytes_max: usize) -> Result<Vec<u8>> {
     let trace_id = trace_id_text(spans.first().map_or(&[], |first| &first.span.trace_id));
     let process_id = |stored: &StoredSpan<'_>| format!("p{}", stored.resource_index + 1);

@@ -1,7 +1,7 @@
 //! Jaeger's three gRPC query APIs: `jaeger.api_v2`, `jaeger.api_v3`, and `jaeger.storage.v2`, by which a stock Jaeger 2 uses
-//! Vivace as its storage. Their messages have the same field numbers except where a match on [`Package`] says otherwise.
+//! Vivace as its storage. Their messages have the same field numbers except where the code matches on [`Package`].
 //!
-//! A message of a stream holds spans of one trace and is never empty, and the messages of a trace follow each other.
+//! Each streamed message holds spans of one trace and is never empty. The messages of a trace are consecutive.
 
 use model::TraceId;
 use model::proto::{write_bytes, write_varint_field};
@@ -19,7 +19,8 @@ use crate::plan::{Found, Plan, Search, Selection, invalid, parse_ids, window};
 use crate::protobuf::{bytes, for_each, nanos, text, varint};
 use crate::{Error, Result, check_size, stored};
 
-/// A message ends with the span that takes it beyond this. Clients refuse messages of over 4 MiB by default.
+/// A streamed message ends with the first span that reaches this size. Clients refuse messages of over 4 MiB by
+/// default.
 const CHUNK_BYTES: usize = 512 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +30,7 @@ enum Package {
     Storage,
 }
 
-/// Plans the call at `path`. The answer is the body of the response: its messages, each with gRPC's prefix.
+/// Plans the call at `path`. The plan's output is the response body: messages with gRPC's length prefix.
 pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
     use Package::{Storage, V2, V3};
     let unknown = Error::Unsupported("this method of Jaeger is not implemented on this port");
@@ -48,7 +49,7 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
     Ok(match (package, method) {
         (_, "GetServices") => search::services(|names| frame(&strings(&names))),
         (V2, "GetOperations") => search::operations(&text(request, 1)?, &text(request, 2)?, |all| {
-            let mut names: Vec<_> = all.iter().map(|one| one.name.clone()).collect();
+            let mut names: Vec<_> = all.iter().map(|operation| operation.name.clone()).collect();
             names.dedup();
             frame(&[strings(&names), operations(2, &all)].concat())
         })?,
@@ -72,11 +73,11 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
         }
         (V2, "FindTraces") => find(span_chunks)?,
         (_, "FindTraces") => find(otlp_chunks)?,
-        (V3, "FindTraceSummaries") => {
-            find(|trace, _| Summary::of(trace).map(|it| frame(&it.to_protobuf(it.trace_id.to_string().as_bytes()))))?
-        }
+        (V3, "FindTraceSummaries") => find(|trace, _| {
+            Summary::of(trace).map(|summary| frame(&summary.to_protobuf(summary.trace_id.to_string().as_bytes())))
+        })?,
         (Storage, "FindTraceSummaries") => {
-            find(|trace, _| Summary::of(trace).map(|it| frame(&it.to_protobuf(&it.trace_id.0))))?
+            find(|trace, _| Summary::of(trace).map(|summary| frame(&summary.to_protobuf(&summary.trace_id.0))))?
         }
         (Storage, "FindTraceIDs") => Plan::TraceIds {
             search: search()?,
@@ -87,7 +88,7 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
     })
 }
 
-/// A message with gRPC's prefix: not compressed, and its length.
+/// Adds gRPC's prefix to a message: the flag for "not compressed" and the length.
 pub fn frame(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).unwrap_or(u32::MAX);
     [&[0][..], &length.to_be_bytes(), message].concat()
@@ -210,7 +211,7 @@ fn trace_ids(found: &[(TraceId, TimeRange)]) -> Vec<u8> {
     }))
 }
 
-/// `without_service_name` and `same_span_conjunction`, and no structured filters.
+/// Declares the capabilities `without_service_name` and `same_span_conjunction`, but not structured filters.
 fn capabilities() -> Vec<u8> {
     let mut response = Vec::new();
     write_message(&mut response, 1, |search| {

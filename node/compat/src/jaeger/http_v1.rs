@@ -1,6 +1,7 @@
 //! The JSON API of Jaeger's UI, which Grafana's Jaeger data source and Kiali call too.
 //!
-//! A trace by id is always whole, so its `start` and `end` hints are ignored, and so is `raw`: no adjustment is ever made.
+//! A lookup by id always returns the complete, unadjusted trace, so the `start`, `end` and `raw` parameters are
+//! ignored.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ const NOT_FOUND: &str = "trace not found";
 pub fn plan(request: &Request) -> Result<Plan> {
     Ok(match request.segments()[..] {
         ["api", "services"] => search::services(envelope),
-        // Some proxies undo the escape of a slash in the name.
+        // Some proxies decode an escaped slash in the service name.
         ["api", "services", ref service @ .., "operations"] => {
             let filter = traceql::all([search::service_is(&service.join("/"))]);
             Plan::values(vec![(traceql::span_name(), filter)], envelope)
@@ -39,7 +40,7 @@ pub fn plan(request: &Request) -> Result<Plan> {
     })
 }
 
-/// Answers `POST /api/transform`, by which the UI opens a file of OTLP JSON.
+/// Handles `POST /api/transform`, by which the UI opens a file of OTLP JSON.
 pub fn transform(body: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
     let request = wire::json::export_request(body).map_err(|error| Error::malformed(error.to_client_text()))?;
     let request = stored::decode(&request)?;
@@ -56,7 +57,7 @@ pub fn transform(body: &[u8], bytes_max: usize) -> Result<Vec<u8>> {
     Ok(traces(&found))
 }
 
-/// The body of an answer with an error status.
+/// The body of an error response.
 pub fn error(status: u16, message: &str) -> Vec<u8> {
     to_bytes(&json!({"data": null, "total": 0, "limit": 0, "offset": 0, "errors": [{"code": status, "msg": message}]}))
 }

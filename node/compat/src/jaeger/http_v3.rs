@@ -39,7 +39,7 @@ pub fn plan(request: &Request) -> Result<Plan> {
     })
 }
 
-/// The body of an answer with an error status.
+/// The body of an error response.
 pub fn error(status: u16, message: &str) -> Vec<u8> {
     to_bytes(&json!({"error": {"httpCode": status, "message": message}}))
 }

@@ -1,4 +1,4 @@
-//! Reads a trace as Jaeger's HTTP API v1 answers it, for `vivace import jaeger`. No receiver takes this format.
+//! Parses a trace as returned by Jaeger's HTTP API v1, for `vivace import jaeger`. No receiver accepts this format.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ struct JsonProcess {
     tags: List<Tag>,
 }
 
-/// `warnings` are not read: Jaeger's query service adds them while it answers.
+/// `warnings` are not read: Jaeger's query service adds them at query time.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct JsonSpan {
@@ -85,7 +85,7 @@ enum TagValue {
 }
 
 impl From<JsonTag> for Tag {
-    /// Integers beyond 2^53 come as strings. A value that is not of its declared type stays text.
+    /// Integers beyond 2^53 arrive as strings. A value that is not of its declared type stays text.
     fn from(tag: JsonTag) -> Self {
         let text: String = serde_json::from_str(tag.value.get()).unwrap_or_else(|_| tag.value.get().to_owned());
         let typed = match tag.r#type.as_str() {
@@ -105,7 +105,7 @@ impl From<JsonTag> for Tag {
     }
 }
 
-/// Converts one element of an answer's `data`.
+/// Converts one element of a response's `data`.
 pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
     let trace: JsonTrace = serde_json::from_slice(text)?;
     let (mut builder, mut resources) = (RequestBuilder::new(bytes_max), BTreeMap::new());

@@ -1,4 +1,5 @@
-//! `/api/metrics`, behind the Monitor tab of Jaeger's UI: calls, errors and latencies, computed from the stored spans.
+//! `/api/metrics`, the backend of the Monitor tab of Jaeger's UI: calls, errors and latencies, computed from the stored
+//! spans.
 //!
 //! Each point covers one `step`; `ratePer`, the width of Prometheus's sliding window, is ignored.
 
@@ -106,7 +107,7 @@ fn names(series: &Series) -> Vec<&str> {
 fn error_fractions(mut calls: Vec<Series>, errors: Vec<Series>) -> Vec<Series> {
     let errors: HashMap<_, _> = errors
         .iter()
-        .map(|one| (names(one).join("\0"), &one.samples[..]))
+        .map(|series| (names(series).join("\0"), &series.samples[..]))
         .collect();
     for series in &mut calls {
         let errors = errors.get(&names(series).join("\0")).copied().unwrap_or_default();
@@ -120,7 +121,7 @@ fn error_fractions(mut calls: Vec<Series>, errors: Vec<Series>) -> Vec<Series> {
     calls
 }
 
-/// TraceQL gives 0 for a step without spans, which is no latency.
+/// Converts seconds to milliseconds, and drops the 0 that TraceQL returns for a step without spans.
 fn milliseconds(mut quantiles: Vec<Series>, _: Vec<Series>) -> Vec<Series> {
     for series in &mut quantiles {
         series.samples.retain(|(_, seconds)| *seconds > 0.0);

@@ -72,7 +72,7 @@ fn read_tags<'a>(message: &'a [u8], batch: &mut Batch) -> Result<Vec<Attribute<'
 
 fn read_tag(message: &[u8]) -> Result<Option<Attribute<'_>>> {
     let (mut key, mut value_type, mut fields) = (&b""[..], 0, Fields::new(message));
-    // Indexed by `v_type`, which counts differently from Thrift's.
+    // Indexed by `v_type`, whose values differ from Thrift's `vType`.
     let mut values = [
         Value::Text(b""),
         Value::Bool(false),

@@ -1,6 +1,6 @@
-//! Remote sampling: Jaeger's strategies file, and the answers to SDKs over HTTP and gRPC.
+//! Remote sampling: Jaeger's strategies file, and the responses to SDKs over HTTP and gRPC.
 //!
-//! As in Jaeger, the operations of the default strategy apply to every service that does not name them itself, and a
+//! As in Jaeger, the operations of the default strategy apply to every service that does not override them, and a
 //! rate-limiting strategy of an operation is ignored. Adaptive sampling is not implemented.
 
 use std::collections::HashSet;
@@ -17,7 +17,7 @@ use crate::{Error, Result, protobuf};
 pub struct Strategies {
     service_strategies: Option<Vec<Strategy>>,
     default_strategy: Option<Strategy>,
-    /// The probability where the file gives none.
+    /// The fallback probability if the file sets none.
     #[serde(skip)]
     rate: f64,
 }
@@ -42,8 +42,8 @@ enum Sampler {
     RateLimiting,
 }
 
-/// The strategy of one service.
-struct Answer<'a> {
+/// The effective strategy of one service, with the defaults applied.
+struct ResolvedStrategy<'a> {
     sampler: Sampler,
     param: f64,
     operations: Vec<&'a Strategy>,
@@ -74,82 +74,92 @@ impl Strategies {
         }
     }
 
-    /// Reads a strategies file; `rate` applies where it gives no probability.
+    /// Reads a strategies file; `rate` applies where the file sets no probability.
     pub fn parse(file: &[u8], rate: f64) -> Result<Self> {
-        let read: Self = serde_json::from_slice(file)?;
-        let mut all = read.service_strategies.iter().flatten().chain(&read.default_strategy);
+        let parsed: Self = serde_json::from_slice(file)?;
+        let mut all = parsed
+            .service_strategies
+            .iter()
+            .flatten()
+            .chain(&parsed.default_strategy);
         if !all.all(Strategy::is_valid) {
             return Err(Error::malformed("a param is negative, or a probability is above 1"));
         }
-        Ok(Self { rate, ..read })
+        Ok(Self { rate, ..parsed })
     }
 
-    fn answer(&self, service: &str) -> Answer<'_> {
+    fn resolve(&self, service: &str) -> ResolvedStrategy<'_> {
         let default = self.default_strategy.as_ref();
         let own = self
             .service_strategies
             .iter()
             .flatten()
-            .rfind(|one| one.service == service);
+            .rfind(|strategy| strategy.service == service);
         let mut seen = HashSet::new();
         let operations = own.into_iter().chain(default).flat_map(Strategy::operations);
-        let operations = operations.filter(|one| one.probability().is_some() && seen.insert(one.operation.as_str()));
+        let operations =
+            operations.filter(|strategy| strategy.probability().is_some() && seen.insert(strategy.operation.as_str()));
         let inherited = default.filter(|_| own.is_none_or(|own| own.operations().next().is_none()));
         let probability = own.into_iter().chain(inherited).find_map(Strategy::probability);
-        Answer {
-            sampler: own.or(default).map_or(Sampler::Probabilistic, |one| one.sampler),
-            param: own.or(default).map_or(self.rate, |one| one.param),
+        ResolvedStrategy {
+            sampler: own
+                .or(default)
+                .map_or(Sampler::Probabilistic, |strategy| strategy.sampler),
+            param: own.or(default).map_or(self.rate, |strategy| strategy.param),
             operations: operations.collect(),
             other_operations: probability.unwrap_or(self.rate),
         }
     }
 
-    /// The answer to `GET /sampling?service=`.
+    /// The response to `GET /sampling?service=`.
     pub fn to_json(&self, service: &str) -> String {
-        let answer = self.answer(service);
-        let mut json = match answer.sampler {
+        let resolved = self.resolve(service);
+        let mut json = match resolved.sampler {
             Sampler::Probabilistic => {
-                json!({"strategyType": "PROBABILISTIC", "probabilisticSampling": {"samplingRate": answer.param}})
+                json!({"strategyType": "PROBABILISTIC", "probabilisticSampling": {"samplingRate": resolved.param}})
             }
             Sampler::RateLimiting => {
-                let limit = json!({"maxTracesPerSecond": answer.param as i32});
+                let limit = json!({"maxTracesPerSecond": resolved.param as i32});
                 json!({"strategyType": "RATE_LIMITING", "rateLimitingSampling": limit})
             }
         };
-        if !answer.operations.is_empty() {
-            let operation = |one: &Strategy| json!({"operation": one.operation, "probabilisticSampling": {"samplingRate": one.param}});
+        if !resolved.operations.is_empty() {
+            let operation = |strategy: &Strategy| {
+                let sampling = json!({"samplingRate": strategy.param});
+                json!({"operation": strategy.operation, "probabilisticSampling": sampling})
+            };
             json["operationSampling"] = json!({
-                "defaultSamplingProbability": answer.other_operations,
+                "defaultSamplingProbability": resolved.other_operations,
                 "defaultLowerBoundTracesPerSecond": 0,
-                "perOperationStrategies": Vec::from_iter(answer.operations.into_iter().map(operation)),
+                "perOperationStrategies": Vec::from_iter(resolved.operations.into_iter().map(operation)),
             });
         }
         json.to_string()
     }
 
-    /// Answers `SamplingStrategyParameters` with a `SamplingStrategyResponse`.
+    /// Responds to `SamplingStrategyParameters` with a `SamplingStrategyResponse`.
     pub fn to_protobuf(&self, request: &[u8]) -> Result<Vec<u8>> {
-        let answer = self.answer(&protobuf::text(request, 1)?);
+        let resolved = self.resolve(&protobuf::text(request, 1)?);
         let probabilistic = |out: &mut Vec<u8>, rate: f64| {
             write_message(out, 2, |out| write_fixed64(out, 1, rate.to_bits()));
         };
         let mut out = Vec::new();
-        match answer.sampler {
-            Sampler::Probabilistic => probabilistic(&mut out, answer.param),
+        match resolved.sampler {
+            Sampler::Probabilistic => probabilistic(&mut out, resolved.param),
             Sampler::RateLimiting => {
                 write_varint_field(&mut out, 1, 1);
                 write_message(&mut out, 3, |out| {
-                    write_varint_field(out, 1, answer.param as i32 as u64)
+                    write_varint_field(out, 1, resolved.param as i32 as u64)
                 });
             }
         }
-        if !answer.operations.is_empty() {
+        if !resolved.operations.is_empty() {
             write_message(&mut out, 4, |out| {
-                write_fixed64(out, 1, answer.other_operations.to_bits());
-                for one in answer.operations {
+                write_fixed64(out, 1, resolved.other_operations.to_bits());
+                for strategy in resolved.operations {
                     write_message(out, 3, |out| {
-                        write_bytes(out, 1, one.operation.as_bytes());
-                        probabilistic(out, one.param);
+                        write_bytes(out, 1, strategy.operation.as_bytes());
+                        probabilistic(out, strategy.param);
                     });
                 }
             });

@@ -13,7 +13,8 @@ const LOOKBACK: u64 = 48 * HOUR;
 pub(super) const DEPENDENCIES_LOOKBACK: u64 = 24 * HOUR;
 const TAGS_MAX: usize = 32;
 
-/// A search; one span has to meet all criteria. Times are in nanoseconds. Empty text and zero mean "any".
+/// Search criteria, all of which must be met by a single span. Times are in nanoseconds. Empty text and zero mean
+/// "any".
 #[derive(Debug, Default)]
 pub(super) struct Criteria {
     pub(super) service: String,
@@ -47,7 +48,7 @@ pub(super) fn service_is(name: &str) -> String {
     format!("{} = {}", traceql::service(), string(name))
 }
 
-/// Finds a tag where the receivers have put it.
+/// The condition for a tag, on the field or attribute that the receivers map the tag to.
 fn tag(key: &str, value: &str) -> String {
     let attribute = traceql::tag(&PRECEDENCE, key, value);
     match (key, value, kind_of(value.as_bytes())) {
@@ -60,7 +61,7 @@ fn tag(key: &str, value: &str) -> String {
     }
 }
 
-/// A JSON object of tags, as both HTTP APIs take it.
+/// A JSON object of tags, as both HTTP APIs accept it.
 pub(super) fn parse_tags(json: &str) -> Option<Vec<(String, String)>> {
     let tags: serde_json::Map<_, _> = serde_json::from_str(json).ok()?;
     let text = |value: serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

@@ -37,7 +37,7 @@ impl Summary {
         // The earliest span stands in for a root that has not arrived.
         let Some(root) = spans
             .iter()
-            .min_by_key(|one| (one.has_parent(), one.span.start_time_unix_nano))
+            .min_by_key(|stored_span| (stored_span.has_parent(), stored_span.span.start_time_unix_nano))
         else {
             return Ok(Self::default());
         };
@@ -48,18 +48,21 @@ impl Summary {
             start_unix_nanos: u64::MAX,
             ..Self::default()
         };
-        let ids: HashSet<_> = spans.iter().map(|one| &one.span.span_id).collect();
-        for group in spans.chunk_by(|one, other| one.resource_index == other.resource_index) {
+        let ids: HashSet<_> = spans.iter().map(|stored_span| &stored_span.span.span_id).collect();
+        for group in spans.chunk_by(|stored_span, other| stored_span.resource_index == other.resource_index) {
             let service = summary.services.entry(group[0].service.to_owned()).or_default();
             for counts in [service, &mut summary.total] {
                 counts.spans += group.len() as u64;
-                counts.errors += group.iter().filter(|one| one.status().0 == Status::Error).count() as u64;
+                counts.errors += group
+                    .iter()
+                    .filter(|stored_span| stored_span.status().0 == Status::Error)
+                    .count() as u64;
             }
         }
-        for one in &spans {
-            summary.start_unix_nanos = summary.start_unix_nanos.min(one.span.start_time_unix_nano);
-            summary.end_unix_nanos = summary.end_unix_nanos.max(one.span.end_time_unix_nano);
-            summary.orphans += u64::from(one.has_parent() && !ids.contains(&one.span.parent_span_id));
+        for stored_span in &spans {
+            summary.start_unix_nanos = summary.start_unix_nanos.min(stored_span.span.start_time_unix_nano);
+            summary.end_unix_nanos = summary.end_unix_nanos.max(stored_span.span.end_time_unix_nano);
+            summary.orphans += u64::from(stored_span.has_parent() && !ids.contains(&stored_span.span.parent_span_id));
         }
         Ok(summary)
     }

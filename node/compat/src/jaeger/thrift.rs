@@ -13,7 +13,7 @@ pub fn from_thrift(body: &[u8], bytes_max: usize) -> Result<Converted> {
     Ok(batch.builder.finish())
 }
 
-/// Converts an `emitBatch` message. Its first byte tells the compact protocol from the binary one.
+/// Converts an `emitBatch` message. Its first byte distinguishes the compact from the binary protocol.
 pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
     let (method, mut reader) = Reader::message(datagram)?;
     if method != b"emitBatch" {

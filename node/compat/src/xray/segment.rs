@@ -167,7 +167,7 @@ impl Document {
 }
 
 impl Segment<'_> {
-    /// Removes the members of `aws` that describe the process. A subsegment that is sent alone does not name its service.
+    /// Removes the members of `aws` that describe the process. A subsegment that is sent alone has no service name.
     fn take_resource(&mut self) -> Attributes {
         let mut attributes = Attributes::default();
         if self.r#type == "subsegment" {

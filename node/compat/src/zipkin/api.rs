@@ -17,10 +17,10 @@ use crate::{Error, Result, dependencies};
 /// The scopes whose attributes are a span's tags.
 const TAG_SCOPES: [Scope; 3] = [Scope::Span, Scope::Resource, Scope::Instrumentation];
 const LIMIT: u32 = 10;
-/// Terms of an `annotationQuery`. Each repeats the service's pattern, and a query may have 16 patterns.
+/// Maximum terms of an `annotationQuery`. Each term repeats the service's pattern, and a query may have 16 patterns.
 const TERMS_MAX: usize = 10;
 
-/// Plans a GET. `lookback_nanos` applies to a request that names no time range.
+/// Plans a GET. `lookback_nanos` applies to a request without a time range.
 pub fn plan(request: &Request, lookback_nanos: u64, autocomplete_keys: &[String]) -> Result<Plan> {
     let of_service = |fields: &[Field]| -> Result<Plan> {
         let filter = all([any_case(&traceql::service(), request.required("serviceName")?)]);
@@ -103,7 +103,7 @@ fn search(request: &Request, lookback_nanos: u64) -> Result<Search> {
     let service = name("serviceName").map(|name| any_case(&traceql::service(), name));
     let filters: Vec<_> = criteria
         .into_iter()
-        .map(|one| all(service.clone().into_iter().chain([one])))
+        .map(|criterion| all(service.clone().into_iter().chain([criterion])))
         .collect();
     Ok(Search {
         query: if filters.is_empty() {

@@ -81,9 +81,9 @@ type SpansById<'a> = HashMap<&'a [u8], &'a StoredSpan<'a>>;
 /// A lookup by id gives a server span that shares its client's id a derived one (`model::tree`), whereas Lens needs the ids as
 /// sent. Finds such server spans by deriving the id again, and maps their derived id to the client's span.
 fn clients_of_shared_spans<'a>(spans: &'a [StoredSpan<'a>]) -> SpansById<'a> {
-    let of_kind = |kind| spans.iter().filter(move |one| one.kind() == kind);
+    let of_kind = |kind| spans.iter().filter(move |candidate| candidate.kind() == kind);
     let clients: SpansById<'a> = of_kind(SpanKind::Client)
-        .map(|one| (&one.span.span_id[..], one))
+        .map(|candidate| (&candidate.span.span_id[..], candidate))
         .collect();
     let shared = of_kind(SpanKind::Server).filter_map(|StoredSpan { span, .. }| {
         let client = clients.get(&span.parent_span_id[..])?;
@@ -149,7 +149,7 @@ fn tags<'a>(stored: &StoredSpan<'a>) -> Tags<'a> {
     for attribute in attributes.chain(&stored.span.attributes) {
         tags.insert(Cow::from(&attribute.key), stored::text(attribute));
     }
-    // Lens shows a failure whatever the tag's value is.
+    // Lens shows a failure for any value of this tag.
     if tags.get("error").is_some_and(|value| value == "false") {
         tags.remove("error");
     }

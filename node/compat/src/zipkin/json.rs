@@ -1,7 +1,8 @@
 //! Decodes Zipkin's JSON, v1 and v2, one span at a time.
 //!
-//! Both versions are read into one struct, so that a list sent to the other version's path gets an error that names the right one. Values are
-//! read leniently, since hand-written reporters send numbers as tags, fractions as times and lone surrogates from truncation.
+//! Both versions are read into one struct, so that spans sent to the other version's path get an error that names the
+//! right path. Values are read leniently, since hand-written reporters send numbers as tags, fractions as times and
+//! lone surrogates from truncation.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -21,7 +22,8 @@ pub fn from_json(body: &[u8], bytes_max: usize) -> Result<Converted> {
     convert(body, bytes_max, |mut json, builder| {
         let base = json.base(builder);
         let annotations = items(json.annotations)?;
-        let has_v1_endpoints = json.local_endpoint.is_none() && annotations.iter().any(|one| one.endpoint.is_some());
+        let has_v1_endpoints =
+            json.local_endpoint.is_none() && annotations.iter().any(|annotation| annotation.endpoint.is_some());
         if json.binary_annotations.is_some() || has_v1_endpoints {
             return Err(Error::malformed(
                 "these are Zipkin v1 spans: send them to /api/v1/spans",
@@ -33,7 +35,7 @@ pub fn from_json(body: &[u8], bytes_max: usize) -> Result<Converted> {
             remote: json.remote_endpoint.unwrap_or_default().into(),
             annotations: annotations
                 .into_iter()
-                .map(|one| (one.timestamp.0, one.value.0))
+                .map(|annotation| (annotation.timestamp.0, annotation.value.0))
                 .collect(),
             tags: items(json.tags.map(|tags| tags.0))?,
             shared: json.shared.unwrap_or(false),
@@ -52,16 +54,18 @@ pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
             ));
         }
         let base = json.base(builder);
-        let annotations = items(json.annotations)?.into_iter().map(|one| Annotation {
-            timestamp: one.timestamp.0,
-            value: one.value.0,
-            endpoint: one.endpoint.map(Into::into),
+        let annotations = items(json.annotations)?.into_iter().map(|annotation| Annotation {
+            timestamp: annotation.timestamp.0,
+            value: annotation.value.0,
+            endpoint: annotation.endpoint.map(Into::into),
         });
-        let tags = items(json.binary_annotations)?.into_iter().map(|one| BinaryAnnotation {
-            key: one.key.0,
-            value: one.value.0,
-            endpoint: one.endpoint.map(Into::into),
-        });
+        let tags = items(json.binary_annotations)?
+            .into_iter()
+            .map(|annotation| BinaryAnnotation {
+                key: annotation.key.0,
+                value: annotation.value.0,
+                endpoint: annotation.endpoint.map(Into::into),
+            });
         let span = SpanV1 {
             base,
             annotations: annotations.collect(),
@@ -171,7 +175,7 @@ impl<'a> From<JsonEndpoint<'a>> for Endpoint<'a> {
     }
 }
 
-/// The content of a string, nothing for `null`, and the JSON text of any other value.
+/// The content of a string, empty for `null`, and the JSON text of any other value.
 #[derive(Default)]
 struct Scalar<'a>(Text<'a>);
 
@@ -211,7 +215,7 @@ impl Visitor<'_> for Unescaped {
     }
 }
 
-/// A number, also in quotes. A fraction is cut off; a negative number is 0.
+/// A number, quoted or not. A fraction is truncated; a negative number is 0.
 #[derive(Default)]
 struct Number(u64);
 
@@ -225,7 +229,7 @@ impl<'de> Deserialize<'de> for Number {
     }
 }
 
-/// Hands each element of a list to a function, until that returns false.
+/// Passes each element of a list to a function, until the function returns false.
 struct Elements<T, F>(F, PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>, F: FnMut(T) -> bool> Visitor<'de> for Elements<T, F> {

@@ -1,7 +1,8 @@
 //! Splits a v1 span into v2 spans.
 //!
-//! A v1 span holds what all services recorded under one span id. Its core annotations (`cs`, `sr`, …) tell which sides of a
-//! call or a message it contains. Each side becomes a span, and so does each further service that recorded something.
+//! A v1 span holds the annotations of all services that used its span id. Its core annotations (`cs`, `sr`, …) indicate
+//! which sides of a call or a message it contains. Each side becomes a span, and so does each further service that
+//! recorded an annotation.
 
 use std::collections::BTreeMap;
 
@@ -57,14 +58,14 @@ impl SpanV1<'_> {
             parts.add_side(kind, names);
         }
         let has_sides = !parts.spans.is_empty();
-        for one in &self.annotations {
-            if one.endpoint.is_none() || !parts.used.contains(&&*one.value) {
-                let annotation = (one.timestamp, Text::Borrowed(&one.value));
-                parts.of(one.endpoint.as_ref()).annotations.push(annotation);
+        for annotation in &self.annotations {
+            if annotation.endpoint.is_none() || !parts.used.contains(&&*annotation.value) {
+                let event = (annotation.timestamp, Text::Borrowed(&annotation.value));
+                parts.span_of(annotation.endpoint.as_ref()).annotations.push(event);
             }
         }
         for tag in self.binary_annotations.iter().filter(|tag| !tag.is_address()) {
-            let span = parts.of(tag.endpoint.as_ref());
+            let span = parts.span_of(tag.endpoint.as_ref());
             // An empty `lc` only carries the local endpoint.
             if *tag.key != *b"lc" || !tag.value.is_empty() {
                 span.tags.push((Text::Borrowed(&tag.key), Text::Borrowed(&tag.value)));
@@ -76,15 +77,23 @@ impl SpanV1<'_> {
         parts.spans.iter().try_for_each(|span| span.push_to(builder))
     }
 
-    /// The time and endpoint of a core annotation. One without an endpoint is an ordinary annotation.
+    /// The time and endpoint of a core annotation. Without an endpoint it counts as an ordinary annotation.
     fn core(&self, name: &[u8]) -> Option<(u64, &Endpoint<'_>)> {
-        let mut named = self.annotations.iter().rev().filter(|one| *one.value == *name);
-        named.find_map(|one| Some((one.timestamp, one.endpoint.as_ref()?)))
+        let mut named = self
+            .annotations
+            .iter()
+            .rev()
+            .filter(|annotation| *annotation.value == *name);
+        named.find_map(|annotation| Some((annotation.timestamp, annotation.endpoint.as_ref()?)))
     }
 
     fn address(&self, key: &[u8]) -> Option<&Endpoint<'_>> {
-        let mut named = self.binary_annotations.iter().rev().filter(|one| *one.key == *key);
-        named.find_map(|one| one.endpoint.as_ref())
+        let mut named = self
+            .binary_annotations
+            .iter()
+            .rev()
+            .filter(|annotation| *annotation.key == *key);
+        named.find_map(|annotation| annotation.endpoint.as_ref())
     }
 }
 
@@ -114,7 +123,7 @@ impl<'a> Parts<'a> {
     fn add_side(&mut self, kind: SpanKind, [start_name, end_name, address]: [&'static [u8]; 3]) {
         let (source, base) = (self.source, &self.source.base);
         let (start, end) = (source.core(start_name), source.core(end_name));
-        // `ws` and `wr` also occur in calls; alone they do not make a message.
+        // `ws` and `wr` also occur in calls; alone they do not indicate a message.
         let (start, marker) = match kind {
             SpanKind::Producer => (start, start),
             SpanKind::Consumer => (start.or(end), end),
@@ -147,14 +156,16 @@ impl<'a> Parts<'a> {
         self.spans.push(span);
     }
 
-    /// The span of an endpoint's service; the first span without an endpoint.
-    fn of(&mut self, endpoint: Option<&'a Endpoint<'a>>) -> &mut Span<'a> {
+    /// Finds or adds the span of an endpoint's service. Without an endpoint, returns the first span.
+    fn span_of(&mut self, endpoint: Option<&'a Endpoint<'a>>) -> &mut Span<'a> {
         let next = if self.by_service.is_empty() {
             0
         } else {
             self.spans.len()
         };
-        let at = endpoint.map_or(0, |one| *self.by_service.entry(&one.service_name).or_insert(next));
+        let at = endpoint.map_or(0, |endpoint| {
+            *self.by_service.entry(&endpoint.service_name).or_insert(next)
+        });
         if at == self.spans.len() {
             self.spans.push(self.blank());
         }
@@ -166,10 +177,10 @@ impl<'a> Parts<'a> {
 
     fn complete_without_sides(&mut self) {
         let source = self.source;
-        let first = self.of(None);
+        let first = self.span_of(None);
         (first.timestamp, first.duration) = (source.base.timestamp, source.base.duration);
         match (source.address(b"ca"), source.address(b"sa")) {
-            (client, Some(server)) => self.of(client).remote = server.clone(),
+            (client, Some(server)) => self.span_of(client).remote = server.clone(),
             (Some(client), None) => (first.kind, first.remote) = (Some(SpanKind::Server), client.clone()),
             (None, None) => {}
         }

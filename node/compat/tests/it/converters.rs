@@ -1,4 +1,4 @@
-//! Zipkin's and Jaeger's bytes in, one line per OTLP span out.
+//! Tests of the Zipkin and Jaeger converters. Each converted OTLP span is compared as one line of text.
 
 use compat::otlp::{RequestBuilder, Value as Tag};
 use compat::{Converter, Error, ITEMS_MAX, jaeger, zipkin};
@@ -32,7 +32,7 @@ fn id(bytes: &[u8]) -> String {
     format!("{:x}", bytes.iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
 }
 
-/// `trace/span<parent 'name' kind start-end {attributes}`, then whatever else is set.
+/// `trace/span<parent 'name' kind start-end {attributes}`, followed by any other fields that are set.
 fn line(span: &Span) -> String {
     let (trace, own, parent) = (id(&span.trace_id), id(&span.span_id), id(&span.parent_span_id));
     let (start, end) = (span.start_time_unix_nano % EPOCH, span.end_time_unix_nano % EPOCH);
@@ -289,7 +289,7 @@ fn thrift_may_have_unknown_fields_unknown_tag_types_and_any_order() {
 }
 
 #[test]
-fn malformed_requests_say_why() {
+fn errors_for_malformed_requests_name_the_cause() {
     let nested = |depth| {
         (0..depth)
             .fold(Struct(vec![]), |inner, _| Struct(vec![(9, inner)]))
@@ -378,7 +378,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn all_encodings_of_a_span_give_the_same_bytes(spans in prop::collection::vec(sample(), 1..4)) {
+    fn all_encodings_of_a_span_convert_to_the_same_bytes(spans in prop::collection::vec(sample(), 1..4)) {
         let all = ENCODINGS.map(|(_, send, converter)| converter(&send(&spans), 1 << 20).unwrap().request);
         prop_assert!(all.iter().all(|request| *request == all[0]));
         let decoded = Trace::decode(&all[0][..]).unwrap().resource_spans.remove(0).scope_spans.remove(0).spans;

@@ -1,6 +1,6 @@
-//! Bytes in, spans out; requests in, TraceQL and answers out.
+//! Integration tests of the span converters and the query APIs.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail the test")]
+#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 mod converters;
 mod corpus;

@@ -1,4 +1,4 @@
-//! Requests in, TraceQL out; stored traces in, answers out.
+//! Tests of the query APIs: translating requests to TraceQL, and encoding stored traces as responses.
 
 use compat::fuzzing::request;
 use compat::jaeger::sampling::Strategies;
@@ -27,7 +27,7 @@ fn encode(path: &str, trace: &[u8], bytes_max: usize) -> Result<Vec<u8>, Error> 
 }
 
 #[test]
-fn bad_parameters_are_named() {
+fn errors_name_the_invalid_parameter() {
     for (url, expected) in [
         ("/api/traces", "parameter 'service' is required"),
         ("/api/traces?service=a&tag=k", "'tag'"),
@@ -73,7 +73,7 @@ fn searches_with_the_most_tags_are_valid_traceql() {
 }
 
 #[test]
-fn a_trace_in_the_json_of_jaegers_ui() {
+fn a_trace_is_encoded_for_jaegers_ui_and_grpc_api() {
     let trace = jaeger::from_datagram(&example("jaeger_thrift/compact-datagram"), 1 << 20)
         .unwrap()
         .request;
@@ -108,7 +108,7 @@ fn a_trace_in_the_json_of_jaegers_ui() {
 }
 
 #[test]
-fn large_traces_are_streamed_in_chunks_and_answers_are_bounded() {
+fn large_traces_are_streamed_in_chunks_and_responses_are_bounded() {
     let mut spans = samples(25);
     spans.iter_mut().for_each(|span| span.name = "n".repeat(100_000));
     let trace = zipkin::from_protobuf(&zipkin_protobuf(&spans), usize::MAX)
@@ -153,7 +153,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn zipkin_answers_convert_back_to_the_stored_span(mut span in sample()) {
+    fn zipkin_responses_convert_back_to_the_stored_span(mut span in sample()) {
         span.name = span.name.to_lowercase();
         let trace = zipkin::from_protobuf(&zipkin_protobuf(&[span]), 1 << 20).unwrap().request;
         let json = encode("/api/v2/trace/1", &trace, 1 << 20).unwrap();
@@ -161,7 +161,7 @@ proptest! {
     }
 
     #[test]
-    fn any_text_in_a_search_gives_valid_traceql(text in r#"[ -~\n\x00ä"\\]{1,12}|-?[0-9]{1,20}(e-?[0-9]{1,2})?"#) {
+    fn any_text_in_a_search_yields_valid_traceql(text in r#"[ -~\n\x00ä"\\]{1,12}|-?[0-9]{1,20}(e-?[0-9]{1,2})?"#) {
         let (tags, terms) = (json!({&text: &text}).to_string(), format!("k{text}={text}"));
         let parameters = [("service", &text), ("tags", &tags), ("serviceName", &text), ("annotationQuery", &terms)];
         let parameters = Vec::from(parameters.map(|(name, value)| (name.to_owned(), value.clone())));

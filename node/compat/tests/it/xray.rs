@@ -1,4 +1,4 @@
-//! Segment documents in, spans out.
+//! Tests of the conversion of X-Ray segment documents to spans.
 
 use compat::xray::{from_datagram, from_request};
 use compat::{Converted, Error, Result};
