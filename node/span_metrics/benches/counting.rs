@@ -2,7 +2,7 @@
 //! runs, and the ratio to appending the same spans to their table. The spans are those of `vivace load`.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::expect_used, reason = "a benchmark may stop at the first surprise")]
+#![allow(clippy::expect_used, reason = "a benchmark may panic on any error")]
 
 use std::time::{Duration, Instant};
 
@@ -10,12 +10,13 @@ use model::SpanTable;
 use traffic::template::Templates;
 use vivace_span_metrics::{Memory, Now, Options, ShardKey, TableNotes, TenantCounters};
 
-/// As in a node.
+/// The same allocator as in a node.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 const RUNS: usize = 7;
-/// Tables in a run, each with the traffic of four busy seconds: enough for recent spans to reach their limit.
+/// Tables in a run, each with the traffic of four seconds under high load: enough for recent spans to reach their
+/// limit.
 const TABLES: u64 = 6;
 /// Rows per slice, as on a node.
 const SLICE: u32 = 8192;
@@ -40,15 +41,15 @@ fn main() {
     for copy in 0..TABLES {
         let batches = templates.batches(copy, (BEGIN_UNIX_MS + copy * 4000) * 1_000_000);
         let mut table = SpanTable::new();
-        let begun = Instant::now();
+        let started = Instant::now();
         for batch in &batches {
             let resource = table.intern_resource(Some(&batch.resource), b"");
             for span in &batch.spans {
                 let appended = table.append_distinct(resource, 0, span);
-                appended.expect("the generator makes valid spans");
+                appended.expect("the generator produces valid spans");
             }
         }
-        appending = appending.min(begun.elapsed().as_nanos() as f64 / table.len() as f64);
+        appending = appending.min(started.elapsed().as_nanos() as f64 / table.len() as f64);
         tables.push(table);
     }
     let spans: usize = tables.iter().map(SpanTable::len).sum();
@@ -57,16 +58,16 @@ fn main() {
     for (name, settings) in VARIANTS {
         let settings = settings::parse(&format!("span_metrics: {{defaults: {{{settings}}}}}"));
         let settings = settings.expect("the settings are valid");
-        let options = Options::of(&settings.span_metrics, "").expect("there are processors");
+        let options = Options::of(&settings.span_metrics, "").expect("the settings enable a processor");
         let mut best = f64::MAX;
         for _ in 0..RUNS {
             let mut counters = TenantCounters::new(options.clone(), Memory::new(128 << 20));
-            let begun = Instant::now();
+            let started = Instant::now();
             tables
                 .iter()
                 .zip(0..)
                 .for_each(|(table, at)| count(&mut counters, table, at));
-            best = best.min(begun.elapsed().as_nanos() as f64 / spans as f64);
+            best = best.min(started.elapsed().as_nanos() as f64 / spans as f64);
             assert_eq!(counters.spans(), spans as u64);
         }
         println!("{name:16} {best:8.1} ns per span, {:.2} of appending", best / appending);
@@ -74,7 +75,7 @@ fn main() {
 }
 
 fn count(counters: &mut TenantCounters, table: &SpanTable, at: u64) {
-    let mut notes = TableNotes::default();
+    let mut cache = TableNotes::default();
     let rows = table.len() as u32;
     for start in (0..rows).step_by(SLICE as usize) {
         let now = Now {
@@ -82,6 +83,6 @@ fn count(counters: &mut TenantCounters, table: &SpanTable, at: u64) {
             monotonic: Duration::from_secs(1000 + at * 4),
         };
         let slice = start..rows.min(start + SLICE);
-        counters.count(ShardKey(0), table, slice, &mut notes, now.monotonic, now);
+        counters.count(ShardKey(0), table, slice, &mut cache, now.monotonic, now);
     }
 }

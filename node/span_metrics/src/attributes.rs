@@ -1,4 +1,4 @@
-//! Attributes that labels, filters and edges ask for: the resource's value, else the span's.
+//! Looks up the attributes that labels, filters and edges read. The resource's value takes precedence over the span's.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::source_values::Source;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Attribute {
     pub(crate) key: Box<str>,
-    /// Position of the span's attribute among the sources of combinations.
+    /// Position of the span's attribute among the label cache's sources.
     source: usize,
 }
 

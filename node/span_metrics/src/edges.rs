@@ -1,8 +1,9 @@
 //! The service graph (requests between services): the metrics `traces_service_graph_*`.
 //!
-//! Every parent and child of different services are an edge, whatever their kinds: a gateway may have a single span. So are a
-//! client span and the server span below it, in one service too. If one endpoint sends no span, the other one
-//! names it: databases, callers of a root span, and uninstrumented peers ("virtual nodes").
+//! A parent and its child form an edge if their services differ, regardless of their kinds, because a gateway may have
+//! a single span. A client span and its child server span form an edge even within one service. If one endpoint sends
+//! no span, its name is derived from the other span. This applies to databases, callers of a root span, and
+//! uninstrumented peers ("virtual nodes").
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,10 +29,10 @@ use crate::weights::{PackedParts, Weights, spans};
 
 /// The client name for an unknown caller.
 const USER: &str = "user";
-/// Pairs of endpoints whose label set is remembered.
-const KNOWN_MAX: usize = 20_000;
+/// Maximum number of endpoint pairs whose label set is cached.
+const SET_CACHE_MAX: usize = 20_000;
 
-/// Flags of a span that say whether its parent is in another process: a validity bit and the value.
+/// Span flags that indicate whether its parent is in another process: a validity bit and the value.
 const REMOTE_KNOWN: u32 = 0x100;
 const REMOTE: u32 = 0x200;
 
@@ -45,8 +46,8 @@ pub(crate) struct PendingEdge<S> {
 }
 
 impl<S> PendingEdge<S> {
-    /// The same span, with its endpoint held in another way.
-    fn with<T>(&self, endpoint: T) -> PendingEdge<T> {
+    /// The same span with another representation of its endpoint.
+    fn with_endpoint<T>(&self, endpoint: T) -> PendingEdge<T> {
         PendingEdge {
             endpoint,
             start: self.start,
@@ -60,7 +61,7 @@ type StoredEdge = PendingEdge<Slot>;
 
 impl StoredEdge {
     fn resolve<'a>(&self, endpoints: &'a EndpointSlots) -> Option<PendingEdge<&'a EdgeEndpoint>> {
-        Some(self.with(endpoints.get(self.endpoint)?))
+        Some(self.with_endpoint(endpoints.get(self.endpoint)?))
     }
 }
 
@@ -96,7 +97,8 @@ struct ClassifiedRow {
     may_be_alone: bool,
 }
 
-/// Copies ids and times. This loop is apart from the look-ups of endpoints, whose mispredicted branches would stall its loads.
+/// Copies ids and times. This loop is separate from the look-ups of endpoints, whose mispredicted branches would stall
+/// its loads.
 fn recent_spans(
     slice: &Slice<'_>,
     rows: &[ClassifiedRow],
@@ -174,16 +176,17 @@ pub(crate) struct EdgeSets {
     form_since: Option<SeriesStart>,
     has_messaging: bool,
     sets: LabelSets<Totals>,
-    /// Sets by the ids of both endpoints, 0 for one without spans; good for one version of the sets.
-    known: HashMap<(u64, u64), SetId>,
-    known_version: u64,
-    /// When `known` was last cleared because of its age, on the monotonic clock.
-    known_since: Duration,
+    /// Cache of label sets by the ids of both endpoints (0 for an endpoint without spans). Valid for one version of
+    /// `sets`.
+    set_cache: HashMap<(u64, u64), SetId>,
+    set_cache_version: u64,
+    /// When `set_cache` was last cleared because of its age, on the monotonic clock.
+    set_cache_cleared_at: Duration,
     edges: u64,
     names: Names,
 }
 
-/// Names of metrics; those that are not wanted are `None`.
+/// Metric names; `None` for a disabled metric.
 #[derive(Debug)]
 struct Names {
     requests: Option<Arc<str>>,
@@ -196,20 +199,20 @@ struct Names {
 
 impl Names {
     fn new(options: &Options) -> Self {
-        let wanted = |part, name: &str| options.generator.makes(part).then(|| Arc::from(name));
+        let if_enabled = |part, name: &str| options.generator.makes(part).then(|| Arc::from(name));
         Self {
-            requests: wanted(Processor::ServiceGraphsRequest, "traces_service_graph_request_total"),
+            requests: if_enabled(Processor::ServiceGraphsRequest, "traces_service_graph_request_total"),
             failed: "traces_service_graph_request_failed_total".into(),
-            server: wanted(
+            server: if_enabled(
                 Processor::ServiceGraphsLatency,
                 "traces_service_graph_request_server_seconds",
             ),
-            client: wanted(
+            client: if_enabled(
                 Processor::ServiceGraphsLatency,
                 "traces_service_graph_request_client_seconds",
             ),
             messaging: "traces_service_graph_request_messaging_system_seconds".into(),
-            info: wanted(
+            info: if_enabled(
                 Processor::ServiceGraphsConnectionInfo,
                 "traces_service_graph_connection_info",
             ),
@@ -217,10 +220,10 @@ impl Names {
     }
 }
 
-/// How an edge's labels are made.
+/// The rules that derive an edge's labels.
 #[derive(Debug)]
 struct EdgeLabels {
-    /// For each dimension its label, or those of client and server.
+    /// The label of each dimension, or its separate client and server labels.
     dimensions: Vec<Dimension>,
     has_virtual_node: bool,
 }
@@ -228,8 +231,8 @@ struct EdgeLabels {
 #[derive(Debug)]
 enum Dimension {
     /// The server's value, else the client's.
-    One(Arc<str>),
-    Each {
+    Merged(Arc<str>),
+    PerEndpoint {
         client: Arc<str>,
         server: Arc<str>,
     },
@@ -238,11 +241,11 @@ enum Dimension {
 impl EdgeLabels {
     fn new(processor: &ServiceGraphsProcessor) -> Self {
         let dimension = |key: &String| match processor.enable_client_server_prefix {
-            true => Dimension::Each {
+            true => Dimension::PerEndpoint {
                 client: format!("client_{}", label_of(key)).into(),
                 server: format!("server_{}", label_of(key)).into(),
             },
-            false => Dimension::One(label_of(key).into()),
+            false => Dimension::Merged(label_of(key).into()),
         };
         Self {
             dimensions: processor.dimensions.iter().map(dimension).collect(),
@@ -290,8 +293,8 @@ impl EdgeLabels {
                 pairs.extend(value.map(|value| (Arc::clone(name), value)));
             };
             match dimension {
-                Dimension::One(name) => push(name, of(server).or_else(|| of(client))),
-                Dimension::Each {
+                Dimension::Merged(name) => push(name, of(server).or_else(|| of(client))),
+                Dimension::PerEndpoint {
                     client: of_client,
                     server: of_server,
                 } => {
@@ -305,12 +308,12 @@ impl EdgeLabels {
 }
 
 impl EdgeSets {
-    /// `None` if no part of it is wanted.
+    /// `None` if all service graph metrics are disabled.
     pub(crate) fn new(options: &Options, budgets: &Budgets) -> Option<Self> {
         let processor = &options.generator.service_graphs;
         let names = Names::new(options);
-        let is_wanted = names.requests.is_some() || names.server.is_some() || names.info.is_some();
-        is_wanted.then(|| Self {
+        let is_enabled = names.requests.is_some() || names.server.is_some() || names.info.is_some();
+        is_enabled.then(|| Self {
             rules: EndpointRules::new(processor),
             endpoints: EndpointInterner::default(),
             wait: processor.wait.duration(),
@@ -319,9 +322,9 @@ impl EdgeSets {
             form_since: None,
             has_messaging: processor.enable_messaging_system_latency_histogram,
             sets: LabelSets::new("client", budgets),
-            known: HashMap::new(),
-            known_version: 0,
-            known_since: Duration::ZERO,
+            set_cache: HashMap::new(),
+            set_cache_version: 0,
+            set_cache_cleared_at: Duration::ZERO,
             edges: 0,
             names,
         })
@@ -374,7 +377,7 @@ impl EdgeSets {
     /// Buffers the spans of a slice. Their edges are counted by [`Self::settle`].
     #[expect(
         clippy::too_many_arguments,
-        reason = "the state of the table, the shard and the node"
+        reason = "takes the state of the table, the shard and the node"
     )]
     pub(crate) fn count(
         &mut self,
@@ -397,17 +400,17 @@ impl EdgeSets {
             if !are_all_timely && !slice.timing(row as usize).is_some_and(|timing| timing.is_timely) {
                 continue;
             }
-            let place = (*operation, row);
-            let combination = label_cache.find(place, &mut values).or_else(|| {
+            let cache_key = (*operation, row);
+            let combination = label_cache.find(cache_key, &mut values).or_else(|| {
                 let intern = |endpoint| SlottedEndpoint::new(self.endpoints.intern(endpoint));
                 let make = |span_values: &SpanValues<'_>| self.rules.of(span_values).map(intern);
-                label_cache.add(slice, operations, place, &mut values, make)
+                label_cache.add(slice, operations, cache_key, &mut values, make)
             });
             let Some(slotted) = combination.and_then(|combination| label_cache.value_mut(combination)?.as_mut()) else {
                 continue;
             };
             let number = recent.next_number().wrapping_add(rows.len() as u32);
-            let slot = endpoints.hold(slotted, number, |number| recent.has_gone(number));
+            let slot = endpoints.hold(slotted, number, |number| recent.is_evicted(number));
             let EdgeEndpoint {
                 role, database, peer, ..
             } = &*slotted.endpoint;
@@ -424,25 +427,25 @@ impl EdgeSets {
         }
     }
 
-    /// Counts the edges of buffered spans, and the virtual nodes of those whose wait is over. Every span that arrived before
-    /// `when` must be buffered.
-    pub(crate) fn settle(&mut self, spans: &mut ShardSpans, when: Duration, options: &Options, now: Now) {
+    /// Counts the edges of buffered spans, and the virtual nodes of spans whose wait has expired. Every span that
+    /// arrived before `until` must be buffered.
+    pub(crate) fn settle(&mut self, spans: &mut ShardSpans, until: Duration, options: &Options, now: Now) {
         let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done =
+        let on_outcome =
             |trace, outcome: Outcome<'_, StoredEdge>| self.count_outcome(trace, outcome, endpoints, options, now);
-        recent.settle(when, wait, is_edge_of(endpoints), done);
-        endpoints.shrink(|number| recent.has_gone(number));
+        recent.settle(until, wait, is_edge_of(endpoints), on_outcome);
+        endpoints.shrink(|number| recent.is_evicted(number));
     }
 
     /// Settles all remaining spans once no more will arrive.
     pub(crate) fn finish(&mut self, spans: &mut ShardSpans, options: &Options, now: Now) {
         let ShardSpans { recent, endpoints } = spans;
         let wait = self.wait;
-        let done =
+        let on_outcome =
             |trace, outcome: Outcome<'_, StoredEdge>| self.count_outcome(trace, outcome, endpoints, options, now);
-        recent.finish(wait, is_edge_of(endpoints), done);
-        endpoints.shrink(|number| recent.has_gone(number));
+        recent.finish(wait, is_edge_of(endpoints), on_outcome);
+        endpoints.shrink(|number| recent.is_evicted(number));
     }
 
     fn count_outcome(
@@ -457,7 +460,7 @@ impl EdgeSets {
             Outcome::Paired(client, server) => {
                 let (client, server) = (client.resolve(endpoints), server.resolve(endpoints));
                 if let Some(client) = client {
-                    client.endpoint.is_answered.store(true, Ordering::Relaxed);
+                    client.endpoint.has_callee_spans.store(true, Ordering::Relaxed);
                 }
                 self.count_edge(trace, client, server, options, now);
             }
@@ -465,8 +468,9 @@ impl EdgeSets {
                 let Some(client) = edge.resolve(endpoints) else { return };
                 // A span that is evicted early counts only if it called a database that has never sent a span.
                 let endpoint = client.endpoint;
-                let is_silent = endpoint.database.is_some() && !endpoint.is_answered.load(Ordering::Relaxed);
-                if !is_early || is_silent {
+                let is_uninstrumented =
+                    endpoint.database.is_some() && !endpoint.has_callee_spans.load(Ordering::Relaxed);
+                if !is_early || is_uninstrumented {
                     self.count_edge(trace, Some(client), None, options, now);
                 }
             }
@@ -504,7 +508,7 @@ impl EdgeSets {
             let (_, failed) = totals.failed.get_or_insert_with(|| (SeriesStart::new(now), 0));
             *failed = failed.saturating_add(parts);
         }
-        // A database that sends no spans took as long as the call.
+        // For a database that sends no spans, the server duration is the client's.
         let of_server = server.or(client.filter(|client| client.endpoint.database.is_some()));
         let nanos_of = |edge: Option<PendingEdge<&EdgeEndpoint>>| edge.map_or(0, |edge| edge.nanos);
         observe(&mut totals.client, form, nanos_of(client), parts, trace, now);
@@ -528,13 +532,13 @@ impl EdgeSets {
         options: &Options,
         now: Now,
     ) -> SetId {
-        if self.known_version != self.sets.version() || self.known.len() >= KNOWN_MAX {
-            self.known.clear();
-            self.known_version = self.sets.version();
+        if self.set_cache_version != self.sets.version() || self.set_cache.len() >= SET_CACHE_MAX {
+            self.set_cache.clear();
+            self.set_cache_version = self.sets.version();
         }
         let id = |endpoint: Option<&EdgeEndpoint>| endpoint.map_or(0, |endpoint| endpoint.id);
         let key = (id(client), id(server));
-        if let Some(set) = self.known.get(&key) {
+        if let Some(set) = self.set_cache.get(&key) {
             return *set;
         }
         let (form, size) = (&self.form, self.size());
@@ -547,11 +551,11 @@ impl EdgeSets {
         };
         let labels = self.labels.of(client, server);
         let set = self.sets.admit(labels, options.label_sets_max(), size, now, new);
-        self.known.insert(key, set);
+        self.set_cache.insert(key, set);
         set
     }
 
-    /// Adds all series, as they are now.
+    /// Appends the current value of every series to `out`.
     pub(crate) fn collect(&mut self, options: &Options, now: Now, is_last: bool, out: &mut Vec<Series>) {
         let (names, form) = (&self.names, &self.form);
         for set in self.sets.iter_mut() {
@@ -574,12 +578,12 @@ impl EdgeSets {
             let is_new = is_zero(start);
             for (name, durations) in [(&names.server, &totals.server), (&names.client, &totals.client)] {
                 let Some(name) = name else { continue };
-                let values = durations.show(form, is_new);
+                let values = durations.snapshot(form, is_new);
                 values.for_each(|value| push(name, start, value));
             }
             if let Some((start, durations)) = &mut totals.messaging {
                 let is_new = is_zero(start);
-                let values = durations.show(form, is_new);
+                let values = durations.snapshot(form, is_new);
                 values.for_each(|value| push(&names.messaging, start, value));
             }
             if let Some(name) = &names.info {
@@ -590,10 +594,11 @@ impl EdgeSets {
 
     pub(crate) fn expire_sets(&mut self, options: &Options, now: Now) {
         let stale_after = options.generator.stale_after.duration();
-        // A label set in overflow is seen only when it is looked for.
-        if now.monotonic.saturating_sub(self.known_since) >= stale_after / 2 {
-            self.known.clear();
-            self.known_since = now.monotonic;
+        // Only a cache miss refreshes the last-seen time of an overflowed label set, so the cache is cleared before it
+        // expires.
+        if now.monotonic.saturating_sub(self.set_cache_cleared_at) >= stale_after / 2 {
+            self.set_cache.clear();
+            self.set_cache_cleared_at = now.monotonic;
         }
         self.sets.expire(now, stale_after);
     }
@@ -602,7 +607,7 @@ impl EdgeSets {
         self.sets.admitted()
     }
 
-    /// How many label sets are in overflow, by the service that calls.
+    /// How many label sets are in overflow, by client service.
     pub(crate) fn overflowed(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
         self.sets.overflowed()
     }
@@ -613,7 +618,7 @@ impl EdgeSets {
     }
 }
 
-/// The same as [`is_edge`] for spans that are kept.
+/// [`is_edge`] for buffered spans.
 fn is_edge_of(endpoints: &EndpointSlots) -> impl Fn(&StoredEdge, &StoredEdge) -> bool {
     move |parent, child| {
         let endpoints = endpoints.get(parent.endpoint).zip(endpoints.get(child.endpoint));

@@ -30,39 +30,44 @@ impl SlottedEndpoint {
 }
 
 #[derive(Debug)]
-struct Held {
+struct Occupant {
     endpoint: Arc<EdgeEndpoint>,
-    /// Number of its newest span.
+    /// Sequence number of the endpoint's newest span.
     newest: u32,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct EndpointSlots {
-    slots: Vec<Held>,
+    slots: Vec<Occupant>,
     /// Where the last probe for a free slot ended.
     cursor: usize,
 }
 
 impl EndpointSlots {
-    /// Holds an endpoint for the span with this number. `has_gone` tests whether a span was evicted.
+    /// Holds an endpoint for the span with this number. `is_evicted` tests whether a span was evicted.
     #[inline]
-    pub(crate) fn hold(&mut self, endpoint: &mut SlottedEndpoint, number: u32, has_gone: impl Fn(u32) -> bool) -> Slot {
+    pub(crate) fn hold(
+        &mut self,
+        endpoint: &mut SlottedEndpoint,
+        number: u32,
+        is_evicted: impl Fn(u32) -> bool,
+    ) -> Slot {
         match self.slots.get_mut(endpoint.slot.0 as usize) {
             Some(held) if Arc::ptr_eq(&held.endpoint, &endpoint.endpoint) => held.newest = number,
-            _ => endpoint.slot = self.add(&endpoint.endpoint, number, has_gone),
+            _ => endpoint.slot = self.add(&endpoint.endpoint, number, is_evicted),
         }
         endpoint.slot
     }
 
-    fn add(&mut self, endpoint: &Arc<EdgeEndpoint>, number: u32, has_gone: impl Fn(u32) -> bool) -> Slot {
-        let held = Held {
+    fn add(&mut self, endpoint: &Arc<EdgeEndpoint>, number: u32, is_evicted: impl Fn(u32) -> bool) -> Slot {
+        let held = Occupant {
             endpoint: Arc::clone(endpoint),
             newest: number,
         };
         for _ in 0..PROBES.min(self.slots.len()) {
             self.cursor = (self.cursor + 1) % self.slots.len();
             if let Some(slot) = self.slots.get_mut(self.cursor)
-                && has_gone(slot.newest)
+                && is_evicted(slot.newest)
             {
                 *slot = held;
                 return Slot(self.cursor as u32);
@@ -73,8 +78,8 @@ impl EndpointSlots {
     }
 
     /// Frees unused slots after a peak.
-    pub(crate) fn shrink(&mut self, has_gone: impl Fn(u32) -> bool) {
-        while self.slots.pop_if(|slot| has_gone(slot.newest)).is_some() {}
+    pub(crate) fn shrink(&mut self, is_evicted: impl Fn(u32) -> bool) {
+        while self.slots.pop_if(|slot| is_evicted(slot.newest)).is_some() {}
         if self.slots.capacity() > 4 * self.slots.len().max(PROBES) {
             self.slots.shrink_to(2 * self.slots.len());
         }
@@ -103,7 +108,7 @@ mod tests {
             is_filtered: false,
             database: None,
             peer: None,
-            is_answered: AtomicBool::default(),
+            has_callee_spans: AtomicBool::default(),
             dimensions: Box::default(),
         }))
     }
@@ -112,15 +117,15 @@ mod tests {
     fn a_slot_is_free_once_its_newest_span_is_evicted() {
         let mut endpoints = EndpointSlots::default();
         let (mut first, mut second, mut third) = (endpoint(1), endpoint(2), endpoint(3));
-        let all_wait = |_| false;
-        let of_first = endpoints.hold(&mut first, 0, all_wait);
-        let of_second = endpoints.hold(&mut second, 1, all_wait);
+        let none_evicted = |_| false;
+        let of_first = endpoints.hold(&mut first, 0, none_evicted);
+        let of_second = endpoints.hold(&mut second, 1, none_evicted);
         assert_ne!(of_first, of_second);
-        assert_eq!(endpoints.hold(&mut first, 2, all_wait), of_first);
+        assert_eq!(endpoints.hold(&mut first, 2, none_evicted), of_first);
         let of_third = endpoints.hold(&mut third, 3, |number| number < 2);
         assert_eq!(of_third, of_second);
-        // The remembered slot now holds another endpoint.
-        let of_second = endpoints.hold(&mut second, 4, all_wait);
+        // The cached slot now holds another endpoint.
+        let of_second = endpoints.hold(&mut second, 4, none_evicted);
         let held = [of_first, of_second, of_third].map(|slot| endpoints.get(slot).unwrap().id);
         assert_eq!((held, endpoints.slots.len()), ([1, 2, 3], 3));
         endpoints.shrink(|number| number < 3 || number == 4);

@@ -1,4 +1,5 @@
-//! A span as one endpoint of service graph edges: toward its parent, and toward its children.
+//! The endpoints of service graph edges. A span is an endpoint of the edge to its parent and of the edges to its
+//! children.
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 const ERROR: u8 = 2;
 /// The minimum number of endpoints at which unused ones are evicted.
-const KNOWN_MIN: usize = 10_000;
+const EVICTION_THRESHOLD_MIN: usize = 10_000;
 
 /// A span's role in edges, derived from its kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -32,10 +33,10 @@ pub(crate) enum Role {
     Neither,
 }
 
-/// One endpoint of an edge, as far as it is the same for all spans of a combination.
+/// The properties of an edge endpoint that all spans of a label cache combination share.
 #[derive(Debug)]
 pub(crate) struct EdgeEndpoint {
-    /// Differs from that of any other endpoint; never 0.
+    /// Unique among endpoints; never 0.
     pub(crate) id: u64,
     pub(crate) service: Arc<str>,
     pub(crate) role: Role,
@@ -46,7 +47,7 @@ pub(crate) struct EdgeEndpoint {
     /// The name of the called database, used if the database sends no spans.
     pub(crate) database: Option<Arc<str>>,
     /// Whether a span of the callee was ever seen.
-    pub(crate) is_answered: AtomicBool,
+    pub(crate) has_callee_spans: AtomicBool,
     /// The peer's name according to this span, for peers that may send no spans.
     pub(crate) peer: Option<Arc<str>>,
     /// Values of the dimensions, in their order.
@@ -72,18 +73,18 @@ impl EdgeEndpoint {
 #[derive(Debug, Default)]
 pub(crate) struct EndpointInterner {
     known: HashTable<Arc<EdgeEndpoint>>,
-    /// Names of services, shared so that comparing equal ones takes only their addresses.
+    /// Interned service names, so that equal names are compared by pointer.
     services: HashSet<Arc<str>>,
     hasher: DefaultHashBuilder,
     /// At this many endpoints, those without other references are evicted.
-    known_max: usize,
+    eviction_threshold: usize,
 }
 
 impl EndpointInterner {
     pub(crate) fn intern(&mut self, mut endpoint: EdgeEndpoint) -> Arc<EdgeEndpoint> {
-        if self.known.len() >= self.known_max {
+        if self.known.len() >= self.eviction_threshold {
             self.known.retain(|endpoint| Arc::strong_count(endpoint) > 1);
-            self.known_max = KNOWN_MIN.max(self.known.len() * 2);
+            self.eviction_threshold = EVICTION_THRESHOLD_MIN.max(self.known.len() * 2);
             self.services.clear();
         }
         endpoint.service = Arc::clone(self.services.get_or_insert(endpoint.service));
@@ -91,7 +92,7 @@ impl EndpointInterner {
         let is_same = |known: &Arc<EdgeEndpoint>| known.key() == endpoint.key();
         match self.known.entry(hash(&endpoint), is_same, |endpoint| hash(endpoint)) {
             Entry::Occupied(known) => Arc::clone(known.get()),
-            Entry::Vacant(place) => Arc::clone(place.insert(Arc::new(endpoint)).get()),
+            Entry::Vacant(vacant) => Arc::clone(vacant.insert(Arc::new(endpoint)).get()),
         }
     }
 }
@@ -104,11 +105,11 @@ pub(crate) struct EndpointRules {
     dimensions: Vec<Attribute>,
     peers: Vec<Attribute>,
     databases: Vec<Attribute>,
-    /// Attributes that are preferred to the database attribute as its name.
+    /// Attributes that take precedence over `databases` as the name of a database.
     database_hosts: [Attribute; 2],
     peer_address: Attribute,
     peer_port: Attribute,
-    /// Position of the source that says whether a span is a root.
+    /// Position of the source that indicates whether a span is a root.
     root: usize,
 }
 
@@ -128,7 +129,7 @@ impl EndpointRules {
         }
     }
 
-    /// `None` for spans of no service.
+    /// `None` for a span without a service name.
     pub(crate) fn of(&self, span_values: &SpanValues<'_>) -> Option<EdgeEndpoint> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let (role, is_messaging) = match span_values.kind {
@@ -147,7 +148,7 @@ impl EndpointRules {
             Some(host.unwrap_or(name))
         };
         let database = if role == Role::Calls { database() } else { None };
-        // A server that is no root has a client, and a database was named above.
+        // A peer name is needed only for a root server span, or for a call that is not to a database.
         let may_be_alone = match role {
             Role::Calls => database.is_none(),
             Role::Serves => span_values.source(self.root).is_some(),
@@ -163,7 +164,7 @@ impl EndpointRules {
             is_error: span_values.status == ERROR,
             is_filtered,
             database,
-            is_answered: AtomicBool::new(false),
+            has_callee_spans: AtomicBool::new(false),
             peer: if may_be_alone { peer() } else { None },
             dimensions: self
                 .dimensions

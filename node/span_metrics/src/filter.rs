@@ -1,4 +1,4 @@
-//! Filter policies: which spans count.
+//! Filter policies, which select the spans that are counted.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ struct Policy {
 #[derive(Debug)]
 struct Condition {
     field: Field,
-    wanted: Wanted,
+    matcher: Matcher,
 }
 
 #[derive(Debug)]
@@ -36,16 +36,16 @@ enum Field {
 }
 
 #[derive(Debug)]
-enum Wanted {
+enum Matcher {
     Text(Box<str>),
     Pattern(Regex),
     /// An invalid pattern, which the validation of settings rejects.
-    Nothing,
+    Invalid,
 }
 
 impl Filter {
     pub(crate) fn new(policies: &[FilterPolicy], sources: &mut Sources) -> Self {
-        let mut conditions = |part: &Option<PolicyMatch>| part.as_ref().map(|part| read(part, sources));
+        let mut conditions = |part: &Option<PolicyMatch>| part.as_ref().map(|part| compile(part, sources));
         let policy = |policy: &FilterPolicy| Policy {
             include: conditions(&policy.include),
             include_any: conditions(&policy.include_any),
@@ -54,7 +54,7 @@ impl Filter {
         Self(policies.iter().map(policy).collect())
     }
 
-    /// Whether a span counts: every policy must let it through.
+    /// Whether a span is counted: it must pass every policy.
     pub(crate) fn admits(&self, span_values: &SpanValues<'_>) -> bool {
         let holds = |condition: &Condition| condition.holds(span_values);
         self.0.iter().all(|policy| {
@@ -65,7 +65,7 @@ impl Filter {
     }
 }
 
-fn read(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
+fn compile(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
     let conditions = part.attributes.iter().map(|attribute| {
         let field = match attribute.key.as_str() {
             "name" => Field::Name,
@@ -82,36 +82,39 @@ fn read(part: &PolicyMatch, sources: &mut Sources) -> Vec<Condition> {
             PolicyValue::Double(value) => value.to_string(),
             PolicyValue::Text(value) => value.clone(),
         };
-        let wanted = match part.match_type {
-            MatchType::Strict => Wanted::Text(text.into()),
-            MatchType::Regex => Regex::new(&text).map_or(Wanted::Nothing, Wanted::Pattern),
+        let matcher = match part.match_type {
+            MatchType::Strict => Matcher::Text(text.into()),
+            MatchType::Regex => Regex::new(&text).map_or(Matcher::Invalid, Matcher::Pattern),
         };
-        Condition { field, wanted }
+        Condition { field, matcher }
     });
     conditions.collect()
 }
 
 impl Condition {
     fn holds(&self, span_values: &SpanValues<'_>) -> bool {
-        let text = |text: Option<&Arc<str>>| text.is_some_and(|text| self.wanted.is(text));
-        let named =
-            |names: &[&str], number: u8| names.get(usize::from(number)).is_some_and(|name| self.wanted.is(name));
+        let text = |text: Option<&Arc<str>>| text.is_some_and(|text| self.matcher.matches(text));
+        let named = |names: &[&str], number: u8| {
+            names
+                .get(usize::from(number))
+                .is_some_and(|name| self.matcher.matches(name))
+        };
         match &self.field {
             Field::Resource(key) => text(span_values.resource.get(key)),
             Field::Span(attribute) => text(attribute.of_span(span_values).as_ref()),
-            Field::Name => self.wanted.is(span_values.name),
+            Field::Name => self.matcher.matches(span_values.name),
             Field::Kind => named(&KINDS, span_values.kind),
             Field::Status => named(&STATUSES, span_values.status),
         }
     }
 }
 
-impl Wanted {
-    fn is(&self, text: &str) -> bool {
+impl Matcher {
+    fn matches(&self, text: &str) -> bool {
         match self {
-            Self::Text(wanted) => **wanted == *text,
+            Self::Text(matcher) => **matcher == *text,
             Self::Pattern(pattern) => pattern.is_match(text),
-            Self::Nothing => false,
+            Self::Invalid => false,
         }
     }
 }

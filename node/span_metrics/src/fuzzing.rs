@@ -1,4 +1,5 @@
-//! The entry for the fuzzer (`fuzz/`) and for the test that replays its corpus: any bytes as a span and its resource.
+//! The fuzz target, shared by the fuzzer (`fuzz/`) and the test that replays its corpus. Counts arbitrary bytes as a
+//! span and its resource.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -27,11 +28,11 @@ span_metrics:
 ";
 
 static OPTIONS: LazyLock<Options> = LazyLock::new(|| {
-    let settings = settings::parse(SETTINGS).expect("they are right");
-    Options::of(&settings.span_metrics, "").expect("they name processors")
+    let settings = settings::parse(SETTINGS).expect("the settings are valid");
+    Options::of(&settings.span_metrics, "").expect("the settings enable a processor")
 });
 
-/// The first byte says how long the resource is. A storable span must be counted and yield valid series.
+/// The first byte is the length of the resource. A storable span must be counted and yield valid series.
 pub fn metrics_of_span(bytes: &[u8]) {
     let Some((length, rest)) = bytes.split_first() else {
         return;
@@ -47,8 +48,8 @@ pub fn metrics_of_span(bytes: &[u8]) {
         monotonic: Duration::from_secs(60),
     };
     let mut counters = TenantCounters::new(OPTIONS.clone(), Memory::new(usize::MAX));
-    let mut notes = TableNotes::default();
-    counters.count(ShardKey(0), &table, 0..1, &mut notes, now.monotonic, now);
+    let mut cache = TableNotes::default();
+    counters.count(ShardKey(0), &table, 0..1, &mut cache, now.monotonic, now);
     counters.end();
     let later = Now {
         monotonic: Duration::from_secs(120),

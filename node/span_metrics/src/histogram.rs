@@ -1,4 +1,4 @@
-//! Durations by bucket. Counts and sums are integers, so that they do not depend on the order in which spans come.
+//! Latency histograms. Counts and sums are integers, so that they do not depend on the order in which spans arrive.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl HistogramForm {
 /// The observations of one histogram.
 #[derive(Debug, Clone)]
 pub(crate) struct Durations {
-    /// Weights by classic bucket, one more than there are bounds; none without classic buckets.
+    /// Weights by classic bucket, one more than there are bounds; empty for a native-only histogram.
     classic: Box<[u64]>,
     native: Option<Box<NativeDurations>>,
     /// Nanoseconds times weight.
@@ -86,7 +86,7 @@ impl Durations {
     }
 
     /// The series values, one for each histogram kind; all zero if `is_zero`.
-    pub(crate) fn show(&self, form: &HistogramForm, is_zero: bool) -> impl Iterator<Item = Value> {
+    pub(crate) fn snapshot(&self, form: &HistogramForm, is_zero: bool) -> impl Iterator<Item = Value> {
         let sum = match is_zero {
             true => 0.0,
             false => self.sum as f64 / (ONE as f64 * 1e9),
@@ -105,7 +105,7 @@ impl Durations {
             })
         });
         let native = self.native.as_ref();
-        let native = native.map(|native| Value::Native(native.show(is_zero, sum, exemplar)));
+        let native = native.map(|native| Value::Native(native.snapshot(is_zero, sum, exemplar)));
         classic.into_iter().chain(native)
     }
 }
@@ -132,11 +132,11 @@ mod tests {
             durations.observe(&form, nanos, parts);
         }
         for (is_zero, expected) in [(false, [2.0, 3.0, 0.5]), (true, [0.0; 3])] {
-            let shown: Vec<Value> = durations.show(&form, is_zero).collect();
-            let [Value::Histogram(shown)] = &shown[..] else {
-                panic!("{shown:?}")
+            let values: Vec<Value> = durations.snapshot(&form, is_zero).collect();
+            let [Value::Histogram(values)] = &values[..] else {
+                panic!("{values:?}")
             };
-            assert_eq!(shown.counts, expected);
+            assert_eq!(values.counts, expected);
         }
     }
 }

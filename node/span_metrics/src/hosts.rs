@@ -1,4 +1,4 @@
-//! One series for each host that sends spans.
+//! The host-info processor: one series for each host that sends spans.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::slice::Slice;
 #[derive(Debug)]
 pub(crate) struct HostSets {
     metric: Arc<str>,
-    /// Resource attributes that identify a host; the first that is there counts.
+    /// Resource attributes that identify a host; the first one present is used.
     identifiers: Vec<String>,
     sets: LabelSets<()>,
 }

@@ -1,13 +1,13 @@
-//! The label cache: which rows of a span table count in the same way, so that labels are made once per combination and
-//! not per row.
+//! The label cache: groups the rows of a span table that have the same labels, so that labels are computed once per
+//! combination and not per row.
 //!
 //! A combination is an operation plus its spans' values for the relevant sources. The first span determines which
 //! sources are relevant: the same ones are read for all others, in the same order, and nothing else is read.
 //!
 //! ```text
-//! operation ─► db.name? ─┬─ none ─► peer.service? ─┬─ none ──► made
-//!                        │                         └─ "bank" ─► made
-//!                        └─ "items" ─► made
+//! operation ─► db.name? ─┬─ none ─► peer.service? ─┬─ none ──► labels
+//!                        │                         └─ "bank" ─► labels
+//!                        └─ "items" ─► labels
 //! ```
 //! Values are identified by their ids in one table, so each table has its own [`LabelCache`].
 
@@ -22,9 +22,9 @@ use crate::resource::Resource;
 use crate::slice::Slice;
 use crate::source_values::{Source, SourceValue, SourceValues, ValueId};
 
-/// With more nodes than this the cache is cleared: a source may have another value in every row.
+/// With more nodes than this the cache is cleared: a source may have a different value in every row.
 const NODES_MAX: usize = 100_000;
-/// Stands for a node that is not there yet.
+/// Marks a node that does not exist yet.
 const UNKNOWN: u32 = u32::MAX;
 
 #[derive(Debug)]
@@ -51,9 +51,9 @@ pub(crate) struct LabelCache<T> {
     sources: Arc<[Source]>,
     nodes: Vec<Node<T>>,
     /// The root node of each operation.
-    first: Vec<u32>,
+    roots: Vec<u32>,
     /// The child of a branch, by the branch and the value of its source.
-    next: HashMap<(u32, ValueId), u32>,
+    children: HashMap<(u32, ValueId), u32>,
     texts: Interner,
 }
 
@@ -65,19 +65,19 @@ pub(crate) struct SpanValues<'a> {
     pub(crate) kind: u8,
     /// `StatusCode`.
     pub(crate) status: u8,
-    ask: &'a dyn Fn(usize) -> Option<Arc<str>>,
+    read_source: &'a dyn Fn(usize) -> Option<Arc<str>>,
 }
 
 impl SpanValues<'_> {
     /// The text of a source, by its position. Every source that is read splits combinations, so read only the necessary
     /// ones.
     pub(crate) fn source(&self, position: usize) -> Option<Arc<str>> {
-        (self.ask)(position)
+        (self.read_source)(position)
     }
 }
 
 #[derive(Debug)]
-struct Answer {
+struct SourceRead {
     source: usize,
     id: Option<ValueId>,
     text: Option<Arc<str>>,
@@ -88,36 +88,36 @@ impl<T> LabelCache<T> {
         Self {
             sources,
             nodes: Vec::new(),
-            first: Vec::new(),
-            next: HashMap::new(),
+            roots: Vec::new(),
+            children: HashMap::new(),
             texts: Interner::default(),
         }
     }
 
-    /// Begins with a slice; pass the result to [`Self::find`]. Invalidates earlier results.
+    /// Starts a new slice; pass the result to [`Self::find`]. Invalidates earlier results.
     pub(crate) fn begin_slice<'t>(&mut self, slice: &Slice<'t>, operations: &Operations) -> SourceValues<'t> {
         if self.nodes.len() > NODES_MAX {
             *self = Self::new(Arc::clone(&self.sources));
         }
-        self.first.resize(operations.len(), UNKNOWN);
+        self.roots.resize(operations.len(), UNKNOWN);
         SourceValues::new(slice, &self.sources)
     }
 
     /// Finds the combination of a row, which is given with its operation.
     #[inline]
     pub(crate) fn find(&mut self, (operation, row): (u32, u32), values: &mut SourceValues<'_>) -> Option<u32> {
-        let mut node = *self.first.get(operation as usize)?;
+        let mut node = *self.roots.get(operation as usize)?;
         while let Some(Node::Branch { source, otherwise }) = self.nodes.get(node as usize) {
             let value = values.get(*source, row);
             node = match value.and_then(|value| value.id(&mut self.texts)) {
                 None => *otherwise,
-                Some(id) => *self.next.get(&(node, id))?,
+                Some(id) => *self.children.get(&(node, id))?,
             };
         }
         (node != UNKNOWN).then_some(node)
     }
 
-    /// Adds the combination of a row, which was not found. `make` must read the same sources for the same values.
+    /// Adds a row's combination after a cache miss. `make` must read the same sources for the same values.
     pub(crate) fn add(
         &mut self,
         slice: &Slice<'_>,
@@ -127,53 +127,53 @@ impl<T> LabelCache<T> {
         make: impl FnOnce(&SpanValues<'_>) -> T,
     ) -> Option<u32> {
         let common = operations.get(operation)?;
-        let answers = RefCell::new(Vec::<Answer>::new());
+        let reads = RefCell::new(Vec::<SourceRead>::new());
         let reader = RefCell::new((values, &mut self.texts));
-        let ask = |source: usize| {
-            let mut answers = answers.borrow_mut();
-            if let Some(known) = answers.iter().find(|answer| answer.source == source) {
+        let read_source = |source: usize| {
+            let mut reads = reads.borrow_mut();
+            if let Some(known) = reads.iter().find(|read| read.source == source) {
                 return known.text.clone();
             }
             let mut reader = reader.borrow_mut();
             let (values, texts) = &mut *reader;
             let value = values.get(source, row);
             let text = value.and_then(SourceValue::text);
-            answers.push(Answer {
+            reads.push(SourceRead {
                 source,
                 id: value.and_then(|value| value.id(texts)),
                 text: text.clone(),
             });
             text
         };
-        let made = make(&SpanValues {
+        let derived = make(&SpanValues {
             resource: &common.resource,
             name: std::str::from_utf8(slice.table.names().get(common.name)).unwrap_or_default(),
             kind: common.kind,
             status: common.status,
-            ask: &ask,
+            read_source: &read_source,
         });
         let mut step = Step::Operation(operation);
-        for answer in answers.into_inner() {
+        for read in reads.into_inner() {
             let branch = Node::Branch {
-                source: answer.source,
+                source: read.source,
                 otherwise: UNKNOWN,
             };
-            let node = match self.after(step) {
+            let node = match self.child_at(step) {
                 UNKNOWN => self.push(step, branch),
                 known => known,
             };
-            step = match answer.id {
+            step = match read.id {
                 None => Step::Without(node),
                 Some(id) => Step::With(node, id),
             };
         }
-        Some(self.push(step, Node::Leaf(made)))
+        Some(self.push(step, Node::Leaf(derived)))
     }
 
-    fn after(&self, step: Step) -> u32 {
+    fn child_at(&self, step: Step) -> u32 {
         let known = match step {
-            Step::Operation(operation) => self.first.get(operation as usize),
-            Step::With(node, id) => self.next.get(&(node, id)),
+            Step::Operation(operation) => self.roots.get(operation as usize),
+            Step::With(node, id) => self.children.get(&(node, id)),
             Step::Without(node) => match self.nodes.get(node as usize) {
                 Some(Node::Branch { otherwise, .. }) => Some(otherwise),
                 _ => None,
@@ -187,12 +187,12 @@ impl<T> LabelCache<T> {
         self.nodes.push(node);
         match step {
             Step::Operation(operation) => {
-                if let Some(first) = self.first.get_mut(operation as usize) {
-                    *first = new;
+                if let Some(roots) = self.roots.get_mut(operation as usize) {
+                    *roots = new;
                 }
             }
             Step::With(node, id) => {
-                self.next.insert((node, id), new);
+                self.children.insert((node, id), new);
             }
             Step::Without(node) => {
                 if let Some(Node::Branch { otherwise, .. }) = self.nodes.get_mut(node as usize) {
@@ -207,7 +207,7 @@ impl<T> LabelCache<T> {
     #[inline]
     pub(crate) fn value_mut(&mut self, combination: u32) -> Option<&mut T> {
         match self.nodes.get_mut(combination as usize)? {
-            Node::Leaf(made) => Some(made),
+            Node::Leaf(derived) => Some(derived),
             Node::Branch { .. } => None,
         }
     }

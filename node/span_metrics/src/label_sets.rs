@@ -18,11 +18,12 @@ use crate::series::{Labels, Series, Value};
 
 /// Label that marks an overflow set.
 const OVERFLOW: &str = "metric_overflow";
-/// Services that have an overflow set of their own; the others share one without the service.
+/// Maximum number of services with an overflow set of their own. Further services share one set without a service
+/// label.
 const OVERFLOW_SERVICES_MAX: usize = 1000;
 /// The maximum number of distinct overflowed label sets that are tracked, to report their count.
 const OVERFLOWED_MAX: usize = 100_000;
-/// A set's overhead beside its labels and values: places in maps, allocations.
+/// A set's overhead besides its labels and values: map entries and allocations.
 const SET_BYTES: usize = 160;
 
 /// The current wall-clock and monotonic time.
@@ -80,8 +81,8 @@ pub(crate) struct Set<V> {
     pub(crate) labels: Labels,
     pub(crate) start: SeriesStart,
     pub(crate) value: V,
-    /// When something was last counted.
-    last: Duration,
+    /// The time of the last increment.
+    last_seen: Duration,
     is_overflow: bool,
     memory: Reservation,
     page: Reservation,
@@ -131,7 +132,7 @@ impl<V> LabelSets<V> {
         self.sets.len() - self.overflow_sets
     }
 
-    /// The set with these labels, or the overflow set that stands for it. `size` is that of a new value.
+    /// The set with these labels, or the overflow set that replaces it. `size` is the size of a new set.
     pub(crate) fn admit(
         &mut self,
         labels: Labels,
@@ -144,8 +145,8 @@ impl<V> LabelSets<V> {
             return SetId(*position);
         }
         if self.admitted() < sets_max
-            && let Some(memory) = self.budgets.memory.take(Self::bytes(&labels, size))
-            && let Some(page) = self.budgets.page.take(size.text.with(&labels))
+            && let Some(memory) = self.budgets.memory.try_reserve(Self::bytes(&labels, size))
+            && let Some(page) = self.budgets.page.try_reserve(size.text.with(&labels))
         {
             return self.insert(labels, (memory, page), false, now, new_value());
         }
@@ -156,8 +157,8 @@ impl<V> LabelSets<V> {
         if let Some(position) = self.index.get(&labels) {
             return SetId(*position);
         }
-        let memory = self.budgets.memory.take_anyway(Self::bytes(&labels, size));
-        let page = self.budgets.page.take_anyway(size.text.with(&labels));
+        let memory = self.budgets.memory.force_reserve(Self::bytes(&labels, size));
+        let page = self.budgets.page.force_reserve(size.text.with(&labels));
         self.insert(labels, (memory, page), true, now, new_value())
     }
 
@@ -174,14 +175,14 @@ impl<V> LabelSets<V> {
         now: Now,
         value: V,
     ) -> SetId {
-        let position = u32::try_from(self.sets.len()).expect("sets are fewer than their limits");
+        let position = u32::try_from(self.sets.len()).expect("the number of label sets is bounded");
         self.overflow_sets += usize::from(is_overflow);
         self.index.insert(labels.clone(), position);
         self.sets.push(Set {
             labels,
             start: SeriesStart::new(now),
             value,
-            last: now.monotonic,
+            last_seen: now.monotonic,
             is_overflow,
             memory,
             page,
@@ -199,26 +200,26 @@ impl<V> LabelSets<V> {
             service = None;
         }
         let hash = self.hasher.hash_one(labels);
-        let seen = self.overflowed.entry(service.clone()).or_default();
-        if let Some(last) = seen.get_mut(&hash) {
-            *last = now.monotonic;
+        let last_seen_by_hash = self.overflowed.entry(service.clone()).or_default();
+        if let Some(last_seen) = last_seen_by_hash.get_mut(&hash) {
+            *last_seen = now.monotonic;
         } else if self.overflowed_count < OVERFLOWED_MAX {
-            seen.insert(hash, now.monotonic);
+            last_seen_by_hash.insert(hash, now.monotonic);
             self.overflowed_count += 1;
         }
         service
     }
 
-    /// The value of a set in which something is counted now.
+    /// Marks a set as active and returns its value.
     #[inline]
     pub(crate) fn count(&mut self, id: SetId, now: Now) -> Option<&mut V> {
         let set = self.sets.get_mut(id.0 as usize)?;
-        set.last = now.monotonic;
+        set.last_seen = now.monotonic;
         Some(&mut set.value)
     }
 
-    /// A set's value, for one of many increments: [`Self::count`] has to follow once for all of them, or the set goes
-    /// stale.
+    /// A set's value, without marking the set as active. Call [`Self::count`] once after a batch of increments, or the
+    /// set expires.
     #[inline]
     pub(crate) fn value_mut(&mut self, id: SetId) -> Option<&mut V> {
         self.sets.get_mut(id.0 as usize).map(|set| &mut set.value)
@@ -226,16 +227,16 @@ impl<V> LabelSets<V> {
 
     /// Expires the sets that had no increments for `stale_after`.
     pub(crate) fn expire(&mut self, now: Now, stale_after: Duration) {
-        let is_fresh = |last: Duration| now.monotonic.saturating_sub(last) < stale_after;
-        self.overflowed.retain(|_, seen| {
-            seen.retain(|_, last| is_fresh(*last));
-            !seen.is_empty()
+        let is_fresh = |last_seen: Duration| now.monotonic.saturating_sub(last_seen) < stale_after;
+        self.overflowed.retain(|_, last_seen_by_hash| {
+            last_seen_by_hash.retain(|_, last_seen| is_fresh(*last_seen));
+            !last_seen_by_hash.is_empty()
         });
         self.overflowed_count = self.overflowed.values().map(HashMap::len).sum();
-        if self.sets.iter().all(|set| is_fresh(set.last)) {
+        if self.sets.iter().all(|set| is_fresh(set.last_seen)) {
             return;
         }
-        self.sets.retain(|set| is_fresh(set.last));
+        self.sets.retain(|set| is_fresh(set.last_seen));
         self.reindex();
     }
 
@@ -267,7 +268,7 @@ impl<V> LabelSets<V> {
     pub(crate) fn overflowed(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
         self.overflowed
             .iter()
-            .map(|(service, seen)| (service.as_ref(), seen.len()))
+            .map(|(service, last_seen_by_hash)| (service.as_ref(), last_seen_by_hash.len()))
     }
 }
 
@@ -311,41 +312,41 @@ mod tests {
         ])
     }
 
-    struct World(LabelSets<u64>, usize);
+    struct Fixture(LabelSets<u64>, usize);
 
-    impl World {
+    impl Fixture {
         fn add(&mut self, labels: Labels, now: Now) {
             let id = self.0.admit(labels, self.1, SetSize::default(), now, || 0);
             *self.0.count(id, now).unwrap() += 1;
         }
 
-        /// Values by service and name; of overflow the name is `-`.
-        fn shown(&mut self) -> Vec<(String, String, u64)> {
+        /// Values by service and span name. The name of an overflow set is `-`.
+        fn values(&mut self) -> Vec<(String, String, u64)> {
             let text = |labels: &Labels, name| labels.get(name).unwrap_or("-").to_owned();
-            let shown = self.0.iter_mut().map(|set| {
+            let values = self.0.iter_mut().map(|set| {
                 let labels = &set.labels;
                 (text(labels, "service"), text(labels, "span_name"), set.value)
             });
-            let mut shown: Vec<_> = shown.collect();
-            shown.sort();
-            shown
+            let mut values: Vec<_> = values.collect();
+            values.sort();
+            values
         }
     }
 
-    fn world(sets_max: usize) -> World {
-        World(LabelSets::new("service", &budgets(Memory::new(usize::MAX))), sets_max)
+    fn fixture(sets_max: usize) -> Fixture {
+        Fixture(LabelSets::new("service", &budgets(Memory::new(usize::MAX))), sets_max)
     }
 
     #[test]
-    fn what_is_not_admitted_is_counted_for_its_service() {
-        let mut world = world(2);
+    fn label_sets_over_the_limit_are_counted_in_their_services_overflow_set() {
+        let mut fixture = fixture(2);
         for (service, name) in [(1, 1), (1, 2), (1, 3), (2, 1), (1, 3), (1, 4), (1, 1)] {
-            world.add(labels(service, name), at(0));
+            fixture.add(labels(service, name), at(0));
         }
         let row = |service: &str, name: &str, count| (service.to_owned(), name.to_owned(), count);
         let expected = [row("1", "-", 3), row("1", "1", 2), row("1", "2", 1), row("2", "-", 1)];
-        assert_eq!(world.shown(), expected);
-        let mut overflowed: Vec<_> = world
+        assert_eq!(fixture.values(), expected);
+        let mut overflowed: Vec<_> = fixture
             .0
             .overflowed()
             .map(|(service, sets)| (service.cloned(), sets))
@@ -355,14 +356,14 @@ mod tests {
     }
 
     #[test]
-    fn services_of_overflow_are_bounded() {
-        let mut world = world(0);
+    fn overflow_services_are_bounded() {
+        let mut fixture = fixture(0);
         for service in 0..OVERFLOW_SERVICES_MAX as u64 + 5 {
-            world.add(labels(service, 0), at(0));
+            fixture.add(labels(service, 0), at(0));
         }
-        let shown = world.shown();
-        assert_eq!(shown.len(), OVERFLOW_SERVICES_MAX + 1);
-        assert_eq!(shown[0], ("-".to_owned(), "-".to_owned(), 5));
+        let values = fixture.values();
+        assert_eq!(values.len(), OVERFLOW_SERVICES_MAX + 1);
+        assert_eq!(values[0], ("-".to_owned(), "-".to_owned(), 5));
     }
 
     #[test]
@@ -378,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_grow_take_the_memory_that_there_is() {
+    fn sets_are_evicted_when_grown_values_exceed_the_memory_budget() {
         let memory = Memory::new(80_000);
         let mut sets = LabelSets::new("service", &budgets(Arc::clone(&memory)));
         for name in 0..50 {
@@ -396,28 +397,28 @@ mod tests {
     }
 
     #[test]
-    fn stale_sets_make_room() {
-        let mut world = world(1);
+    fn expired_sets_free_capacity() {
+        let mut fixture = fixture(1);
         let stale_after = Duration::from_secs(60);
-        world.add(labels(1, 1), at(0));
-        world.add(labels(1, 2), at(59));
-        let version = world.0.version();
-        world.0.expire(at(59), stale_after);
-        assert_eq!(world.0.version(), version);
-        world.0.expire(at(60), stale_after);
-        assert_ne!(world.0.version(), version);
-        world.add(labels(1, 2), at(60));
-        let shown = world.shown();
-        assert_eq!(shown.len(), 2, "{shown:?}");
-        assert_eq!(shown[1], ("1".to_owned(), "2".to_owned(), 1));
+        fixture.add(labels(1, 1), at(0));
+        fixture.add(labels(1, 2), at(59));
+        let version = fixture.0.version();
+        fixture.0.expire(at(59), stale_after);
+        assert_eq!(fixture.0.version(), version);
+        fixture.0.expire(at(60), stale_after);
+        assert_ne!(fixture.0.version(), version);
+        fixture.add(labels(1, 2), at(60));
+        let values = fixture.values();
+        assert_eq!(values.len(), 2, "{values:?}");
+        assert_eq!(values[1], ("1".to_owned(), "2".to_owned(), 1));
     }
 
     #[test]
     fn a_series_begins_with_one_interval_of_zeros() {
         let interval = Duration::from_secs(15);
         let mut start = SeriesStart::new(at(100));
-        let shown: Vec<bool> = [107, 110, 122, 137].map(|now| start.is_zero(at(now), interval)).into();
-        assert_eq!(shown, [true, true, false, false]);
+        let values: Vec<bool> = [107, 110, 122, 137].map(|now| start.is_zero(at(now), interval)).into();
+        assert_eq!(values, [true, true, false, false]);
         assert_eq!(start.started_ms, 99_999);
     }
 }

@@ -1,7 +1,7 @@
 //! Metrics from spans: calls, durations and sizes by service and operation, the edges between services, and hosts.
 //!
-//! Pure: rows of spans and the time come in, series go out. The names of metrics and labels are those that Tempo's metrics
-//! generator writes, because Grafana reads them.
+//! The crate does no I/O: it takes rows of spans and the current time, and returns series. The names of metrics and
+//! labels are those that Tempo's metrics generator writes, because Grafana reads them.
 //!
 //! ```text
 //! rows of a span table ─► operations ─► label cache (rows with the same labels) ─► label sets ─► series

@@ -1,7 +1,7 @@
-//! Budgets of bytes: the memory that all counters of a node share, and the text of a tenant's page.
+//! Byte budgets: the memory that all counters of a node share, and the size of a tenant's `/metrics/spans` page.
 //!
-//! Label sets leave an eighth of each budget in reserve: of the memory for recent spans, without which there is no
-//! service graph; of the page for overflow sets.
+//! Label sets leave an eighth of each budget in reserve. The memory reserve is for recent spans, which the service
+//! graph needs, and the page reserve is for overflow sets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,19 +30,19 @@ impl Memory {
         self.bytes() <= self.bytes_max
     }
 
-    /// Whether there is room for label sets.
-    fn has_room(&self) -> bool {
+    /// Whether usage is within the share that label sets may take.
+    fn has_capacity(&self) -> bool {
         self.bytes() <= self.bytes_max - self.bytes_max / 8
     }
 
     /// Reserves bytes for a label set; `None` if they do not fit.
-    pub(crate) fn take(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
-        let share = self.take_anyway(bytes);
-        self.has_room().then_some(share)
+    pub(crate) fn try_reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
+        let reservation = self.force_reserve(bytes);
+        self.has_capacity().then_some(reservation)
     }
 
     /// Reserves bytes even beyond the limit, for data that has a bound of its own.
-    pub(crate) fn take_anyway(self: &Arc<Self>, bytes: usize) -> Reservation {
+    pub(crate) fn force_reserve(self: &Arc<Self>, bytes: usize) -> Reservation {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
         Reservation {
             memory: Arc::clone(self),
@@ -51,12 +51,12 @@ impl Memory {
     }
 }
 
-/// The budgets from which label sets take their shares.
+/// The budgets that label sets are charged to.
 #[derive(Debug, Clone)]
 pub(crate) struct Budgets {
     /// The node-wide memory budget.
     pub(crate) memory: Arc<Memory>,
-    /// Text at `/metrics/spans`, of the tenant.
+    /// The budget for the tenant's text at `/metrics/spans`.
     pub(crate) page: Arc<Memory>,
 }
 
@@ -72,11 +72,11 @@ impl Reservation {
         self.memory.fits()
     }
 
-    /// Resizes a label set's reservation; `false` if it grew and the budget has no room for it.
+    /// Resizes a label set's reservation; `false` if it grew beyond the budget.
     pub(crate) fn change(&mut self, bytes: usize) -> bool {
         let grows = bytes > self.bytes;
         self.resize(bytes);
-        !grows || self.memory.has_room()
+        !grows || self.memory.has_capacity()
     }
 
     pub(crate) fn resize(&mut self, bytes: usize) {
@@ -97,23 +97,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reservations_end_at_the_limit_and_are_released() {
+    fn reservations_are_limited_and_released() {
         let memory = Memory::new(80);
-        let first = memory.take(70).unwrap();
-        assert!(memory.take(1).is_none());
+        let first = memory.try_reserve(70).unwrap();
+        assert!(memory.try_reserve(1).is_none());
         assert_eq!(memory.bytes(), 70);
         drop(first);
         assert_eq!(memory.bytes(), 0);
     }
 
     #[test]
-    fn label_sets_leave_room_for_spans() {
+    fn label_sets_leave_a_reserve_for_recent_spans() {
         let memory = Memory::new(80);
         let mut sets = Vec::new();
-        while let Some(set) = memory.take(1) {
+        while let Some(set) = memory.try_reserve(1) {
             sets.push(set);
         }
-        let spans = memory.take_anyway(10);
+        let spans = memory.force_reserve(10);
         assert!(spans.fits());
     }
 }

@@ -14,7 +14,7 @@ pub(crate) const STATUSES: [&str; 3] = ["STATUS_CODE_UNSET", "STATUS_CODE_OK", "
 
 /// The placeholder for a number or an id.
 const ANY: &str = "<_>";
-/// Shorter hexadecimal words may be words: `feed`, `added`.
+/// Shorter hexadecimal words may be English words: `feed`, `added`.
 const HEX_DIGITS_MIN: usize = 8;
 const UUID_GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
 
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_ids_are_left_out_of_names() {
+    fn numbers_and_ids_in_names_become_placeholders() {
         for (name, expected) in [
             ("GET /users/123", "GET /users/<_>"),
             ("GET /users/123/orders/9f86d081884c7d65", "GET /users/<_>/orders/<_>"),
@@ -84,7 +84,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pattern_is_its_own_pattern(name in "[a-f0-9/ é_-]{0,60}") {
+        fn normalization_is_idempotent(name in "[a-f0-9/ é_-]{0,60}") {
             let once = pattern(&name);
             prop_assert_eq!(pattern(&once), once);
         }

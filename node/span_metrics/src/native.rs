@@ -1,4 +1,4 @@
-//! Native histograms: exponential buckets, as Prometheus has them.
+//! Native histograms: Prometheus's histograms with exponential buckets.
 //!
 //! Bucket i of schema n holds (b^(i-1), b^i] seconds, where b = 2^(2^-n). Durations are whole nanoseconds, so their buckets
 //! are found in a table and do not depend on how a logarithm is rounded.
@@ -11,7 +11,7 @@ use crate::weights::spans;
 
 /// Buckets per doubling: 2^3, each 9 % wider than the one before.
 const SCHEMA: i8 = 3;
-/// With more buckets than this a histogram becomes coarser.
+/// With more buckets than this a histogram's resolution is halved.
 const BUCKETS_MAX: usize = 160;
 /// Index of the bucket that ends at the first bound of the table, below a nanosecond.
 const FIRST_INDEX: i32 = -240;
@@ -61,7 +61,7 @@ impl NativeDurations {
     }
 
     /// The series value; all zero if `is_zero`.
-    pub(crate) fn show(&self, is_zero: bool, sum: f64, exemplar: Option<Exemplar>) -> NativeHistogram {
+    pub(crate) fn snapshot(&self, is_zero: bool, sum: f64, exemplar: Option<Exemplar>) -> NativeHistogram {
         let buckets = self.buckets.iter().filter(|_| !is_zero);
         NativeHistogram {
             schema: self.schema,
@@ -73,7 +73,7 @@ impl NativeDurations {
     }
 }
 
-/// The index of the bucket that holds this one when the schema is smaller by `steps`.
+/// The index of the bucket that holds bucket `index` when the schema is smaller by `steps`.
 fn coarser(index: i32, steps: i8) -> i32 {
     (0..steps).fold(index, |index, _| (index + 1).div_euclid(2))
 }
@@ -85,14 +85,14 @@ mod tests {
 
     use super::*;
 
-    fn shown(nanos: impl IntoIterator<Item = u64>) -> NativeHistogram {
+    fn histogram_of(nanos: impl IntoIterator<Item = u64>) -> NativeHistogram {
         let mut durations = NativeDurations::new();
         nanos.into_iter().for_each(|nanos| durations.observe(nanos, ONE));
-        durations.show(false, 0.0, None)
+        durations.snapshot(false, 0.0, None)
     }
 
     #[test]
-    fn a7_a_duration_has_the_bucket_that_prometheus_gives_it() {
+    fn bucket_indexes_match_prometheus() {
         for (nanos, index) in [
             (40_000_000, -37),
             (1_000_000_000, 0),
@@ -101,19 +101,19 @@ mod tests {
             (500_000_000, -8),
             (500_000_001, -7),
         ] {
-            let histogram = shown([nanos]);
+            let histogram = histogram_of([nanos]);
             assert_eq!(
                 (histogram.schema, histogram.buckets),
                 (3, vec![(index, 1.0)]),
                 "{nanos} ns"
             );
         }
-        assert_eq!(shown([0]).zero, 1.0);
+        assert_eq!(histogram_of([0]).zero, 1.0);
     }
 
     #[test]
-    fn many_buckets_become_fewer() {
-        let histogram = shown((0..34).flat_map(|power| (8..16).map(move |eighth| (eighth << power) + 1)));
+    fn too_many_buckets_lower_the_resolution() {
+        let histogram = histogram_of((0..34).flat_map(|power| (8..16).map(move |eighth| (eighth << power) + 1)));
         assert!(histogram.schema < SCHEMA && histogram.buckets.len() <= BUCKETS_MAX);
         assert_eq!(
             histogram.buckets.iter().map(|(_, count)| count).sum::<f64>(),
@@ -123,8 +123,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn buckets_hold_what_is_observed(nanos in 1u64..1 << 50, steps in 0i8..4) {
-            let histogram = shown([nanos]);
+        fn an_observation_lies_within_its_buckets_bounds(nanos in 1u64..1 << 50, steps in 0i8..4) {
+            let histogram = histogram_of([nanos]);
             let index = coarser(histogram.buckets[0].0, steps);
             let base = (2f64).powf((2f64).powi(-i32::from(SCHEMA - steps)));
             let seconds = nanos as f64 / 1e9;

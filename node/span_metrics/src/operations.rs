@@ -1,5 +1,5 @@
-//! Numbers the operations of a span table: a resource's spans with the same name, kind and status. The operation
-//! determines most of a span's labels, and a table has few.
+//! Assigns ids to the operations of a span table. An operation is a resource's spans with the same name, kind and
+//! status. The operation determines most of a span's labels, and a table has few.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::slice::Slice;
 
 /// A span's values in the table's dense columns, as the table's own ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Numbers {
+struct OperationKey {
     resource: u32,
     name: u32,
     kind: u8,
@@ -21,7 +21,7 @@ struct Numbers {
 #[derive(Debug)]
 pub(crate) struct Operation {
     pub(crate) resource: Arc<Resource>,
-    /// Number of its name in the table.
+    /// The id of the span name in the table.
     pub(crate) name: u32,
     /// `SpanKind`.
     pub(crate) kind: u8,
@@ -32,7 +32,7 @@ pub(crate) struct Operation {
 /// The operations seen so far in one table.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
-    ids: HashMap<Numbers, u32>,
+    ids: HashMap<OperationKey, u32>,
     known: Vec<Operation>,
     resources: HashMap<u32, Arc<Resource>>,
     of_rows: Vec<u32>,
@@ -47,31 +47,31 @@ impl Operations {
         self.of_rows.clear();
         self.of_rows.reserve(packed.len());
         for ((resource, name), (kind, status)) in named.zip(packed) {
-            let numbers = Numbers {
+            let key = OperationKey {
                 resource: *resource,
                 name: *name,
                 kind: *kind,
-                // A status without a code is an unset one.
+                // An absent status counts as unset.
                 status: status.saturating_sub(1),
             };
-            let id = match self.ids.get(&numbers) {
+            let id = match self.ids.get(&key) {
                 Some(id) => *id,
-                None => self.add(slice, numbers),
+                None => self.add(slice, key),
             };
             self.of_rows.push(id);
         }
     }
 
-    fn add(&mut self, slice: &Slice<'_>, numbers: Numbers) -> u32 {
-        let read = || Arc::new(Resource::read(slice.table.resources().get(numbers.resource)));
+    fn add(&mut self, slice: &Slice<'_>, key: OperationKey) -> u32 {
+        let read = || Arc::new(Resource::read(slice.table.resources().get(key.resource)));
         let id = self.known.len() as u32;
         self.known.push(Operation {
-            resource: Arc::clone(self.resources.entry(numbers.resource).or_insert_with(read)),
-            name: numbers.name,
-            kind: numbers.kind,
-            status: numbers.status,
+            resource: Arc::clone(self.resources.entry(key.resource).or_insert_with(read)),
+            name: key.name,
+            kind: key.kind,
+            status: key.status,
         });
-        self.ids.insert(numbers, id);
+        self.ids.insert(key, id);
         id
     }
 

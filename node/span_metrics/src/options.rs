@@ -5,7 +5,7 @@ use std::time::Duration;
 use settings::SpanMetricsSettings;
 use settings::span_metrics::{GeneratorSettings, HistogramKind};
 
-/// Checked settings of one tenant.
+/// The validated settings of one tenant.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Options {
     /// Time between two samples of a series.
@@ -17,7 +17,7 @@ impl Options {
     /// The tenant's options from the settings; `None` if nothing is counted for it.
     pub fn of(settings: &SpanMetricsSettings, tenant: &str) -> Option<Self> {
         let mut generator = settings.of(tenant);
-        // Scrapers read text, which has no native histograms.
+        // The text format for scrapers has no native histograms.
         if generator.dry_run || settings.remote_write_of(tenant).is_empty() {
             generator.histograms = HistogramKind::Classic;
         }

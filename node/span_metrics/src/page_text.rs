@@ -1,13 +1,13 @@
 //! Estimates the text size of a label set at `/metrics/spans`, where every line repeats its labels.
 //!
-//! Scrapers read that page whole or not at all, so its size is bounded where label sets are admitted: the excess goes
-//! to overflow sets. `server::span_metrics::page` writes it.
+//! A scraper reads that page completely or not at all, so its size is bounded where label sets are admitted: the excess
+//! goes to overflow sets. `server::span_metrics::page` writes it.
 
 use crate::histogram::HistogramForm;
 use crate::series::Labels;
 
-/// Text of one tenant's operations on one node, whose names may hold ids. An eighth of it is left to overflow sets
-/// ([`crate::Memory`]).
+/// The page budget for one tenant's operations on one node; their names may contain ids. An eighth of it is reserved
+/// for overflow sets ([`crate::Memory`]).
 pub(crate) const OPERATIONS_BYTES_MAX: usize = 56 << 20;
 /// The page budget for edges, targets and hosts together.
 pub(crate) const OTHERS_BYTES_MAX: usize = 24 << 20;

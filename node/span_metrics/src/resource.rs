@@ -7,10 +7,10 @@ use model::proto::Malformed;
 use model::table::read_owner;
 use model::{Value, ValueRef, otlp};
 
-/// Bytes of a label's value; longer ones are cut.
+/// Maximum bytes of a label value; longer values are truncated.
 const VALUE_BYTES_MAX: usize = 2048;
 
-/// A resource's attributes that have a text.
+/// A resource's attributes that can be represented as label text.
 #[derive(Debug, Default)]
 pub(crate) struct Resource {
     attributes: Vec<(Box<str>, Arc<str>)>,
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_has_a_text_or_none() {
+    fn values_of_every_type_convert_to_label_text() {
         let nested = Value::Array(vec![
             Value::Int(1),
             Value::String("a".into()),
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn long_values_are_cut_between_characters() {
+    fn long_values_are_truncated_at_a_character_boundary() {
         let long = "ä".repeat(2000);
         assert_eq!(cut(&long).len(), 2048);
         assert_eq!(cut(&format!("x{long}")).len(), 2047);

@@ -1,9 +1,9 @@
 //! Series with their values at one moment: the counters' output, read by scrapers and remote write.
 //!
 //! Invariants:
-//! - Labels are sorted by name, no name is there twice, and no value is empty.
+//! - Labels are sorted by name, names are unique, and no value is empty.
 //! - No two series have the same name and labels.
-//! - A value is a total since `started_ms` and never falls while the series lives.
+//! - A value is a total since `started_ms` and never decreases while the series exists.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use model::TraceId;
 pub struct Labels(Arc<[(Arc<str>, Arc<str>)]>);
 
 impl Labels {
-    /// Sorts, and leaves out empty values. Of two pairs with the same name the first counts.
+    /// Sorts, and leaves out empty values. Of two pairs with the same name the first is kept.
     pub fn new(mut pairs: Vec<(Arc<str>, Arc<str>)>) -> Self {
         pairs.retain(|(_, value)| !value.is_empty());
         pairs.sort_by(|(left, _), (right, _)| left.cmp(right));
@@ -41,7 +41,7 @@ impl Labels {
         self.0.get(at)
     }
 
-    /// Bytes of `name="value",` for all of them, as scrapers read it.
+    /// Bytes of `name="value",` for all labels, in the text format.
     pub(crate) fn text_bytes(&self) -> usize {
         let is_escaped = |byte: &u8| matches!(byte, b'\\' | b'"' | b'\n');
         let bytes = |(name, value): (&str, &str)| {
@@ -91,13 +91,13 @@ pub enum Value {
 pub struct Histogram {
     /// Upper bounds, inclusive and ascending, without infinity.
     pub bounds: Arc<[f64]>,
-    /// Observations in each bucket alone; one more than there are bounds.
+    /// Observations per bucket, not cumulative. There is one more bucket than there are bounds.
     pub counts: Vec<f64>,
     pub sum: f64,
     pub exemplar: Option<Exemplar>,
 }
 
-/// A histogram with exponential buckets, as Prometheus has them: bucket i holds (b^(i-1), b^i], where b = 2^(2^-schema).
+/// A histogram with Prometheus's exponential buckets: bucket i holds (b^(i-1), b^i], where b = 2^(2^-schema).
 #[derive(Debug, Clone, PartialEq)]
 pub struct NativeHistogram {
     pub schema: i8,
@@ -109,7 +109,7 @@ pub struct NativeHistogram {
     pub exemplar: Option<Exemplar>,
 }
 
-/// The newest observation that led to a trace.
+/// The newest observation, with the id of its trace.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Exemplar {
     pub trace_id: TraceId,

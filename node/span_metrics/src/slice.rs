@@ -11,7 +11,7 @@ pub(crate) struct Slice<'t> {
     pub(crate) table: &'t SpanTable,
     pub(crate) start: u32,
     pub(crate) end: u32,
-    /// The first and the last end of spans that count, in nanoseconds since 1970.
+    /// The inclusive range of end times in which a span is counted, in nanoseconds since 1970.
     pub(crate) timely_ends: (u64, u64),
 }
 
@@ -33,7 +33,7 @@ impl<'t> Slice<'t> {
     /// Spans that ended too long ago or in the future.
     pub(crate) fn late_spans(&self) -> u64 {
         let (first, last) = self.timely_ends;
-        // No span ended before the first start of all, or after the last end.
+        // Fast path: every end lies between the table's earliest start and its latest end.
         if first <= self.table.min_start_unix_nanos() && self.table.max_end_unix_nanos() <= last {
             return 0;
         }
@@ -53,7 +53,7 @@ impl<'t> Slice<'t> {
         })
     }
 
-    /// The row as an example of its duration.
+    /// The exemplar for a row: its trace id and duration.
     pub(crate) fn exemplar(&self, row: u32, now: Now) -> Option<Exemplar> {
         let trace = *self.table.trace().get(row as usize)?;
         Some(Exemplar {

@@ -19,7 +19,7 @@ pub(crate) enum Source {
     Attribute(Box<str>),
 }
 
-/// Stands for one value of one source, as long as the table lives.
+/// Identifies one value of one source, for the lifetime of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct ValueId {
     form: Form,
@@ -31,9 +31,9 @@ pub(crate) struct ValueId {
 #[repr(u8)]
 enum Form {
     Root,
-    /// By the dictionary of the column.
+    /// An id in the column's dictionary.
     Dictionary,
-    /// By the label cache's interner.
+    /// An id in the label cache's interner.
     Text,
     Raw,
     Int,
@@ -41,7 +41,7 @@ enum Form {
     Bool,
 }
 
-/// Reads sources of rows that ascend.
+/// Reads source values in ascending row order.
 #[derive(Debug)]
 pub(crate) struct SourceValues<'t> {
     columns: Vec<Columns<'t>>,
@@ -56,12 +56,12 @@ fn bit_of(source: usize) -> u32 {
     1 << (source % 32)
 }
 
-/// Where the values of a source are, each with the position that was reached.
+/// The columns that hold a source's values, each with a cursor.
 #[derive(Debug)]
 enum Columns<'t> {
     Parents(&'t [[u8; 8]]),
     Messages(&'t SparseBytes, usize),
-    /// One for each type of value.
+    /// One column for each value type.
     Attribute(Vec<(&'t AttributeColumn, usize)>),
 }
 
@@ -130,12 +130,12 @@ impl<'t> SourceValues<'t> {
         match self.columns.get_mut(source)? {
             Columns::Parents(parents) => (*parents.get(row as usize)? == [0; 8]).then_some(SourceValue::Root),
             Columns::Messages(messages, at) => {
-                reaches(messages.rows(), at, row).then(|| SourceValue::Message(messages.at(*at)))
+                advance_to(messages.rows(), at, row).then(|| SourceValue::Message(messages.at(*at)))
             }
             Columns::Attribute(columns) => {
                 let mut found = None;
                 for (column, at) in columns {
-                    if reaches(column.rows(), at, row) {
+                    if advance_to(column.rows(), at, row) {
                         let value = SourceValue::Attribute(column, *at);
                         // With values of several types, the last one that has a text form wins.
                         if found.is_none() || value.text().is_some() {
@@ -151,7 +151,7 @@ impl<'t> SourceValues<'t> {
 
 /// Advances `at` to `row`, and returns whether `rows` has it.
 #[inline]
-fn reaches(rows: &[u32], at: &mut usize, row: u32) -> bool {
+fn advance_to(rows: &[u32], at: &mut usize, row: u32) -> bool {
     while let Some(reached) = rows.get(*at) {
         if *reached >= row {
             return *reached == row;
@@ -162,7 +162,7 @@ fn reaches(rows: &[u32], at: &mut usize, row: u32) -> bool {
 }
 
 impl SourceValue<'_> {
-    /// `texts` has the texts that have no number in the table.
+    /// The value's id. Strings without an id in the table are interned in `texts`.
     #[inline]
     pub(crate) fn id(self, texts: &mut Interner) -> Option<ValueId> {
         let (form, number) = match self {
@@ -180,7 +180,7 @@ impl SourceValue<'_> {
         Some(ValueId { form, number })
     }
 
-    /// As the value of a label; `None` if it is empty or no text.
+    /// The value as label text; `None` if it has no text form.
     pub(crate) fn text(self) -> Option<Arc<str>> {
         match self {
             Self::Root => Some("true".into()),

@@ -16,12 +16,12 @@ use crate::source_values::Source;
 pub(crate) const SERVICE: &str = "service";
 const JOB: &str = "job";
 const INSTANCE: &str = "instance";
-/// Names that a dimension does not take from a span's own fields.
+/// Reserved label names. A dimension with such a name gets the prefix `__`.
 const INTRINSIC: [&str; 5] = [SERVICE, "span_name", "span_kind", "status_code", "status_message"];
 
 type Pair = (Arc<str>, Arc<str>);
 
-/// How the labels of a span are made.
+/// The rules that derive a span's labels.
 #[derive(Debug)]
 pub(crate) struct SpanLabels {
     pub(crate) sources: Arc<[Source]>,
@@ -29,7 +29,7 @@ pub(crate) struct SpanLabels {
     service: Option<Arc<str>>,
     span_name: Option<Arc<str>>,
     has_patterns: bool,
-    /// By number; empty if it is no label.
+    /// Indexed by `SpanKind`; empty if the label is disabled.
     kinds: Vec<Pair>,
     statuses: Vec<Pair>,
     status_message: Option<(Arc<str>, usize)>,
@@ -59,9 +59,9 @@ impl SpanLabels {
         let processor: &SpanMetricsProcessor = &generator.span_metrics;
         let intrinsic = &processor.intrinsic_dimensions;
         let mut sources = Sources::default();
-        let pairs = |name: &str, values: &[&str], is_wanted: bool| {
+        let pairs = |name: &str, values: &[&str], is_enabled: bool| {
             let name: Arc<str> = name.into();
-            let values = values.iter().filter(|_| is_wanted);
+            let values = values.iter().filter(|_| is_enabled);
             values.map(|value| (Arc::clone(&name), Arc::from(*value))).collect()
         };
         let dimension = |key: &String| {

@@ -26,12 +26,12 @@ struct Totals {
     latency: Durations,
 }
 
-/// Where the spans of a combination count.
+/// The label sets in which the spans of a combination are counted.
 #[derive(Debug)]
 pub(crate) struct Target {
     set: SetId,
     info: Option<SetId>,
-    /// The last row of the slice that counted there; `None` outside of a slice.
+    /// The last row of the slice that was counted in `set`; `None` outside of a slice.
     last_row: Option<u32>,
 }
 
@@ -59,11 +59,11 @@ struct Names {
 
 impl Names {
     fn new(options: &Options) -> Self {
-        let wanted = |part, name: &str| options.generator.makes(part).then(|| Arc::from(name));
+        let if_enabled = |part, name: &str| options.generator.makes(part).then(|| Arc::from(name));
         Self {
-            calls: wanted(Processor::SpanMetricsCount, "traces_spanmetrics_calls_total"),
-            latency: wanted(Processor::SpanMetricsLatency, "traces_spanmetrics_latency"),
-            size: wanted(Processor::SpanMetricsSize, "traces_spanmetrics_size_total"),
+            calls: if_enabled(Processor::SpanMetricsCount, "traces_spanmetrics_calls_total"),
+            latency: if_enabled(Processor::SpanMetricsLatency, "traces_spanmetrics_latency"),
+            size: if_enabled(Processor::SpanMetricsSize, "traces_spanmetrics_size_total"),
             info: "traces_target_info".into(),
         }
     }
@@ -74,8 +74,8 @@ impl SpanSets {
     pub(crate) fn new(options: &Options, operations: &Budgets, others: &Budgets) -> Option<Self> {
         let processor = &options.generator.span_metrics;
         let names = Names::new(options);
-        let is_wanted = names.calls.is_some() || names.latency.is_some() || names.size.is_some();
-        is_wanted.then(|| Self {
+        let is_enabled = names.calls.is_some() || names.latency.is_some() || names.size.is_some();
+        is_enabled.then(|| Self {
             labels: SpanLabels::new(&options.generator),
             form: HistogramForm::new(options.generator.histograms, &processor.histogram_buckets),
             form_since: None,
@@ -136,10 +136,10 @@ impl SpanSets {
             let Some(timing) = slice.timing(row as usize).filter(|timing| timing.is_timely) else {
                 continue;
             };
-            let place = (*operation, row);
-            let combination = label_cache.find(place, &mut values).or_else(|| {
+            let cache_key = (*operation, row);
+            let combination = label_cache.find(cache_key, &mut values).or_else(|| {
                 let admit = |span_values: &SpanValues<'_>| self.admit(span_values, options, now);
-                label_cache.add(slice, operations, place, &mut values, admit)
+                label_cache.add(slice, operations, cache_key, &mut values, admit)
             });
             let Some(combination) = combination else { continue };
             let Some(Some(target)) = label_cache.value_mut(combination) else {
@@ -160,8 +160,8 @@ impl SpanSets {
             let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
             };
-            let example = target.last_row.take().and_then(|row| slice.exemplar(row, now));
-            if let (Some(totals), Some(exemplar)) = (self.sets.count(target.set, now), example) {
+            let last_exemplar = target.last_row.take().and_then(|row| slice.exemplar(row, now));
+            if let (Some(totals), Some(exemplar)) = (self.sets.count(target.set, now), last_exemplar) {
                 totals.latency.set_exemplar(exemplar);
             }
             if let Some(info) = target.info {
@@ -188,7 +188,7 @@ impl SpanSets {
         })
     }
 
-    /// Adds all series, as they are now.
+    /// Appends the current value of every series to `out`.
     pub(crate) fn collect(&mut self, options: &Options, now: Now, is_last: bool, out: &mut Vec<Series>) {
         let (names, form) = (&self.names, &self.form);
         for set in self.sets.iter_mut() {
@@ -202,7 +202,7 @@ impl SpanSets {
             }
             if let Some(name) = &names.latency {
                 let start = set.start.latest(&mut self.form_since);
-                let values = totals.latency.show(form, is_zero(start));
+                let values = totals.latency.snapshot(form, is_zero(start));
                 out.extend(values.map(|value| series(name, start, value)));
             }
             if let Some(name) = &names.size {

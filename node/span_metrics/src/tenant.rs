@@ -49,8 +49,8 @@ pub struct TenantCounters {
     hosts: Option<HostSets>,
     counted_spans: u64,
     late_spans: u64,
-    /// When stale series were last looked for.
-    expired: Duration,
+    /// The time of the last check for stale series.
+    last_expiry: Duration,
     is_ending: bool,
     /// Changes with the options.
     version: u64,
@@ -64,7 +64,7 @@ pub struct TableNotes {
     edges: Option<LabelCache<Option<SlottedEndpoint>>>,
     hosts: HostsByResource,
     weights: Weights,
-    /// The versions of the counters and their label sets for which these notes are valid.
+    /// The versions of the counters and their label sets for which this cache is valid.
     versions: (u64, u64, u64),
 }
 
@@ -86,7 +86,7 @@ impl TenantCounters {
             others,
             counted_spans: 0,
             late_spans: 0,
-            expired: Duration::ZERO,
+            last_expiry: Duration::ZERO,
             is_ending: false,
             version: 0,
         }
@@ -128,13 +128,14 @@ impl TenantCounters {
         self.version += 1;
     }
 
-    /// Counts some rows of a shard's table, a few thousand at once. They came at `arrived`, on the monotonic clock.
+    /// Counts a range of rows of a shard's table, a few thousand per call. `arrived` is their arrival time on the
+    /// monotonic clock.
     pub fn count(
         &mut self,
         shard: ShardKey,
         table: &SpanTable,
         rows: Range<u32>,
-        notes: &mut TableNotes,
+        cache: &mut TableNotes,
         arrived: Duration,
         now: Now,
     ) {
@@ -150,25 +151,25 @@ impl TenantCounters {
             self.spans.as_ref().map_or(0, SpanSets::version),
             self.hosts.as_ref().map_or(0, HostSets::version),
         );
-        if notes.versions != versions {
-            *notes = TableNotes {
+        if cache.versions != versions {
+            *cache = TableNotes {
                 versions,
                 ..TableNotes::default()
             };
         }
         let TableNotes {
             operations, weights, ..
-        } = notes;
+        } = cache;
         operations.begin_slice(&slice);
         let options = &self.options;
         let (of_spans, of_edges) = &self.weights;
         if let Some(spans) = &mut self.spans {
-            let label_cache = notes.spans.get_or_insert_with(|| spans.label_cache());
+            let label_cache = cache.spans.get_or_insert_with(|| spans.label_cache());
             weights.read(of_spans, slice.table, slice.start, slice.end);
             spans.count(&slice, operations, label_cache, weights, options, now);
         }
         if let Some(edges) = &mut self.edges {
-            let label_cache = notes.edges.get_or_insert_with(|| edges.label_cache());
+            let label_cache = cache.edges.get_or_insert_with(|| edges.label_cache());
             let recent = self
                 .recent
                 .entry(shard)
@@ -179,7 +180,7 @@ impl TenantCounters {
             edges.count(&slice, operations, label_cache, weights, recent, arrived, options, now);
         }
         if let Some(hosts) = &mut self.hosts {
-            hosts.count(&slice, &mut notes.hosts, options, now);
+            hosts.count(&slice, &mut cache.hosts, options, now);
         }
         let late = slice.late_spans();
         self.late_spans += late;
@@ -187,10 +188,10 @@ impl TenantCounters {
     }
 
     fn expire(&mut self, now: Now) {
-        if now.monotonic.saturating_sub(self.expired) < self.options.interval {
+        if now.monotonic.saturating_sub(self.last_expiry) < self.options.interval {
             return;
         }
-        self.expired = now.monotonic;
+        self.last_expiry = now.monotonic;
         if let Some(spans) = &mut self.spans {
             spans.expire(&self.options, now);
         }
@@ -202,7 +203,7 @@ impl TenantCounters {
         }
     }
 
-    /// Counts the edges of spans that have come.
+    /// Counts the edges of the buffered spans.
     fn settle(&mut self, now: Now) {
         let Some(edges) = &mut self.edges else { return };
         for spans in self.recent.values_mut() {
@@ -213,7 +214,7 @@ impl TenantCounters {
         }
     }
 
-    /// All series, as they are now. Spans that arrived before `now` have been counted.
+    /// The current value of every series. All spans that arrived before `now` must have been counted.
     pub fn collect(&mut self, now: Now) -> Vec<Series> {
         self.expire(now);
         self.settle(now);
@@ -245,7 +246,7 @@ impl TenantCounters {
         }));
     }
 
-    /// By service, where they have one; a service may come several times.
+    /// The number of overflowed label sets by service, if they have one. A service may occur several times.
     fn overflowed_sets(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
         let of_spans = self.spans.iter().flat_map(SpanSets::overflowed);
         let of_edges = self.edges.iter().flat_map(EdgeSets::overflowed);
@@ -268,12 +269,12 @@ impl TenantCounters {
         self.is_ending = true;
     }
 
-    /// Spans that were counted, or kept out by a policy.
+    /// Spans that were counted, or excluded by a filter policy.
     pub fn spans(&self) -> u64 {
         self.counted_spans
     }
 
-    /// Spans that ended too long before they came, or in the future.
+    /// Spans that ended too long before they arrived, or in the future.
     pub fn late_spans(&self) -> u64 {
         self.late_spans
     }
@@ -295,7 +296,7 @@ impl TenantCounters {
             + self.hosts.as_ref().map_or(0, HostSets::admitted)
     }
 
-    /// Label sets that are counted together with others, because there are too many.
+    /// Label sets that are counted in an overflow set, because of the cardinality limit.
     pub fn overflowed(&self) -> usize {
         self.overflowed_sets().map(|(_, sets)| sets).sum()
     }
@@ -309,13 +310,13 @@ fn weight_rules(options: &Options) -> (WeightRule, WeightRule) {
     )
 }
 
-/// The first and the last end of spans that came at `arrived` and count.
+/// The inclusive range of end times in which a span that arrived at `arrived` is counted.
 fn timely_ends(now: Now, arrived: Duration, late_max: Duration) -> (u64, u64) {
     let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    let came = now.unix_ms.saturating_mul(1_000_000);
-    let came = came.saturating_sub(nanos(now.monotonic.saturating_sub(arrived)));
+    let arrived_unix_nanos = now.unix_ms.saturating_mul(1_000_000);
+    let arrived_unix_nanos = arrived_unix_nanos.saturating_sub(nanos(now.monotonic.saturating_sub(arrived)));
     (
-        came.saturating_sub(nanos(late_max)),
-        came.saturating_add(nanos(late_max)),
+        arrived_unix_nanos.saturating_sub(nanos(late_max)),
+        arrived_unix_nanos.saturating_add(nanos(late_max)),
     )
 }

@@ -1,4 +1,4 @@
-//! The counters against trace X of the acceptance tests, and against a naive count.
+//! Tests of a tenant's counters, on an example trace and against a naive count.
 
 mod edges;
 
@@ -19,7 +19,7 @@ use crate::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCounters, 
 const MS: u64 = 1_000_000;
 const START: u64 = 1_700_000_000_000 * MS;
 
-/// A span as the tests write it; times in milliseconds.
+/// A test span; times in milliseconds.
 #[derive(Debug, Clone, Default)]
 struct Span {
     service: &'static str,
@@ -56,7 +56,7 @@ fn text(text: &str) -> Attribute {
     Attribute::String(text.to_owned())
 }
 
-fn trace_x() -> Vec<Span> {
+fn example_trace() -> Vec<Span> {
     let database = Span {
         is_error: true,
         attributes: vec![("db.name", text("items")), ("db.system", text("postgresql"))],
@@ -133,11 +133,11 @@ fn span_options() -> Options {
     options(&[Processor::SpanMetrics])
 }
 
-struct World {
+struct Fixture {
     counters: TenantCounters,
 }
 
-impl World {
+impl Fixture {
     fn new(options: Options) -> Self {
         let counters = TenantCounters::new(options, Memory::new(usize::MAX));
         Self { counters }
@@ -146,19 +146,19 @@ impl World {
     fn send(&mut self, spans: &[Span], now: Now) {
         let mut table = SpanTable::new();
         spans.iter().for_each(|span| append(&mut table, span));
-        let (mut notes, rows) = (TableNotes::default(), 0..table.len() as u32);
-        self.counters.count(SHARD, &table, rows, &mut notes, now.monotonic, now);
+        let (mut cache, rows) = (TableNotes::default(), 0..table.len() as u32);
+        self.counters.count(SHARD, &table, rows, &mut cache, now.monotonic, now);
     }
 
     /// Counters of a metric by the values of these labels.
     fn counters(&mut self, name: &str, labels: &[&str], now: Now) -> BTreeMap<String, f64> {
         let series = self.counters.collect(now);
         let of_name = series.iter().filter(|series| &*series.name == name);
-        let shown = of_name.map(|series| match series.value {
+        let actual = of_name.map(|series| match series.value {
             Value::Counter(value) | Value::Gauge(value) => (key(series, labels), value),
             ref other => panic!("{other:?}"),
         });
-        shown.collect()
+        actual.collect()
     }
 }
 
@@ -170,23 +170,23 @@ fn key(series: &Series, labels: &[&str]) -> String {
     values.join(" | ")
 }
 
-fn shown<const N: usize>(rows: [(&str, f64); N]) -> BTreeMap<String, f64> {
+fn by_key<const N: usize>(rows: [(&str, f64); N]) -> BTreeMap<String, f64> {
     rows.map(|(key, value)| (key.to_owned(), value)).into()
 }
 
 const CALLS: &str = "traces_spanmetrics_calls_total";
 
 #[test]
-fn a1_every_operation_has_its_series() {
-    let mut world = World::new(span_options());
-    world.send(&trace_x(), at(2));
+fn every_operation_has_its_series() {
+    let mut fixture = Fixture::new(span_options());
+    fixture.send(&example_trace(), at(2));
     let labels = ["service", "span_name", "span_kind", "status_code"];
-    let first = world.counters(CALLS, &labels, at(2));
+    let first = fixture.counters(CALLS, &labels, at(2));
     assert!(
         first.len() == 7 && first.values().all(|value| *value == 0.0),
         "{first:?}"
     );
-    let expected = shown([
+    let expected = by_key([
         ("mail | consume | SPAN_KIND_CONSUMER | STATUS_CODE_UNSET", 1.0),
         ("shop | GET /cart | SPAN_KIND_SERVER | STATUS_CODE_UNSET", 1.0),
         ("shop | GET stock | SPAN_KIND_CLIENT | STATUS_CODE_UNSET", 1.0),
@@ -195,8 +195,8 @@ fn a1_every_operation_has_its_series() {
         ("stock | GET /stock | SPAN_KIND_SERVER | STATUS_CODE_UNSET", 1.0),
         ("stock | SELECT | SPAN_KIND_CLIENT | STATUS_CODE_ERROR", 1.0),
     ]);
-    assert_eq!(world.counters(CALLS, &labels, at(17)), expected);
-    let series = world.counters.collect(at(17));
+    assert_eq!(fixture.counters(CALLS, &labels, at(17)), expected);
+    let series = fixture.counters.collect(at(17));
     let latency = series.iter().find(|series| {
         &*series.name == "traces_spanmetrics_latency" && series.labels.get("span_name") == Some("GET stock")
     });
@@ -213,7 +213,7 @@ fn a1_every_operation_has_its_series() {
 }
 
 #[test]
-fn a6_spans_count_for_those_that_sampling_left_out() {
+fn spans_are_weighted_by_their_sampling_probability() {
     let tenth = vec![("sampled", Attribute::Double(0.1))];
     for (trace_state, attributes, weight) in [
         ("ot=th:c", vec![], 4.0),
@@ -224,7 +224,7 @@ fn a6_spans_count_for_those_that_sampling_left_out() {
     ] {
         let mut options = span_options();
         options.generator.span_metrics.span_multiplier_key = "sampled".to_owned();
-        let mut world = World::new(options);
+        let mut fixture = Fixture::new(options);
         let sampled = Span {
             trace_state,
             attributes,
@@ -232,16 +232,16 @@ fn a6_spans_count_for_those_that_sampling_left_out() {
         };
         let mut table = SpanTable::new();
         append(&mut table, &sampled);
-        world.send(&[sampled], at(1));
-        world.counters.end();
+        fixture.send(&[sampled], at(1));
+        fixture.counters.end();
         assert_eq!(
-            world.counters(CALLS, &[], at(1)),
-            shown([("", weight)]),
+            fixture.counters(CALLS, &[], at(1)),
+            by_key([("", weight)]),
             "{trace_state}"
         );
-        let size = world.counters("traces_spanmetrics_size_total", &[], at(1));
-        assert_eq!(size, shown([("", table.otlp_bytes() as f64)]));
-        let series = world.counters.collect(at(1));
+        let size = fixture.counters("traces_spanmetrics_size_total", &[], at(1));
+        assert_eq!(size, by_key([("", table.otlp_bytes() as f64)]));
+        let series = fixture.counters.collect(at(1));
         let sums = series.iter().filter_map(|series| match &series.value {
             Value::Histogram(histogram) => Some(histogram.sum),
             _ => None,
@@ -251,110 +251,110 @@ fn a6_spans_count_for_those_that_sampling_left_out() {
 }
 
 #[test]
-fn a10_what_is_beyond_the_limit_is_counted_for_its_service() {
+fn spans_over_the_cardinality_limit_are_counted_in_the_overflow_set() {
     let mut options = span_options();
     options.generator.label_sets_max = 100;
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let spans: Vec<Span> = (0..1500)
         .map(|n| span(1, 0, "shop", &format!("op {}", n % 150), SERVER, 0, 1))
         .collect();
-    spans.chunks(400).for_each(|spans| world.send(spans, at(1)));
-    world.counters.end();
-    let calls = world.counters(CALLS, &["metric_overflow", "service", "span_name"], at(1));
+    spans.chunks(400).for_each(|spans| fixture.send(spans, at(1)));
+    fixture.counters.end();
+    let calls = fixture.counters(CALLS, &["metric_overflow", "service", "span_name"], at(1));
     assert_eq!(calls.len(), 101);
     assert_eq!(calls["true | shop | -"], 500.0);
     assert_eq!(calls.values().sum::<f64>(), 1500.0);
-    let gauge = world.counters("traces_spanmetrics_overflow_label_sets", &["service"], at(1));
-    assert_eq!(gauge, shown([("shop", 50.0)]));
+    let gauge = fixture.counters("traces_spanmetrics_overflow_label_sets", &["service"], at(1));
+    assert_eq!(gauge, by_key([("shop", 50.0)]));
 }
 
-/// Ids in span names, with default limits: scrapers take a page whole or not at all.
+/// Span names with ids must not make the page too large to scrape, even under the default limits.
 #[test]
-fn label_sets_beyond_the_page_s_budget_are_counted_together() {
-    let mut world = World::new(span_options());
+fn label_sets_over_the_page_budget_overflow() {
+    let mut fixture = Fixture::new(span_options());
     let long = "x".repeat(2000);
     let spans: Vec<Span> = (0..2000)
         .map(|n| span(1, 0, "shop", &format!("{n} {long}"), SERVER, 0, 1))
         .collect();
-    spans.chunks(500).for_each(|spans| world.send(spans, at(1)));
-    world.counters.end();
-    let calls = world.counters(CALLS, &["metric_overflow", "service", "span_name"], at(1));
+    spans.chunks(500).for_each(|spans| fixture.send(spans, at(1)));
+    fixture.counters.end();
+    let calls = fixture.counters(CALLS, &["metric_overflow", "service", "span_name"], at(1));
     assert_eq!(calls.values().sum::<f64>(), 2000.0);
     let overflow = calls["true | shop | -"];
     assert_eq!(calls.len() as f64 - 1.0, 2000.0 - overflow);
-    // 19 lines for each.
+    // Each label set takes 19 lines.
     let bytes = (calls.len() - 1) * 19 * long.len();
     assert!((40 << 20..56 << 20).contains(&bytes), "{bytes} bytes of names");
-    // The service graph has room of its own.
+    // The service graph has a separate budget.
     let mut options = options(&[Processor::SpanMetrics, Processor::ServiceGraphs]);
     options.interval = Duration::from_secs(1);
-    let mut both = World::new(options);
+    let mut both = Fixture::new(options);
     spans.chunks(500).for_each(|spans| both.send(spans, at(1)));
     both.send(&[span(2, 0, "stock", "a", SERVER, 0, 1)], at(1));
     both.counters.end();
     let edges = both.counters("traces_service_graph_request_total", &["client", "server"], at(1));
-    assert_eq!(edges, shown([("user | shop", 2000.0), ("user | stock", 1.0)]));
-    // Other services have their own overflow.
-    world.send(&[span(2, 0, "stock", &long, SERVER, 0, 1)], at(1));
-    let calls = world.counters(CALLS, &["metric_overflow", "service"], at(1));
+    assert_eq!(edges, by_key([("user | shop", 2000.0), ("user | stock", 1.0)]));
+    // Other services have their own overflow set.
+    fixture.send(&[span(2, 0, "stock", &long, SERVER, 0, 1)], at(1));
+    let calls = fixture.counters(CALLS, &["metric_overflow", "service"], at(1));
     assert_eq!(calls["true | stock"], 1.0);
 }
 
 #[test]
-fn a11_spans_that_ended_long_ago_are_not_counted() {
+fn late_and_future_spans_are_not_counted() {
     let mut options = span_options();
     options.generator.stale_after = Period::days(1);
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let root = span(1, 0, "shop", "a", SERVER, 0, 0);
-    world.send(std::slice::from_ref(&root), at(45));
-    world.send(std::slice::from_ref(&root), at(2 * 3600));
-    // This span's sender's clock is ahead.
+    fixture.send(std::slice::from_ref(&root), at(45));
+    fixture.send(std::slice::from_ref(&root), at(2 * 3600));
+    // The clock of this span's sender is ahead.
     let ahead = span(1, 0, "shop", "a", SERVER, 4 * 3_600_000, 0);
-    world.send(&[ahead], at(2 * 3600));
-    world.counters.end();
-    assert_eq!(world.counters(CALLS, &[], at(45)), shown([("", 1.0)]));
-    assert_eq!(world.counters.late_spans(), 2);
+    fixture.send(&[ahead], at(2 * 3600));
+    fixture.counters.end();
+    assert_eq!(fixture.counters(CALLS, &[], at(45)), by_key([("", 1.0)]));
+    assert_eq!(fixture.counters.late_spans(), 2);
 }
 
 #[test]
-fn a12_a_series_without_spans_ends_and_begins_anew() {
+fn an_idle_series_expires_and_restarts_at_zero() {
     let mut options = span_options();
     options.generator.stale_after = Period::secs(60);
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let root = span(1, 0, "shop", "a", SERVER, 0, 0);
-    world.send(&vec![root.clone(); 3], at(0));
+    fixture.send(&vec![root.clone(); 3], at(0));
     let expected = [(0, Some(0.0)), (15, Some(3.0)), (59, Some(3.0)), (75, None)];
     for (seconds, value) in expected {
         let value: Vec<f64> = value.into_iter().collect();
-        let shown: Vec<f64> = world.counters(CALLS, &[], at(seconds)).into_values().collect();
-        assert_eq!(shown, value, "{seconds} s");
+        let actual: Vec<f64> = fixture.counters(CALLS, &[], at(seconds)).into_values().collect();
+        assert_eq!(actual, value, "{seconds} s");
     }
-    world.send(&vec![root; 5], at(100));
+    fixture.send(&vec![root; 5], at(100));
     for (seconds, value) in [(105, 0.0), (120, 5.0)] {
-        assert_eq!(world.counters(CALLS, &[], at(seconds)), shown([("", value)]));
+        assert_eq!(fixture.counters(CALLS, &[], at(seconds)), by_key([("", value)]));
     }
 }
 
 #[test]
 fn changed_options_keep_the_counts() {
-    let mut world = World::new(span_options());
-    world.send(&trace_x(), at(1));
+    let mut fixture = Fixture::new(span_options());
+    fixture.send(&example_trace(), at(1));
     let mut options = span_options();
     options.generator.stale_after = Period::secs(100);
-    world.counters.set_options(options.clone(), at(1));
-    world.send(&trace_x(), at(1));
-    world.counters.end();
+    fixture.counters.set_options(options.clone(), at(1));
+    fixture.send(&example_trace(), at(1));
+    fixture.counters.end();
     assert!(
-        world
+        fixture
             .counters(CALLS, &["span_name"], at(1))
             .values()
             .all(|calls| *calls == 2.0)
     );
-    // Other buckets begin at 0, and nothing else does.
+    // Changing the buckets resets the histograms, and no other series.
     options.generator.span_metrics.histogram_buckets = vec![1.0];
-    world.counters.set_options(options, at(2));
-    world.send(&trace_x(), at(2));
-    for series in world.counters.collect(at(2)) {
+    fixture.counters.set_options(options, at(2));
+    fixture.send(&example_trace(), at(2));
+    for series in fixture.counters.collect(at(2)) {
         let (spans, second) = match &series.value {
             Value::Histogram(histogram) => (histogram.counts.iter().sum(), 2),
             Value::Counter(calls) if &*series.name == CALLS => (*calls, 1),
@@ -370,9 +370,9 @@ fn changed_options_keep_the_counts() {
 }
 
 /// Observations of each histogram, over all label sets.
-fn observations(world: &mut World, now: Now) -> BTreeMap<String, f64> {
+fn observations(fixture: &mut Fixture, now: Now) -> BTreeMap<String, f64> {
     let mut observations = BTreeMap::new();
-    for series in world.counters.collect(now) {
+    for series in fixture.counters.collect(now) {
         if let Value::Histogram(histogram) = series.value {
             *observations.entry(series.name.to_string()).or_default() += histogram.counts.iter().sum::<f64>();
         }
@@ -388,25 +388,25 @@ fn changed_buckets_restart_with_an_interval_of_zeros() {
         .generator
         .service_graphs
         .enable_messaging_system_latency_histogram = true;
-    let mut world = World::new(options.clone());
-    world.send(&trace_x(), at(0));
+    let mut fixture = Fixture::new(options.clone());
+    fixture.send(&example_trace(), at(0));
     for seconds in [0, 15] {
-        world.counters.collect(at(seconds));
+        fixture.counters.collect(at(seconds));
     }
-    let of_one_trace = observations(&mut world, at(30));
+    let of_one_trace = observations(&mut fixture, at(30));
     assert_eq!(of_one_trace.len(), 4);
     assert!(of_one_trace.values().all(|observations| *observations > 0.0));
     options.generator.span_metrics.histogram_buckets = vec![1.0];
     options.generator.service_graphs.histogram_buckets = vec![1.0];
-    world.counters.set_options(options, at(40));
-    let zeros = observations(&mut world, at(40));
+    fixture.counters.set_options(options, at(40));
+    let zeros = observations(&mut fixture, at(40));
     assert_eq!(zeros.len(), 4);
     assert!(zeros.values().all(|observations| *observations == 0.0), "{zeros:?}");
-    world.send(&trace_x(), at(41));
-    assert_eq!(observations(&mut world, at(56)), of_one_trace);
+    fixture.send(&example_trace(), at(41));
+    assert_eq!(observations(&mut fixture, at(56)), of_one_trace);
 }
 
-/// Settings as users write them.
+/// Parses options from the YAML of the settings.
 fn settings_of(text: &str) -> Options {
     let settings = settings::parse(&format!("span_metrics: {{defaults: {{{text}}}}}")).unwrap();
     Options::of(&settings.span_metrics, "acme").unwrap()
@@ -419,7 +419,7 @@ fn dimensions_and_mappings_are_labels() {
          intrinsic_dimensions: {span_kind: false}, \
          dimension_mappings: [{name: place, source_labels: [db.system, nothing, db.name], join: /}]}",
     );
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let query = Span {
         attributes: vec![
             ("db.name", text("items")),
@@ -428,8 +428,8 @@ fn dimensions_and_mappings_are_labels() {
         ],
         ..span(1, 0, "stock", "SELECT 17", CLIENT, 0, 1)
     };
-    world.send(&[query, span(2, 0, "stock", "GET", CLIENT, 0, 1)], at(1));
-    world.counters.end();
+    fixture.send(&[query, span(2, 0, "stock", "GET", CLIENT, 0, 1)], at(1));
+    fixture.counters.end();
     let labels = [
         "span_name",
         "__span_name",
@@ -438,10 +438,10 @@ fn dimensions_and_mappings_are_labels() {
         "span_kind",
         "http_route",
     ];
-    let calls = world.counters(CALLS, &labels, at(1));
+    let calls = fixture.counters(CALLS, &labels, at(1));
     assert_eq!(
         calls,
-        shown([
+        by_key([
             ("GET | - | - | - | - | -", 1.0),
             ("SELECT <_> | 7 | items | pg/items | - | -", 1.0)
         ])
@@ -449,7 +449,7 @@ fn dimensions_and_mappings_are_labels() {
 }
 
 #[test]
-fn policies_say_which_spans_count() {
+fn filter_policies_select_the_counted_spans() {
     let all = [
         "GET /cart",
         "GET /stock",
@@ -481,15 +481,15 @@ fn policies_say_which_spans_count() {
         let options = settings_of(&format!(
             "processors: [span-metrics], span_metrics: {{filter_policies: [{{{policy}}}]}}"
         ));
-        let mut world = World::new(options);
-        world.send(&trace_x(), at(2));
-        let names: Vec<String> = world.counters(CALLS, &["span_name"], at(2)).into_keys().collect();
+        let mut fixture = Fixture::new(options);
+        fixture.send(&example_trace(), at(2));
+        let names: Vec<String> = fixture.counters(CALLS, &["span_name"], at(2)).into_keys().collect();
         assert_eq!(names, expected, "{policy}");
     }
 }
 
 #[test]
-fn targets_and_hosts_are_series_too() {
+fn target_info_and_host_info_have_the_expected_labels() {
     let options = settings_of(
         "processors: [span-metrics-count, host-info], host_info: {host_identifiers: [host.id, service.name]}, \
          span_metrics: {enable_target_info: true, target_info_excluded_dimensions: [secret]}",
@@ -528,7 +528,7 @@ fn targets_and_hosts_are_series_too() {
     table.append(resource, 0, &bytes).unwrap();
     let mut counters = TenantCounters::new(options, Memory::new(usize::MAX));
     counters.count(SHARD, &table, 0..1, &mut TableNotes::default(), at(1).monotonic, at(1));
-    let mut shown: Vec<String> = counters
+    let mut actual: Vec<String> = counters
         .collect(at(1))
         .iter()
         .map(|series| {
@@ -540,9 +540,9 @@ fn targets_and_hosts_are_series_too() {
             format!("{} {}", series.name, labels.join(" "))
         })
         .collect();
-    shown.sort();
+    actual.sort();
     assert_eq!(
-        shown,
+        actual,
         [
             "traces_host_info grafana_host_id=shop host_source=service.name",
             "traces_spanmetrics_calls_total instance=pod-1 job=eu/shop service=shop span_kind=SPAN_KIND_UNSPECIFIED \
@@ -553,7 +553,7 @@ fn targets_and_hosts_are_series_too() {
 }
 
 #[test]
-fn native_histograms_stand_beside_classic_ones() {
+fn the_histogram_kind_selects_classic_native_or_both() {
     for (kind, classic, native) in [
         (HistogramKind::Classic, 1, 0),
         (HistogramKind::Native, 0, 1),
@@ -561,10 +561,10 @@ fn native_histograms_stand_beside_classic_ones() {
     ] {
         let mut options = options(&[Processor::SpanMetricsLatency]);
         options.generator.histograms = kind;
-        let mut world = World::new(options);
-        world.send(&[span(1, 0, "shop", "GET stock", CLIENT, 0, 40)], at(1));
-        world.counters.end();
-        let series = world.counters.collect(at(1));
+        let mut fixture = Fixture::new(options);
+        fixture.send(&[span(1, 0, "shop", "GET stock", CLIENT, 0, 40)], at(1));
+        fixture.counters.end();
+        let series = fixture.counters.collect(at(1));
         let found = |is: fn(&Value) -> bool| series.iter().filter(|series| is(&series.value)).count();
         assert_eq!(found(|value| matches!(value, Value::Histogram(_))), classic);
         assert_eq!(found(|value| matches!(value, Value::Native(_))), native);
@@ -572,7 +572,7 @@ fn native_histograms_stand_beside_classic_ones() {
 }
 
 #[test]
-fn what_is_only_scraped_has_classic_histograms() {
+fn without_remote_write_histograms_are_classic() {
     const RECEIVER: &str = "remote_write: [{url: 'http://a/w'}], ";
     for (receiver, dry_run, expected) in [
         ("", false, HistogramKind::Classic),
@@ -639,9 +639,9 @@ fn spans() -> impl Strategy<Value = Vec<Span>> {
 }
 
 proptest! {
-    /// However rows are cut into tables and slices, and whatever the limit.
+    /// Holds for any division of the rows into tables and slices, and for any cardinality limit.
     #[test]
-    fn totals_are_those_of_a_naive_count(
+    fn totals_match_a_naive_count(
         spans in spans(),
         per_table in 1usize..60,
         per_slice in 1u32..60,
@@ -654,10 +654,10 @@ proptest! {
         for spans in spans.chunks(per_table) {
             let mut table = SpanTable::new();
             spans.iter().for_each(|span| append(&mut table, span));
-            let mut notes = TableNotes::default();
+            let mut cache = TableNotes::default();
             for start in (0..spans.len() as u32).step_by(per_slice as usize) {
                 let rows = start..start.saturating_add(per_slice);
-                counters.count(SHARD, &table, rows, &mut notes, at(30).monotonic, at(30));
+                counters.count(SHARD, &table, rows, &mut cache, at(30).monotonic, at(30));
             }
         }
         counters.end();

@@ -1,11 +1,11 @@
-//! How many spans each row of a slice stands for.
+//! Sampling weights: the number of original spans that each row of a slice represents.
 
 use model::weight::{HEAVIEST, ONE, of_probability, of_trace_state};
 use model::{SpanTable, ValueRef, ValueType};
 
 use crate::resource::Resource;
 
-/// Where weights come from.
+/// The configured sources of sampling weights.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct WeightRule {
     /// The sampling threshold in `tracestate`.
@@ -118,7 +118,7 @@ fn within(rows: &[u32], start: u32, end: u32) -> std::ops::Range<usize> {
     rows.partition_point(|row| *row < start)..rows.partition_point(|row| *row < end)
 }
 
-/// Parts as a number of spans.
+/// Converts parts of [`ONE`] to a number of spans.
 pub(crate) fn spans(parts: u64) -> f64 {
     parts as f64 / ONE as f64
 }

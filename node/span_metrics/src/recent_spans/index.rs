@@ -81,7 +81,7 @@ impl Index {
         self.probe(hash, is_key).ok()
     }
 
-    /// If the key is known already, returns its position and inserts nothing.
+    /// If the key is already present, returns its position and inserts nothing.
     #[inline]
     pub(super) fn insert(&mut self, hash: u64, position: usize, is_key: impl Fn(usize) -> bool) -> Option<usize> {
         let probed = self.probe(hash, is_key);
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_of_one_hash_are_told_apart_and_probing_wraps_around() {
+    fn colliding_keys_are_distinguished_and_probing_wraps_around() {
         let mut index = Index::with_capacity(7);
         for position in 0..7 {
             assert_eq!(index.insert(u64::MAX, position, |known| known == position), None);

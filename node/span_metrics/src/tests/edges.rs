@@ -1,4 +1,4 @@
-//! Requests between services, from trace X and from spans that come at other times.
+//! Tests of the service graph, on the example trace and on spans that arrive at different times.
 
 use std::sync::Arc;
 
@@ -12,26 +12,26 @@ fn edge_options() -> Options {
 }
 
 #[test]
-fn a2_every_pair_of_services_has_an_edge() {
-    let mut world = World::new(edge_options());
-    world.send(&trace_x(), at(2));
-    world.counters.collect(at(13));
-    let expected = shown([
+fn every_pair_of_services_has_an_edge() {
+    let mut fixture = Fixture::new(edge_options());
+    fixture.send(&example_trace(), at(2));
+    fixture.counters.collect(at(13));
+    let expected = by_key([
         ("shop | bank | virtual_node", 1.0),
         ("shop | mail | messaging_system", 1.0),
         ("shop | stock | -", 1.0),
         ("stock | items | database", 1.0),
         ("user | shop | virtual_node", 1.0),
     ]);
-    assert_eq!(world.counters(REQUESTS, &EDGE, at(28)), expected);
-    let failed = world.counters("traces_service_graph_request_failed_total", &EDGE, at(28));
-    assert_eq!(failed, shown([("stock | items | database", 1.0)]));
-    assert_eq!(world.counters.edges(), 5);
+    assert_eq!(fixture.counters(REQUESTS, &EDGE, at(28)), expected);
+    let failed = fixture.counters("traces_service_graph_request_failed_total", &EDGE, at(28));
+    assert_eq!(failed, by_key([("stock | items | database", 1.0)]));
+    assert_eq!(fixture.counters.edges(), 5);
 }
 
 /// Sums of a histogram by edge.
-fn sums(world: &mut World, name: &str, now: Now) -> BTreeMap<String, f64> {
-    let series = world.counters.collect(now);
+fn sums(fixture: &mut Fixture, name: &str, now: Now) -> BTreeMap<String, f64> {
+    let series = fixture.counters.collect(now);
     let of_name = series.iter().filter(|series| &*series.name == name);
     let sums = of_name.filter_map(|series| match &series.value {
         Value::Histogram(histogram) => Some((key(series, &EDGE[..2]), histogram.sum)),
@@ -41,11 +41,11 @@ fn sums(world: &mut World, name: &str, now: Now) -> BTreeMap<String, f64> {
 }
 
 #[test]
-fn a3_both_sides_of_an_edge_have_their_durations() {
-    let mut world = World::new(edge_options());
-    world.send(&trace_x(), at(2));
-    world.counters.collect(at(13));
-    let server = sums(&mut world, "traces_service_graph_request_server_seconds", at(28));
+fn an_edge_has_client_and_server_durations() {
+    let mut fixture = Fixture::new(edge_options());
+    fixture.send(&example_trace(), at(2));
+    fixture.counters.collect(at(13));
+    let server = sums(&mut fixture, "traces_service_graph_request_server_seconds", at(28));
     let expected = [
         ("shop | bank", 0.0),
         ("shop | mail", 0.005),
@@ -53,8 +53,8 @@ fn a3_both_sides_of_an_edge_have_their_durations() {
         ("stock | items", 0.01),
         ("user | shop", 0.1),
     ];
-    assert_eq!(server, shown(expected));
-    let client = sums(&mut world, "traces_service_graph_request_client_seconds", at(28));
+    assert_eq!(server, by_key(expected));
+    let client = sums(&mut fixture, "traces_service_graph_request_client_seconds", at(28));
     let expected = [
         ("shop | bank", 0.02),
         ("shop | mail", 0.002),
@@ -62,39 +62,39 @@ fn a3_both_sides_of_an_edge_have_their_durations() {
         ("stock | items", 0.01),
         ("user | shop", 0.0),
     ];
-    assert_eq!(client, shown(expected));
+    assert_eq!(client, by_key(expected));
 }
 
 #[test]
-fn a4_messages_have_the_time_that_they_waited() {
+fn messaging_latency_is_the_time_between_producer_and_consumer() {
     let mut options = edge_options();
     options
         .generator
         .service_graphs
         .enable_messaging_system_latency_histogram = true;
-    let mut world = World::new(options);
-    world.send(&trace_x(), at(2));
-    world.counters.end();
+    let mut fixture = Fixture::new(options);
+    fixture.send(&example_trace(), at(2));
+    fixture.counters.end();
     let waited = sums(
-        &mut world,
+        &mut fixture,
         "traces_service_graph_request_messaging_system_seconds",
         at(2),
     );
-    assert_eq!(waited, shown([("shop | mail", 1.0)]));
+    assert_eq!(waited, by_key([("shop | mail", 1.0)]));
 }
 
 #[test]
-fn a5_virtual_nodes_have_their_label_however_often_settings_are_read() {
+fn virtual_node_labels_survive_option_changes() {
     let mut options = edge_options();
     options.generator.service_graphs.enable_virtual_node_label = true;
-    let mut world = World::new(options.clone());
-    world.send(&trace_x(), at(2));
+    let mut fixture = Fixture::new(options.clone());
+    fixture.send(&example_trace(), at(2));
     for second in 3..14 {
         options.generator.late_max = Period::secs(3600 + second);
-        world.counters.set_options(options.clone(), at(second));
-        world.counters.collect(at(second));
+        fixture.counters.set_options(options.clone(), at(second));
+        fixture.counters.collect(at(second));
     }
-    let nodes = world.counters(REQUESTS, &["client", "server", "virtual_node"], at(30));
+    let nodes = fixture.counters(REQUESTS, &["client", "server", "virtual_node"], at(30));
     assert_eq!(
         (nodes["user | shop | client"], nodes["shop | bank | server"]),
         (1.0, 1.0)
@@ -103,32 +103,32 @@ fn a5_virtual_nodes_have_their_label_however_often_settings_are_read() {
 }
 
 #[test]
-fn a8_each_consumer_of_a_message_is_an_edge() {
-    let mut world = World::new(edge_options());
+fn each_consumer_of_a_message_is_an_edge() {
+    let mut fixture = Fixture::new(edge_options());
     let mut spans = vec![span(1, 9, "shop", "publish", PRODUCER, 0, 1)];
     spans.extend((2..5).map(|id| span(id, 1, "mail", "consume", CONSUMER, 0, 1)));
-    world.send(&spans, at(1));
-    world.counters.end();
+    fixture.send(&spans, at(1));
+    fixture.counters.end();
     assert_eq!(
-        world.counters(REQUESTS, &EDGE[..2], at(1)),
-        shown([("shop | mail", 3.0)])
+        fixture.counters(REQUESTS, &EDGE[..2], at(1)),
+        by_key([("shop | mail", 3.0)])
     );
 }
 
 #[test]
-fn a9_halves_meet_within_their_time_unless_the_leader_changes() {
+fn spans_are_paired_within_the_wait_unless_the_leader_changes() {
     let client = span(1, 9, "shop", "GET stock", CLIENT, 0, 1);
     let server = span(2, 1, "stock", "GET", SERVER, 0, 1);
-    for (seconds, lets_go, edges) in [(9, false, 1), (11, false, 0), (9, true, 0)] {
+    for (seconds, loses_leadership, edges) in [(9, false, 1), (11, false, 0), (9, true, 0)] {
         for (first, second) in [(&client, &server), (&server, &client)] {
-            let mut world = World::new(edge_options());
-            world.send(std::slice::from_ref(first), at(1));
-            if lets_go {
-                world.counters.let_go(SHARD, at(1));
+            let mut fixture = Fixture::new(edge_options());
+            fixture.send(std::slice::from_ref(first), at(1));
+            if loses_leadership {
+                fixture.counters.let_go(SHARD, at(1));
             }
-            world.send(std::slice::from_ref(second), at(1 + seconds));
-            world.counters.collect(at(60));
-            assert_eq!(world.counters.edges(), edges, "{seconds} s apart");
+            fixture.send(std::slice::from_ref(second), at(1 + seconds));
+            fixture.counters.collect(at(60));
+            assert_eq!(fixture.counters.edges(), edges, "{seconds} s apart");
         }
     }
 }
@@ -140,28 +140,31 @@ fn every_parent_and_child_of_different_services_are_an_edge() {
         let parent = span(1, 9, "gateway", "a", kinds / 6, 0, 3);
         let child = span(2, 1, "orders", "b", kinds % 6, 0, 2);
         for both in [[&parent, &child], [&child, &parent]] {
-            let mut world = World::new(edge_options());
+            let mut fixture = Fixture::new(edge_options());
             for (second, one) in [1, 5].into_iter().zip(both) {
-                world.send(std::slice::from_ref(one), at(second));
-                world.counters.collect(at(second));
+                fixture.send(std::slice::from_ref(one), at(second));
+                fixture.counters.collect(at(second));
             }
-            let edges = world.counters(REQUESTS, &EDGE[..2], at(60));
-            assert_eq!(edges, shown([("gateway | orders", 1.0)]), "kinds {kinds}");
+            let edges = fixture.counters(REQUESTS, &EDGE[..2], at(60));
+            assert_eq!(edges, by_key([("gateway | orders", 1.0)]), "kinds {kinds}");
             for (name, seconds) in [("client", 0.003), ("server", 0.002)] {
                 let name = format!("traces_service_graph_request_{name}_seconds");
-                assert_eq!(sums(&mut world, &name, at(60)), shown([("gateway | orders", seconds)]));
+                assert_eq!(
+                    sums(&mut fixture, &name, at(60)),
+                    by_key([("gateway | orders", seconds)])
+                );
             }
         }
         let own = [&parent, &child].map(|one| Span {
             service: "shop",
             ..one.clone()
         });
-        let mut world = World::new(edge_options());
-        world.send(&own, at(1));
-        world.counters.collect(at(60));
+        let mut fixture = Fixture::new(edge_options());
+        fixture.send(&own, at(1));
+        fixture.counters.collect(at(60));
         let is_call = [CLIENT, PRODUCER].contains(&parent.kind) && [SERVER, CONSUMER].contains(&child.kind);
         assert_eq!(
-            world.counters.edges(),
+            fixture.counters.edges(),
             u64::from(is_call),
             "kinds {kinds} in one service"
         );
@@ -169,8 +172,8 @@ fn every_parent_and_child_of_different_services_are_an_edge() {
 }
 
 #[test]
-fn a_gateway_with_one_span_is_no_virtual_node() {
-    let mut world = World::new(edge_options());
+fn a_gateway_with_one_span_is_not_a_virtual_node() {
+    let mut fixture = Fixture::new(edge_options());
     let call = Span {
         attributes: vec![("peer.service", text("gw.example"))],
         ..span(1, 9, "shop", "GET", CLIENT, 0, 3)
@@ -180,15 +183,15 @@ fn a_gateway_with_one_span_is_no_virtual_node() {
         span(2, 1, "gateway", "proxy", CLIENT, 0, 2),
         span(3, 2, "orders", "GET /orders", SERVER, 0, 1),
     ];
-    world.send(&spans, at(1));
-    world.counters.collect(at(12));
-    let expected = shown([("gateway | orders | -", 1.0), ("shop | gateway | -", 1.0)]);
-    assert_eq!(world.counters(REQUESTS, &EDGE, at(27)), expected);
+    fixture.send(&spans, at(1));
+    fixture.counters.collect(at(12));
+    let expected = by_key([("gateway | orders | -", 1.0), ("shop | gateway | -", 1.0)]);
+    assert_eq!(fixture.counters(REQUESTS, &EDGE, at(27)), expected);
 }
 
-/// The last column: the call is the last thing before another node takes over.
+/// With `loses_leadership`, another node takes over the shard right after the spans arrive.
 #[test]
-fn a_database_is_known_by_its_service_if_it_sends_spans() {
+fn a_database_is_named_by_its_service_if_it_sends_spans() {
     let call = |id| Span {
         attributes: vec![("db.name", text("stock")), ("db.system", text("postgresql"))],
         ..span(id, 9, "orders", "SELECT", CLIENT, 0, 3)
@@ -196,40 +199,44 @@ fn a_database_is_known_by_its_service_if_it_sends_spans() {
     let query = span(2, 1, "database", "SELECT", SERVER, 0, 1);
     let by_name = "orders | stock | database";
     let by_service = "orders | database | -";
-    for (spans, lets_go, expected) in [
-        (vec![call(1)], false, shown([(by_name, 1.0)])),
-        (vec![call(1)], true, shown([(by_name, 1.0)])),
-        (vec![call(1), query.clone()], false, shown([(by_service, 1.0)])),
-        (vec![query, call(1), call(3)], true, shown([(by_service, 1.0)])),
+    for (spans, loses_leadership, expected) in [
+        (vec![call(1)], false, by_key([(by_name, 1.0)])),
+        (vec![call(1)], true, by_key([(by_name, 1.0)])),
+        (vec![call(1), query.clone()], false, by_key([(by_service, 1.0)])),
+        (vec![query, call(1), call(3)], true, by_key([(by_service, 1.0)])),
     ] {
-        let mut world = World::new(edge_options());
-        world.send(&spans, at(1));
-        if lets_go {
-            world.counters.let_go(SHARD, at(1));
+        let mut fixture = Fixture::new(edge_options());
+        fixture.send(&spans, at(1));
+        if loses_leadership {
+            fixture.counters.let_go(SHARD, at(1));
         }
-        world.counters.collect(at(12));
-        assert_eq!(world.counters(REQUESTS, &EDGE, at(27)), expected, "{lets_go}");
+        fixture.counters.collect(at(12));
+        assert_eq!(
+            fixture.counters(REQUESTS, &EDGE, at(27)),
+            expected,
+            "{loses_leadership}"
+        );
     }
 }
 
 #[test]
-fn peers_are_what_spans_say_and_not_their_resource() {
-    let mut world = World::new(settings_of(
+fn peer_attributes_are_read_from_the_span_and_not_the_resource() {
+    let mut fixture = Fixture::new(settings_of(
         "processors: [service-graphs], service_graphs: {peer_attributes: [service.name]}",
     ));
     let spans = [
         span(1, 9, "shop", "GET", CLIENT, 0, 1),
         span(2, 0, "shop", "GET", SERVER, 0, 1),
     ];
-    world.send(&spans, at(1));
-    world.counters.collect(at(12));
-    let expected = shown([("user | shop | virtual_node", 1.0)]);
-    assert_eq!(world.counters(REQUESTS, &EDGE, at(27)), expected);
+    fixture.send(&spans, at(1));
+    fixture.counters.collect(at(12));
+    let expected = by_key([("user | shop | virtual_node", 1.0)]);
+    assert_eq!(fixture.counters(REQUESTS, &EDGE, at(27)), expected);
 }
 
 #[test]
-fn an_edge_weighs_what_its_heavier_half_does() {
-    let mut world = World::new(edge_options());
+fn an_edge_has_the_larger_weight_of_its_spans() {
+    let mut fixture = Fixture::new(edge_options());
     let client = Span {
         trace_state: "ot=th:8",
         ..span(1, 9, "shop", "GET stock", CLIENT, 0, 1)
@@ -238,33 +245,33 @@ fn an_edge_weighs_what_its_heavier_half_does() {
         trace_state: "ot=th:c",
         ..span(2, 1, "stock", "GET", SERVER, 0, 1)
     };
-    world.send(&[client, server], at(1));
-    world.counters.end();
+    fixture.send(&[client, server], at(1));
+    fixture.counters.end();
     assert_eq!(
-        world.counters(REQUESTS, &EDGE[..2], at(1)),
-        shown([("shop | stock", 4.0)])
+        fixture.counters(REQUESTS, &EDGE[..2], at(1)),
+        by_key([("shop | stock", 4.0)])
     );
 }
 
-/// However long it lasts: edges that are known are not looked up again each time.
+/// The gauge must stay correct beyond `stale_after`, although cached edges skip the label set lookup.
 #[test]
 fn edges_and_hosts_in_overflow_are_reported() {
     let mut options = options(&[Processor::ServiceGraphs, Processor::HostInfo]);
     options.generator.label_sets_max = 1;
     options.generator.stale_after = Period::secs(60);
     options.generator.host_info.host_identifiers = vec!["service.name".to_owned()];
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let roots = ["shop", "stock", "mail"].map(|service| span(1, 0, service, "a", SERVER, 0, 1));
     for seconds in (0..200).step_by(20) {
-        world.send(&roots, at(seconds));
-        let gauge = world.counters("traces_spanmetrics_overflow_label_sets", &["service"], at(seconds));
-        assert_eq!(gauge, shown([("-", 2.0), ("user", 2.0)]), "{seconds} s");
-        assert_eq!(world.counters.overflowed(), 4);
+        fixture.send(&roots, at(seconds));
+        let gauge = fixture.counters("traces_spanmetrics_overflow_label_sets", &["service"], at(seconds));
+        assert_eq!(gauge, by_key([("-", 2.0), ("user", 2.0)]), "{seconds} s");
+        assert_eq!(fixture.counters.overflowed(), 4);
     }
 }
 
 #[test]
-fn edges_have_the_dimensions_of_both_sides() {
+fn edges_have_the_dimensions_of_both_endpoints() {
     for (prefix, labels, expected) in [
         (true, ["client_zone", "server_zone"], "a | b"),
         (false, ["zone", "server_zone"], "b | -"),
@@ -272,21 +279,21 @@ fn edges_have_the_dimensions_of_both_sides() {
         let options = settings_of(&format!(
             "processors: [service-graphs], service_graphs: {{dimensions: [zone], enable_client_server_prefix: {prefix}}}"
         ));
-        let mut world = World::new(options);
+        let mut fixture = Fixture::new(options);
         let in_zone = |zone, span| Span {
             attributes: vec![("zone", text(zone))],
             ..span
         };
         let client = in_zone("a", span(1, 9, "shop", "GET stock", CLIENT, 0, 1));
         let server = in_zone("b", span(2, 1, "stock", "GET", SERVER, 0, 1));
-        world.send(&[client, server], at(1));
-        world.counters.end();
-        assert_eq!(world.counters(REQUESTS, &labels, at(1)), shown([(expected, 1.0)]));
+        fixture.send(&[client, server], at(1));
+        fixture.counters.end();
+        assert_eq!(fixture.counters(REQUESTS, &labels, at(1)), by_key([(expected, 1.0)]));
     }
 }
 
 #[test]
-fn halves_go_with_their_dimensions() {
+fn pending_edges_are_dropped_when_the_dimensions_change() {
     let with = |dimension: &str| {
         settings_of(&format!(
             "processors: [service-graphs], service_graphs: {{dimensions: [{dimension}], enable_client_server_prefix: true}}"
@@ -298,21 +305,21 @@ fn halves_go_with_their_dimensions() {
     };
     let server = span(2, 1, "stock", "GET", SERVER, 0, 1);
     for (dimension, edges) in [("zone", 1), ("region", 0)] {
-        let mut world = World::new(with("zone"));
-        world.send(std::slice::from_ref(&client), at(1));
-        world.counters.set_options(with(dimension), at(1));
-        world.send(std::slice::from_ref(&server), at(1));
-        world.counters.collect(at(1));
-        assert_eq!(world.counters.edges(), edges, "{dimension}");
+        let mut fixture = Fixture::new(with("zone"));
+        fixture.send(std::slice::from_ref(&client), at(1));
+        fixture.counters.set_options(with(dimension), at(1));
+        fixture.send(std::slice::from_ref(&server), at(1));
+        fixture.counters.collect(at(1));
+        assert_eq!(fixture.counters.edges(), edges, "{dimension}");
     }
 }
 
 #[test]
-fn a_half_keeps_its_side_while_others_come_and_go() {
+fn a_pending_edge_keeps_its_endpoint_while_slots_are_reused() {
     let options = settings_of(
         "processors: [service-graphs], service_graphs: {dimensions: [zone], enable_client_server_prefix: true}",
     );
-    let mut world = World::new(options);
+    let mut fixture = Fixture::new(options);
     let in_zone = |zone: u8, span| Span {
         attributes: vec![("zone", text(&zone.to_string()))],
         ..span
@@ -325,34 +332,34 @@ fn a_half_keeps_its_side_while_others_come_and_go() {
                 span(earlier + 101, earlier + 1, "stock", "GET", SERVER, 0, 1),
             ));
         }
-        world.send(&spans, at(second.into()));
+        fixture.send(&spans, at(second.into()));
     }
-    let edges = world.counters(REQUESTS, &["client_zone", "server_zone"], at(100));
+    let edges = fixture.counters(REQUESTS, &["client_zone", "server_zone"], at(100));
     let mut expected: Vec<String> = (0..95).map(|zone| format!("{zone} | {zone}")).collect();
     expected.sort();
     assert_eq!(edges.into_keys().collect::<Vec<_>>(), expected);
 }
 
 #[test]
-fn halves_take_no_memory_when_edges_are_off() {
+fn pending_edges_are_freed_when_the_service_graph_is_disabled() {
     let memory = Memory::new(usize::MAX);
     let counters = TenantCounters::new(edge_options(), Arc::clone(&memory));
-    let mut world = World { counters };
-    world.send(&[span(1, 9, "shop", "GET stock", CLIENT, 0, 1)], at(1));
-    world.counters.collect(at(1));
+    let mut fixture = Fixture { counters };
+    fixture.send(&[span(1, 9, "shop", "GET stock", CLIENT, 0, 1)], at(1));
+    fixture.counters.collect(at(1));
     assert_ne!(memory.bytes(), 0);
-    world.counters.set_options(span_options(), at(1));
+    fixture.counters.set_options(span_options(), at(1));
     assert_eq!(memory.bytes(), 0);
 }
 
 #[test]
-fn a_filtered_half_takes_its_edge_with_it() {
+fn an_edge_is_dropped_if_one_of_its_spans_is_filtered() {
     let policy = "exclude: {attributes: [{key: name, value: GET stock}]}";
     let options = settings_of(&format!(
         "processors: [service-graphs], service_graphs: {{filter_policies: [{{{policy}}}]}}"
     ));
-    let mut world = World::new(options);
-    world.send(&trace_x(), at(2));
-    world.counters.collect(at(60));
-    assert_eq!(world.counters.edges(), 4);
+    let mut fixture = Fixture::new(options);
+    fixture.send(&example_trace(), at(2));
+    fixture.counters.collect(at(60));
+    assert_eq!(fixture.counters.edges(), 4);
 }
