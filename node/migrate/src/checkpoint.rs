@@ -1,7 +1,7 @@
-//! The finished parts of an import, one line each in a local file.
+//! The checkpoint for resuming an import: a local file with one line per finished part.
 //!
-//! The file only saves work: nodes recognise stored spans, so a lost line makes the next run read that part again and nothing
-//! more. Lines are therefore not synced.
+//! The file only saves work: nodes deduplicate stored spans, so a lost line only makes the next run read that part
+//! again. Lines are therefore not synced.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -10,7 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The default has no file and remembers nothing.
+/// The default has no file and records nothing.
 #[derive(Debug, Default)]
 pub struct Checkpoint {
     file: Option<File>,
@@ -33,7 +33,7 @@ impl Checkpoint {
             None => writeln!(file, "{title}")?,
             Some(first) => {
                 ensure!(first == title, "{} is not a checkpoint of the {title}", path.display());
-                // A torn last line could name another part, as "1" does for "12".
+                // A torn last line could name another part: "12" cut short reads as "1".
                 text.truncate(text.rfind('\n').map_or(text.len(), |end| end + 1));
                 file.set_len(text.len() as u64)?;
             }

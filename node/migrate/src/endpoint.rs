@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use crate::receipt::{self, Receipt};
 
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
-const ANSWER_BYTES_MAX: usize = 1 << 30;
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const MESSAGE_CHARS_MAX: usize = 500;
 
 #[derive(Debug, Clone)]
@@ -25,14 +25,14 @@ pub struct Endpoint {
     pub url: Url,
     /// Sent as `X-Scope-OrgID`.
     pub tenant: Option<String>,
-    /// Time after which a failing request is given up. A throttled request (429) is retried without limit.
+    /// How long a failing request is retried. A throttled request (429) is retried without limit.
     pub retry_for: Duration,
 }
 
-/// A trace as a node answers it.
+/// A trace as a node returns it.
 #[derive(Default)]
 pub(crate) struct Trace {
-    /// OTLP `TracesData`; empty if the trace is not there.
+    /// OTLP `TracesData`; empty if the trace was not found.
     pub(crate) message: Bytes,
     /// The node's explanation, if spans are missing.
     pub(crate) incomplete: Option<String>,
@@ -67,7 +67,7 @@ impl Endpoint {
 
     pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T> {
         let body = self.get(path, query).await?;
-        serde_json::from_slice(&body).with_context(|| format!("unexpected answer from {}{path}", self.name()))
+        serde_json::from_slice(&body).with_context(|| format!("unexpected response from {}{path}", self.name()))
     }
 
     pub(crate) async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Bytes> {
@@ -116,22 +116,22 @@ impl Endpoint {
     }
 
     async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<Bytes> {
-        let (mut since, mut pause) = (Instant::now(), PAUSE_MIN);
+        let (mut failing_since, mut backoff) = (Instant::now(), BACKOFF_MIN);
         loop {
             let (failure, error) = match self.attempt(request()).await {
                 Ok(body) => return Ok(body),
                 Err((failure, error)) => (failure, error.context(format!("{}{path}", self.name()))),
             };
             match failure {
-                Failure::Throttled => since = Instant::now(),
-                Failure::Transient => ensure!(since.elapsed() < self.retry_for, error),
+                Failure::Throttled => failing_since = Instant::now(),
+                Failure::Transient => ensure!(failing_since.elapsed() < self.retry_for, error),
                 Failure::Permanent => return Err(error),
             }
-            if pause >= Duration::from_secs(1) {
+            if backoff >= Duration::from_secs(1) {
                 eprintln!("{error:#}; retrying");
             }
-            tokio::time::sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            tokio::time::sleep(backoff).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
@@ -139,21 +139,21 @@ impl Endpoint {
         if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);
         }
-        let broken = |error: reqwest::Error| match error.is_builder() {
+        let classify = |error: reqwest::Error| match error.is_builder() {
             true => (Failure::Permanent, error.without_url().into()),
             false => (Failure::Transient, error.without_url().into()),
         };
-        let mut response = request.send().await.map_err(broken)?;
+        let mut response = request.send().await.map_err(classify)?;
         if let Some(missing) = response.headers().get("x-vivace-partial") {
             return Err((
                 Failure::Transient,
-                anyhow!("incomplete answer: {}", message(missing.as_bytes())),
+                anyhow!("incomplete response: {}", message(missing.as_bytes())),
             ));
         }
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(broken)? {
-            if body.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err((Failure::Permanent, anyhow!("the answer is larger than 1 GiB")));
+        while let Some(chunk) = response.chunk().await.map_err(classify)? {
+            if body.len() + chunk.len() > RESPONSE_BYTES_MAX {
+                return Err((Failure::Permanent, anyhow!("the response is larger than 1 GiB")));
             }
             body.extend_from_slice(&chunk);
         }
@@ -167,7 +167,7 @@ impl Endpoint {
     }
 }
 
-/// The `message` of a JSON error, or else the text itself, fit for a terminal.
+/// The `message` of a JSON error, or else the text itself, without control characters and truncated for a terminal.
 fn message(body: &[u8]) -> String {
     let json: serde_json::Value = serde_json::from_slice(body).unwrap_or_default();
     let text = json["message"]

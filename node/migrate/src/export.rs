@@ -1,13 +1,13 @@
-//! Exports whole traces through a node's query API into OTLP files, one per hour.
+//! Exports complete traces through a node's query API into OTLP files, one per hour.
 //!
 //! Hours are searched oldest first. A search that reaches its limit is repeated for both halves of its window; every match is
 //! then fetched by id.
 //!
 //! Invariants:
-//! - A trace is written once, into the first hour in which it matches. Only the ids of traces that last into the next window
-//!   are remembered for that.
+//! - A trace is written once, into the first hour in which it matches. Only the ids of traces that extend into the next
+//!   window are kept for this.
 //! - A file appears under its name when it is complete. [`Progress`] is saved after it, so a repeated run redoes at most one hour.
-//! - An answer that lacks data is retried and then fails the command. A trace that the node truncates is written and named.
+//! - A partial response is retried and then fails the command. A trace that the node truncates is written and reported.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -30,7 +30,7 @@ use crate::window::{Window, timestamp};
 
 /// Below the default of `queries_concurrent_max`, so that the tenant's other queries still run.
 const TRACES_IN_FLIGHT: usize = 8;
-/// S3 takes 10,000 parts, so a file may have 320 GiB.
+/// S3 allows 10,000 parts, so a file may have 320 GiB.
 const PART_BYTES: usize = 32 << 20;
 const PROGRESS_FILE: &str = "export.progress";
 
@@ -70,7 +70,7 @@ struct Progress {
 }
 
 #[derive(Deserialize)]
-struct SearchAnswer {
+struct SearchResponse {
     #[serde(default)]
     traces: Vec<Match>,
 }
@@ -171,7 +171,7 @@ impl Export {
             let fetch = |Match { id }| async move {
                 let trace = self
                     .api
-                    .trace(TraceId::parse_hex(&id).context("invalid trace id in a search answer")?)
+                    .trace(TraceId::parse_hex(&id).context("invalid trace id in a search response")?)
                     .await?;
                 anyhow::Ok((id, trace))
             };
@@ -179,9 +179,11 @@ impl Export {
                 .map(fetch)
                 .buffered(TRACES_IN_FLIGHT);
             while let Some((id, trace)) = traces.try_next().await? {
-                counts
-                    .truncated
-                    .extend(trace.incomplete.map(|why| format!("trace {id} is incomplete: {why}")));
+                counts.truncated.extend(
+                    trace
+                        .incomplete
+                        .map(|reason| format!("trace {id} is incomplete: {reason}")),
+                );
                 let ends: Vec<u64> = spans(&trace.message)
                     .map(|span| span.end_unix_nanos.max(span.start_unix_nanos))
                     .collect();
@@ -205,7 +207,7 @@ impl Export {
             ("limit", self.limit.to_string()),
             ("spss", "1".to_owned()),
         ];
-        Ok(self.api.json::<SearchAnswer>("/api/search", &query).await?.traces)
+        Ok(self.api.json::<SearchResponse>("/api/search", &query).await?.traces)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The destination side of an import, for any source: batches, the checkpoint, counts, and reading a sample back.
 //!
-//! A source pushes whole traces and marks the end of each part (a row group, an hour). One request is in flight while the next
-//! is filled. A part enters the checkpoint only after the node has confirmed all of its spans.
+//! A source pushes complete traces and marks the end of each part (a row group, an hour). One request is in flight
+//! while the next is filled. A part enters the checkpoint only after the node has confirmed all of its spans.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::Write;
@@ -18,7 +18,7 @@ use crate::receipt::Receipt;
 
 /// A trace is never split over requests, and this is the default of `listen.request_bytes_max`.
 pub(crate) const TRACE_BYTES_MAX: usize = 64 << 20;
-/// Traces per tenant that are read back.
+/// Maximum number of traces per tenant that are read back for verification.
 const SAMPLES_MAX: usize = 100;
 
 /// One run of `vivace import`.

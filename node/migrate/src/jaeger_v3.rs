@@ -1,4 +1,5 @@
-//! A client of Jaeger's HTTP API v3. A search answers with one OTLP/JSON document for all traces, which is split by trace id.
+//! A client of Jaeger's HTTP API v3. A search returns one OTLP/JSON document for all traces, which is split by trace
+//! id.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +18,17 @@ const SPAN_PATH: [u32; 3] = [1, 2, 2];
 
 pub(crate) async fn services(api: &Endpoint) -> Result<Vec<String>> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct Response {
         #[serde(default)]
         services: Vec<String>,
     }
-    Ok(api.json::<Answer>("/api/v3/services", &[]).await?.services)
+    Ok(api.json::<Response>("/api/v3/services", &[]).await?.services)
 }
 
 /// One `TracesData` per trace, and an error for each resource or trace that cannot be imported.
 pub(crate) async fn search(api: &Endpoint, service: &str, window: Window, limit: u32) -> Result<Vec<Result<Vec<u8>>>> {
     #[derive(Deserialize)]
-    struct Answer {
+    struct Response {
         result: Resources,
     }
     #[derive(Deserialize)]
@@ -46,13 +47,13 @@ pub(crate) async fn search(api: &Endpoint, service: &str, window: Window, limit:
         ("query.searchDepth", limit.to_string()),
         ("query.rawTraces", "true".to_owned()),
     ];
-    let answer: Answer = match api.json("/api/v3/traces", &query).await {
+    let response: Response = match api.json("/api/v3/traces", &query).await {
         // Any other 404, such as a proxy's or that of a wrong URL, does not mean that the window is empty.
         Err(error) if not_found(&error).is_some_and(|text| text.contains("No traces found")) => return Ok(Vec::new()),
-        answer => answer?,
+        response => response?,
     };
     let (mut traces, mut results) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), Vec::new());
-    for resource in answer.result.resource_spans {
+    for resource in response.result.resource_spans {
         match wire::json::export_request(format!(r#"{{"resourceSpans":[{resource}]}}"#).as_bytes()) {
             Ok(message) => {
                 for (id, part) in split_by_trace(&message, &SPAN_PATH)? {

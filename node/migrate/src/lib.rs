@@ -1,4 +1,4 @@
-//! Moves stored traces between a cluster and other systems: the work behind `vivace import` and `vivace export`.
+//! Moves stored traces between a cluster and other systems: the implementation of `vivace import` and `vivace export`.
 //!
 //! ```text
 //! Jaeger, Zipkin ─► query_api ─┐
@@ -7,7 +7,8 @@
 //! ```
 //! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported.
 //!
-//! Out of scope: command lines, credentials and clocks (`server::commands::import_export`); building blocks and recognising duplicates (the node).
+//! Out of scope: command lines, credentials and clocks (`server::commands::import_export`); building blocks and
+//! deduplication (the node).
 
 pub mod checkpoint;
 pub mod endpoint;

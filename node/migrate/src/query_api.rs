@@ -1,7 +1,8 @@
-//! Imports from Jaeger or Zipkin through their query APIs, which are stable where their databases' layouts are not.
+//! Imports from Jaeger or Zipkin through their query APIs, which are more stable than their database schemas.
 //!
-//! Neither API has paging. Every service is searched hour by hour, newest first, one request at a time, and a window whose answer
-//! reaches the limit is halved. An hour is one part of the checkpoint. Jaeger is asked through API v3 if v1 answers 404.
+//! Neither API has paging. Every service is searched hour by hour, newest first, one request at a time, and a window
+//! whose result reaches the limit is halved. An hour is one part of the checkpoint. Jaeger is queried through API v3 if
+//! v1 returns 404.
 
 use std::collections::HashMap;
 use std::io::Write;
@@ -17,7 +18,8 @@ use crate::import::{Import, TRACE_BYTES_MAX, TenantImport, ensure_complete, trac
 use crate::jaeger_v3;
 use crate::window::{MILLI, Window, timestamp};
 
-/// Trace ids remembered within an hour, about 100 MB. A forgotten trace is sent again and dropped by the node.
+/// Maximum number of trace ids kept for deduplication within an hour, about 100 MB. A trace whose id was evicted is
+/// sent again and deduplicated by the node.
 const SEEN_MAX: usize = 3_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,12 +32,13 @@ pub enum Protocol {
 pub struct Source {
     pub protocol: Protocol,
     pub api: Endpoint,
-    /// Empty: all that the source lists.
+    /// If empty, all services that the source lists.
     pub services: Vec<String>,
     pub window: Window,
     /// Traces per search.
     pub limit: u32,
-    /// Also halve a window whenever it brought new traces. Cassandra may answer with fewer traces than the limit though more exist.
+    /// Also halve a window whenever its search found new traces. Cassandra may return fewer traces than the limit
+    /// though more exist.
     pub is_thorough: bool,
 }
 
@@ -43,7 +46,7 @@ pub struct Source {
 type Seen = HashMap<TraceId, usize>;
 
 impl Source {
-    /// Imports the window and reports on `out`. Fails at the end if anything was left behind.
+    /// Imports the window and reports on `out`. Fails at the end if any data was not imported.
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let mut sink = TenantImport::begin(import, None, out).await?;
         let services: Vec<String> = match self.protocol {
@@ -151,7 +154,7 @@ impl Source {
                     // Backends differ in whether the bounds belong to the window.
                     ("start", (start / 1_000).saturating_sub(1).to_string()),
                     ("end", end.div_ceil(1_000).to_string()),
-                    // Without corrections for clock skew and shared span ids, in versions that know the parameter.
+                    // Without corrections for clock skew and shared span ids, in versions that support the parameter.
                     ("raw", "true".to_owned()),
                     limit,
                 ];
@@ -179,10 +182,10 @@ impl Source {
         if self.protocol == Protocol::Zipkin {
             return self.api.json(path, query).await;
         }
-        let answer: Envelope<T> = self.api.json(path, query).await?;
-        if let Some(error) = answer.errors.iter().flatten().next() {
-            bail!("{}{path} gave an incomplete answer: {error}", self.api.name());
+        let response: Envelope<T> = self.api.json(path, query).await?;
+        if let Some(error) = response.errors.iter().flatten().next() {
+            bail!("{}{path} returned an incomplete response: {error}", self.api.name());
         }
-        Ok(answer.data.unwrap_or_default())
+        Ok(response.data.unwrap_or_default())
     }
 }

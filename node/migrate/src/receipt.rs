@@ -1,4 +1,4 @@
-//! A node's answer to an import request.
+//! A node's response to an import request.
 
 use std::collections::BTreeMap;
 

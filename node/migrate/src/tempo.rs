@@ -1,9 +1,10 @@
 //! Imports a bucket of Grafana Tempo: `<prefix>/<tenant>/<block id>/{meta.json, data.parquet}`.
 //!
-//! A block counts while its `meta.json` exists. Blocks are read newest first, one row group at a time. Tempo may keep running:
-//! when its compactor deletes a block before it was read, the bucket is listed again for the block that replaced it.
+//! A block is live while its `meta.json` exists. Blocks are read newest first, one row group at a time. Tempo may keep
+//! running: when its compactor deletes a block before it was read, the bucket is listed again for the block that
+//! replaced it.
 //!
-//! Replicas of a span, and spans that come again in a compacted block, are all sent; the node drops them.
+//! Replicas of a span, and spans that recur in a compacted block, are all sent; the node deduplicates them.
 
 mod columns;
 mod file;
@@ -30,7 +31,7 @@ use crate::window::{Window, unix_nanos};
 const META_FILE: &str = "meta.json";
 const META_BYTES_MAX: u64 = 1 << 20;
 const METAS_IN_FLIGHT: usize = 16;
-/// Passes over a tenant whose blocks keep vanishing.
+/// Maximum passes over a tenant whose blocks Tempo keeps deleting during the import.
 const PASSES_MAX: usize = 10;
 
 /// The blocks to import.
@@ -40,7 +41,7 @@ pub struct Source {
     pub prefix: Path,
     /// Empty: all tenants of the bucket.
     pub tenants: Vec<String>,
-    /// Blocks that overlap the window are imported whole.
+    /// Blocks that overlap the window are imported entirely.
     pub window: Window,
     /// Ids of blocks to leave out.
     pub skipped: Vec<String>,
@@ -69,14 +70,14 @@ impl BlockOutcome {
     }
 }
 
-/// An error of the source ends one block; an error of the destination ends the command.
+/// A source error fails one block; a destination error fails the command.
 enum BlockError {
     Source(anyhow::Error),
     Destination(anyhow::Error),
 }
 
 impl Source {
-    /// Imports tenant after tenant and reports on `out`. Fails at the end if anything was left behind.
+    /// Imports the tenants one by one and reports on `out`. Fails at the end if any data was not imported.
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let (tenants, mut problems) = (self.tenants().await?, 0);
         for tenant in &tenants {
@@ -170,7 +171,8 @@ impl Source {
 
     /// The blocks that are not in `seen` yet, as `<tenant>/<block id>`, newest first.
     async fn new_blocks(&self, tenant: &str, seen: &mut BTreeSet<String>) -> Result<Vec<(String, Result<BlockMeta>)>> {
-        // A listing is not atomic: it can miss both the inputs and the output of a concurrent compaction. The next one cannot.
+        // A listing is not atomic: it can miss both the inputs and the output of a concurrent compaction. A second
+        // listing then finds the output.
         let mut ids: BTreeSet<String> = self.block_ids(tenant)?.try_collect().await?;
         ids.append(&mut self.block_ids(tenant)?.try_collect().await?);
         ids.retain(|id| !self.skipped.contains(id) && seen.insert(id.clone()));

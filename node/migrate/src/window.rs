@@ -15,7 +15,7 @@ pub struct Window {
 }
 
 impl Window {
-    /// The window cut at every full hour, oldest part first.
+    /// The window split at every full hour, oldest part first.
     pub fn hours(self) -> impl DoubleEndedIterator<Item = Self> {
         let hours = (self.start / HOUR..self.end.div_ceil(HOUR)).map(move |hour| Self {
             start: self.start.max(hour * HOUR),
@@ -24,7 +24,7 @@ impl Window {
         hours.filter(|hour| hour.start < hour.end)
     }
 
-    /// The older and the newer half, cut at a full millisecond. `None` if the window lies within one millisecond.
+    /// The older and the newer half, split at a full millisecond. `None` if the window lies within one millisecond.
     pub fn halves(self) -> Option<[Self; 2]> {
         let middle = (self.start / MILLI).midpoint(self.end.div_ceil(MILLI)) * MILLI;
         (middle > self.start).then_some([Self { end: middle, ..self }, Self { start: middle, ..self }])

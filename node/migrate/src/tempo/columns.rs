@@ -1,8 +1,9 @@
 //! Reads nested Parquet columns into flat arrays with offsets.
 //!
-//! Every list of the schema (resources, spans, a span's events) is treated as a table whose elements are numbered through a batch
-//! of rows. A [`Column`] holds zero or more values per element, whether the file declares it required, optional or repeated, or
-//! lacks it. Paths omit the wrappers `list.element`. These two rules hide most differences between vParquet3, 4 and 5.
+//! Every list of the schema (resources, spans, a span's events) is treated as a table whose elements are numbered
+//! consecutively within a batch of rows. A [`Column`] holds zero or more values per element, whether the file declares
+//! it required, optional or repeated, or lacks it. Paths omit the wrappers `list.element`. These two rules hide most
+//! differences between vParquet3, 4 and 5.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -39,7 +40,7 @@ struct Leaf {
 #[derive(Clone)]
 pub(super) struct Group {
     prefix: String,
-    /// Lists around the group, itself included.
+    /// The number of enclosing lists, including the group itself.
     depth: usize,
     /// Rows of the batch.
     rows: usize,
@@ -259,7 +260,7 @@ impl Column {
         self.offsets.of(element).len()
     }
 
-    /// Byte arrays come as strings, valid UTF-8 or not.
+    /// Byte arrays are returned as strings, valid UTF-8 or not.
     pub(super) fn values(&self, element: usize) -> impl Iterator<Item = ValueRef<'_>> {
         self.offsets.of(element).filter_map(|index| {
             Some(match &self.values {
@@ -272,7 +273,7 @@ impl Column {
         })
     }
 
-    /// The first value, or nothing.
+    /// The first value, or an empty slice.
     pub(super) fn bytes(&self, element: usize) -> &[u8] {
         match self.values(element).next() {
             Some(ValueRef::String(bytes)) => bytes,

@@ -14,7 +14,7 @@ use super::otlp::Batch;
 
 /// The end of a Parquet file: the footer's length and the magic number.
 pub(super) const TAIL_BYTES: u64 = 8;
-/// Bound of a footer or row group. Tempo's default for a row group is 100 MB.
+/// Maximum size of a footer or row group. Tempo's default for a row group is 100 MB.
 const RANGE_BYTES_MAX: u64 = 2 << 30;
 const BATCH_ROWS: usize = 128;
 
@@ -57,8 +57,8 @@ impl Footer {
         Ok(start..end)
     }
 
-    /// The traces of a row group as OTLP, given the bytes of [`Footer::range`]. An error of one trace is followed by the other
-    /// traces; a damaged page ends the row group.
+    /// The traces of a row group as OTLP, given the bytes of [`Footer::range`]. Iteration continues after an error in
+    /// one trace; a damaged page ends the row group.
     pub(super) fn traces(
         &self,
         group: usize,

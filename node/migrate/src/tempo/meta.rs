@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use serde::Deserialize;
 
-/// Previews of vParquet5 have another layout than the release.
+/// Previews of vParquet5 are not supported, because their layout differs from the release.
 const FORMATS: [&str; 3] = ["vParquet3", "vParquet4", "vParquet5"];
 
 #[derive(Debug, Deserialize)]

@@ -1,7 +1,7 @@
 //! Turns damaged page headers into errors where the `parquet` crate would panic.
 //!
 //! Tempo writes a checksum of each page's content, which the crate verifies, but headers have none. Content that is invalid
-//! in spite of its checksum can still end the command.
+//! in spite of its checksum can still cause a panic.
 
 use parquet::basic::Encoding;
 use parquet::column::page::{Page, PageMetadata, PageReader};
@@ -37,7 +37,8 @@ impl<R: PageReader> PageReader for CheckedPages<R> {
             return Err(ParquetError::General("the dictionary is missing or damaged".to_owned()));
         }
         if self.has_byte_arrays && (is_dictionary || page.encoding() == Encoding::PLAIN) {
-            // The decoder checks a value's length, but not that four bytes are left for the length. This one is too large.
+            // The decoder checks a value's length, but not that four bytes are left for the length. The appended length
+            // is too large, which turns that panic into an error.
             let (Page::DataPage { buf, .. } | Page::DataPageV2 { buf, .. } | Page::DictionaryPage { buf, .. }) =
                 &mut page;
             *buf = [&buf[..], &[0xff; 4]].concat().into();

@@ -1,6 +1,6 @@
-//! The parts of import and export that need no node. The server's tests run the whole commands.
+//! Tests of the parts of import and export that need no node. The server's tests run the commands end to end.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests fail the test")]
+#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 mod parquet_writer;
 #[path = "../../../fuzz/replay.rs"]

@@ -1,5 +1,5 @@
-//! Writes JSON rows as Parquet. The schema follows from the rows: an array is a list, an object a group, a scalar an optional
-//! column. A string's characters are its bytes.
+//! Writes JSON rows as Parquet. The schema is inferred from the rows: an array is a list, an object a group, a scalar
+//! an optional column. A string's characters are its bytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

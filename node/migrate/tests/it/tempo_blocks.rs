@@ -1,4 +1,4 @@
-//! Rows in the layouts of vParquet3, 4 and 5, and the OTLP that they become.
+//! Tests of the Tempo block import: converting vParquet3, 4 and 5 to OTLP, and reading a bucket.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ fn block(format: u8) -> Vec<u8> {
 }
 
 #[test]
-fn every_format_gives_the_span_that_was_stored() {
+fn every_format_yields_the_stored_span() {
     let pair = |key: &str, value: Value| json!({"key": key, "value": value});
     let text = |key: &str, value: &str| pair(key, json!({"stringValue": value}));
     for format in [3, 4, 5] {
@@ -106,7 +106,8 @@ fn map_list<T>(list: &Value, item: impl Fn(&Value) -> T) -> Vec<T> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
 
-    /// Traces of resources of scopes of spans of event names, with empty lists at every depth, over several batches.
+    /// Nested lists (traces, resources, scopes, spans, event names), with empty lists at every depth, over several
+    /// batches.
     #[test]
     fn nested_lists_keep_their_shape(
         mut traces in vec(vec(vec(vec(vec("[a-z]", 0..3), 0..3), 0..3), 0..3), 0..300),
@@ -175,7 +176,7 @@ async fn dry_run(store: Arc<InMemory>, out: &mut (dyn std::io::Write + Send)) ->
 }
 
 #[tokio::test]
-async fn an_unreadable_block_is_named_and_the_others_are_read() {
+async fn an_unreadable_block_is_reported_and_the_others_are_read() {
     let (store, mut out) = (Arc::new(InMemory::new()), Vec::new());
     put_block(&store, "a", 2, block(3)).await;
     put_block(&store, "b", 4, block(4)[..1000].to_vec()).await;
@@ -212,7 +213,7 @@ impl std::io::Write for Compactor {
 }
 
 #[tokio::test]
-async fn a_block_that_tempo_compacts_meanwhile_is_read_under_its_new_id() {
+async fn a_block_compacted_during_the_import_is_read_under_its_new_id() {
     let store = Arc::new(InMemory::new());
     put_block(&store, "a", 5, block(5)).await;
     put_block(&store, "b", 5, block(5)).await;

@@ -1,4 +1,4 @@
-//! Windows are divided without gaps.
+//! Tests that time windows are split without gaps.
 
 use migrate::window::Window;
 use proptest::prelude::*;
