@@ -5,7 +5,7 @@ pub(crate) struct Product {
     pub(crate) sku: &'static str,
     pub(crate) slug: &'static str,
     pub(crate) category: &'static str,
-    /// Price.
+    /// The price.
     pub(crate) cents: u64,
 }
 

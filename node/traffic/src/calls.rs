@@ -1,4 +1,4 @@
-//! How services call each other and what they depend on: HTTP, gRPC, PostgreSQL, Redis, OpenSearch, Kafka.
+//! Simulated calls between services and to their dependencies: HTTP, gRPC, PostgreSQL, Redis, OpenSearch, Kafka.
 //!
 //! Each call produces the spans that an instrumentation library would, following OpenTelemetry's semantic conventions.
 //! The call graph is in [`crate::requests`].
@@ -37,8 +37,8 @@ impl Failure {
         }
     }
 
-    /// Whether it is the server's fault: only then is its span an error, as the conventions want it.
-    fn is_of_server(self) -> bool {
+    /// Whether the server is at fault. By the semantic conventions, only then is the server span an error.
+    fn is_server_fault(self) -> bool {
         self == Self::Internal
     }
 }
@@ -66,7 +66,7 @@ const BROWSERS: [&str; 6] = [
 ];
 
 impl Recorder<'_> {
-    /// A request that comes from outside and begins the trace.
+    /// Records an external request, which is the root span of the trace.
     pub(crate) fn visit(
         &mut self,
         to: Service,
@@ -83,9 +83,9 @@ impl Recorder<'_> {
             run.text("user_agent.original", agent.unwrap_or(browser));
             let address = format!("203.0.113.{}", 1 + run.rng.below(254));
             run.text("client.address", &address);
-            run.pass(150 * MICROS);
+            run.elapse(150 * MICROS);
             let outcome = body(run);
-            run.pass(200 * MICROS);
+            run.elapse(200 * MICROS);
             run.http_server_response(outcome);
         });
     }
@@ -100,11 +100,11 @@ impl Recorder<'_> {
         }
         self.text("network.protocol.version", "1.1");
         self.text("server.address", &address(to));
-        self.request();
+        self.request_attributes();
     }
 
     /// Adds the attributes that the shop's middleware sets on each incoming request, including its origin.
-    fn request(&mut self) {
+    fn request_attributes(&mut self) {
         let number = self.number();
         self.unique("app.request.id", number);
         if let Some(caller) = self.caller() {
@@ -126,7 +126,7 @@ impl Recorder<'_> {
         };
         let status = outcome.map_or_else(Failure::http, |()| 200);
         self.int("http.response.status_code", status);
-        if outcome.is_err_and(Failure::is_of_server) {
+        if outcome.is_err_and(Failure::is_server_fault) {
             self.fail(&status.to_string(), "");
         }
     }
@@ -152,9 +152,9 @@ impl Recorder<'_> {
             let outcome = run.span_in(pod, Library::HttpServer, Kind::Server, &*name, |run| {
                 run.http_server(to, (method, route, path));
                 run.text("url.scheme", "http");
-                run.pass(120 * MICROS);
+                run.elapse(120 * MICROS);
                 let outcome = body(run);
-                run.pass(60 * MICROS);
+                run.elapse(60 * MICROS);
                 run.http_server_response(outcome);
                 outcome
             });
@@ -188,13 +188,13 @@ impl Recorder<'_> {
                 run.text("rpc.method", method);
                 run.text("server.address", &address(to));
                 run.int("server.port", 50051);
-                run.request();
-                run.pass(70 * MICROS);
+                run.request_attributes();
+                run.elapse(70 * MICROS);
                 let outcome = body(run);
-                run.pass(40 * MICROS);
+                run.elapse(40 * MICROS);
                 run.text("rpc.status_code", outcome.map_or_else(Failure::grpc, |()| "OK"));
                 if let Err(failure) = outcome
-                    && failure.is_of_server()
+                    && failure.is_server_fault()
                 {
                     run.fail(failure.grpc(), "");
                 }
@@ -211,11 +211,11 @@ impl Recorder<'_> {
 
     /// The one-way network latency between two pods.
     fn network(&mut self) {
-        self.pass(280 * MICROS);
+        self.elapse(280 * MICROS);
     }
 
-    /// Calls a third-party API; `answer` records the outcome.
-    pub(crate) fn provider<T>(&mut self, to: Provider, answer: impl FnOnce(&mut Self) -> T) -> T {
+    /// Calls a third-party API; `on_response` records the outcome.
+    pub(crate) fn provider<T>(&mut self, to: Provider, on_response: impl FnOnce(&mut Self) -> T) -> T {
         let name = format!("POST {}", to.path);
         self.span(Library::HttpClient, Kind::Client, name, |run| {
             run.text("http.request.method", "POST");
@@ -223,19 +223,19 @@ impl Recorder<'_> {
             run.text("url.template", to.path);
             run.text("server.address", to.host);
             run.int("server.port", 443);
-            answer(run)
+            on_response(run)
         })
     }
 
-    /// Calls a third-party API that answers with this status after about this long.
+    /// Calls a third-party API that responds with `status` after about `median_nanos`.
     pub(crate) fn call_provider(&mut self, to: Provider, median_nanos: u64, status: u64) {
         self.provider(to, |run| {
-            run.pass(median_nanos);
+            run.elapse(median_nanos);
             run.http_response(status);
         });
     }
 
-    /// A statement to the service's own database; now and then it waits for a lock or for a disk.
+    /// Runs a statement on the service's own database. Occasionally it waits for a lock or a disk.
     pub(crate) fn sql(&mut self, statement: &Statement, rows: u64) {
         let waits = if self.rng.happens(4) { 60 * MILLIS } else { 0 };
         self.sql_in(statement, 800 * MICROS + waits, |run| {
@@ -243,8 +243,8 @@ impl Recorder<'_> {
         });
     }
 
-    /// A statement that takes about this long; `answer` describes what comes back.
-    pub(crate) fn sql_in(&mut self, statement: &Statement, median_nanos: u64, answer: impl FnOnce(&mut Self)) {
+    /// Runs a statement that takes about `median_nanos`; `on_response` records the result.
+    pub(crate) fn sql_in(&mut self, statement: &Statement, median_nanos: u64, on_response: impl FnOnce(&mut Self)) {
         let name = format!("{} {}", statement.operation, statement.table);
         self.span(Library::Sql, Kind::Client, &*name, |run| {
             let service = run.pod().service.name();
@@ -257,13 +257,13 @@ impl Recorder<'_> {
             run.text("server.address", &format!("{service}-db.shop.internal"));
             run.int("server.port", 5432);
             run.peer(&format!("10.0.128.{}", 10 + run.pod().service as u8), 5432);
-            run.pass(median_nanos);
-            answer(run);
+            run.elapse(median_nanos);
+            on_response(run);
         });
     }
 
-    /// A command to the service's own Redis.
-    pub(crate) fn redis(&mut self, command: &str, key: &str, answer: impl FnOnce(&mut Self)) {
+    /// Sends a command to the service's own Redis.
+    pub(crate) fn redis(&mut self, command: &str, key: &str, on_response: impl FnOnce(&mut Self)) {
         self.span(Library::Redis, Kind::Client, command, |run| {
             let service = run.pod().service.name();
             run.text("db.system.name", "redis");
@@ -273,8 +273,8 @@ impl Recorder<'_> {
             run.text("server.address", &format!("{service}-cache.shop.internal"));
             run.int("server.port", 6379);
             run.peer(&format!("10.0.129.{}", 10 + run.pod().service as u8), 6379);
-            run.pass(190 * MICROS);
-            answer(run);
+            run.elapse(190 * MICROS);
+            on_response(run);
         });
     }
 
@@ -288,7 +288,7 @@ impl Recorder<'_> {
         is_hit
     }
 
-    /// Sends a message to a topic; `consumer` may go on with it in the same trace.
+    /// Sends a message to a topic; `consumer` may process it in the same trace.
     pub(crate) fn publish(&mut self, topic: &str, key: &str, consumer: impl FnOnce(&mut Self, Message)) {
         self.span(Library::Kafka, Kind::Producer, format!("send {topic}"), |run| {
             let message = Message {
@@ -296,10 +296,10 @@ impl Recorder<'_> {
                 span: run.number(),
                 sent: run.now(),
             };
-            run.queue(topic, "send", "send");
+            run.messaging_attributes(topic, "send", "send");
             run.text("messaging.kafka.message.key", key);
             run.unique("messaging.message.id", message.span);
-            run.pass(900 * MICROS);
+            run.elapse(900 * MICROS);
             let sent = Message {
                 sent: run.now(),
                 ..message
@@ -311,30 +311,30 @@ impl Recorder<'_> {
     /// A consumer receives a message `lag` after it was sent. The producer does not wait for it.
     pub(crate) fn consume(
         &mut self,
-        by: Service,
+        consumer: Service,
         topic: &str,
         message: Message,
         lag: u64,
         body: impl FnOnce(&mut Self),
     ) {
-        let pod = self.pod_of(by);
+        let pod = self.pod_of(consumer);
         self.later(lag, |run| {
             run.span_in(pod, Library::Kafka, Kind::Consumer, format!("process {topic}"), |run| {
-                run.queue(topic, "process", "process");
-                run.text("messaging.consumer.group.name", by.name());
+                run.messaging_attributes(topic, "process", "process");
+                run.text("messaging.consumer.group.name", consumer.name());
                 run.unique("messaging.message.id", message.span);
                 let offset = 48_000_000 + run.rng.below(1 << 20);
                 run.int("messaging.kafka.offset", offset);
                 run.int("app.consumer.lag_ms", lag / MILLIS);
                 run.link(message);
-                run.pass(80 * MICROS);
+                run.elapse(80 * MICROS);
                 body(run);
             });
         });
     }
 
     /// Adds the attributes common to all messaging spans.
-    pub(crate) fn queue(&mut self, topic: &str, operation: &str, operation_type: &str) {
+    pub(crate) fn messaging_attributes(&mut self, topic: &str, operation: &str, operation_type: &str) {
         let partition = self.rng.below(12).to_string();
         self.text("messaging.system", "kafka");
         self.text("messaging.destination.name", topic);
@@ -344,10 +344,10 @@ impl Recorder<'_> {
         self.text("server.address", "kafka.shop.internal");
     }
 
-    /// A part of the service's own work.
+    /// Records an internal span for a step of the service's own work.
     pub(crate) fn step<T>(&mut self, name: &str, median_nanos: u64, body: impl FnOnce(&mut Self) -> T) -> T {
         self.span(Library::App, Kind::Internal, name, |run| {
-            run.pass(median_nanos);
+            run.elapse(median_nanos);
             body(run)
         })
     }

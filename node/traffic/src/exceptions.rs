@@ -26,7 +26,7 @@ impl Exception {
 }
 
 impl Recorder<'_> {
-    /// The open span ends with this exception.
+    /// Records an exception event on the open span and marks the span as failed.
     pub(crate) fn throw(&mut self, exception: &Exception) {
         let attributes = [
             ("exception.type", exception.class),

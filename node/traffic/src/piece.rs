@@ -1,15 +1,15 @@
 //! Encoded protobuf with the offsets of the fields that differ between copies.
 //!
 //! Owns [`Piece`] and [`Patch`]. Everything that differs between two copies of a template has a fixed width (ids,
-//! times, hex text), so lengths never change and a copy is a `memcpy` and a few writes at known places.
+//! times, hex text), so lengths never change and a copy is a `memcpy` and a few writes at known offsets.
 
 use model::proto::{write_bytes, write_fixed64, write_varint, write_varint_field};
 
-/// A changing part of an encoded message.
+/// A field of an encoded message that is overwritten in each copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Patch {
     pub(crate) at: u32,
-    pub(crate) what: Change,
+    pub(crate) change: Change,
 }
 
 /// The value that a patch writes.
@@ -83,7 +83,7 @@ impl Piece {
     /// Moves all timestamps later by `nanos`.
     pub(crate) fn delay(&mut self, nanos: u64) {
         for patch in &mut self.patches {
-            if let Change::Time(after) = &mut patch.what {
+            if let Change::Time(after) = &mut patch.change {
                 *after += nanos;
             }
         }
@@ -98,18 +98,18 @@ impl Piece {
 
     /// Appends as is: protobuf messages may be concatenated.
     pub(crate) fn append(&mut self, inner: &Self) {
-        let by = self.end();
+        let offset = self.end();
         self.bytes.extend_from_slice(&inner.bytes);
         self.patches.extend(inner.patches.iter().map(|patch| Patch {
-            at: patch.at + by,
+            at: patch.at + offset,
             ..*patch
         }));
     }
 
-    fn patch_last(&mut self, width: u32, what: Change) {
+    fn patch_last(&mut self, width: u32, change: Change) {
         self.patches.push(Patch {
             at: self.end() - width,
-            what,
+            change,
         });
     }
 
@@ -130,7 +130,7 @@ pub(crate) struct Copy {
 impl Copy {
     pub(crate) fn trace_id(self, trace: u32) -> [u8; 16] {
         let high = mix(self.salt ^ u64::from(trace).wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // The last bit is set so that neither half can be zero, which would be no id at all.
+        // The last bit is set so that neither half can be zero, because an all-zero id is invalid.
         let low = mix(high ^ self.salt) | 1;
         let mut id = [0; 16];
         id[..8].copy_from_slice(&high.to_be_bytes());
@@ -142,11 +142,11 @@ impl Copy {
         (mix(self.salt.rotate_left(32) ^ u64::from(span).wrapping_mul(0xd1b5_4a32_d192_ed03)) | 1).to_be_bytes()
     }
 
-    /// Writes everything that changes into `bytes`, which is a copy of the template.
+    /// Applies the patches to `bytes`, which is a copy of the template.
     pub(crate) fn apply(self, patches: &[Patch], bytes: &mut [u8]) {
         for patch in patches {
             let at = patch.at as usize;
-            match patch.what {
+            match patch.change {
                 Change::TraceId(trace) => bytes[at..at + 16].copy_from_slice(&self.trace_id(trace)),
                 Change::SpanId(span) => bytes[at..at + 8].copy_from_slice(&self.span_id(span)),
                 Change::Time(after) => {
@@ -170,5 +170,5 @@ pub(crate) fn mix(mut value: u64) -> u64 {
 
 fn hex16(value: u64) -> [u8; 16] {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    std::array::from_fn(|place| DIGITS[(value >> (60 - 4 * place) & 15) as usize])
+    std::array::from_fn(|digit| DIGITS[(value >> (60 - 4 * digit) & 15) as usize])
 }

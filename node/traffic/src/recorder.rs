@@ -36,7 +36,7 @@ pub(crate) struct Recorded {
     pub(crate) span: Piece,
 }
 
-/// A message in a queue that a later trace may take.
+/// A message in a queue that a later trace may consume.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Message {
     /// The span that sent it.
@@ -47,15 +47,15 @@ pub(crate) struct Message {
 
 /// A span that has not ended.
 #[derive(Debug)]
-struct Open {
+struct OpenSpan {
     number: u32,
     pod: usize,
-    /// The thread that runs it; a request stays on one.
+    /// The thread that runs it; a request stays on one thread within a pod.
     thread: u64,
     library: Library,
     kind: Kind,
     name: String,
-    begins: u64,
+    start: u64,
     /// Attributes, events and links, as fields of `Span`.
     fields: Piece,
     error: Option<String>,
@@ -67,23 +67,23 @@ pub(crate) struct Recorder<'a> {
     pub(crate) shop: &'a Shop,
     pub(crate) rng: &'a mut SeededRng,
     pub(crate) trace: u32,
-    /// The last number that a span got.
+    /// The number of the most recently opened span.
     number: u32,
     now: u64,
-    open: Vec<Open>,
+    open: Vec<OpenSpan>,
     pub(crate) ended: Vec<Recorded>,
     /// The messages that this trace has published.
     pub(crate) sent: Vec<Message>,
     /// Whether the trace carries the threshold of a 50 % head sampler.
     is_sampled: bool,
-    /// The service that is rolled out, and how it takes this trace.
+    /// The service that is rolled out, and this trace's request to it.
     pub(crate) rollout: Option<(Service, Visit)>,
-    /// Factor on the time that passes in the open span.
+    /// Multiplies the durations inside the open span.
     slowness: f64,
 }
 
 impl<'a> Recorder<'a> {
-    /// Spans get the numbers after `number`.
+    /// Spans are numbered from `number + 1`.
     pub(crate) fn new(shop: &'a Shop, rng: &'a mut SeededRng, trace: u32, number: u32) -> Self {
         let is_sampled = rng.happens(100);
         Self {
@@ -105,7 +105,7 @@ impl<'a> Recorder<'a> {
         self.now
     }
 
-    /// The pod that called the one whose code runs.
+    /// The pod that called the current pod.
     pub(crate) fn caller(&self) -> Option<&'a Pod> {
         let callee = self.open.last()?.pod;
         let caller = self.open.iter().rev().find(|open| open.pod != callee)?;
@@ -117,12 +117,12 @@ impl<'a> Recorder<'a> {
         self.open.last().map_or(0, |open| open.number)
     }
 
-    /// The pod whose code runs.
+    /// The current pod, in which the open span runs.
     pub(crate) fn pod(&self) -> &'a Pod {
         &self.shop.pods[self.open.last().map_or(0, |open| open.pod)]
     }
 
-    /// The pod that takes a request to this service.
+    /// The pod that serves a request to this service.
     pub(crate) fn pod_of(&mut self, service: Service) -> usize {
         match self.rollout {
             Some((rolled_out, visit)) if rolled_out == service => self.shop.first_pod_of(service) + visit.pod,
@@ -130,20 +130,20 @@ impl<'a> Recorder<'a> {
         }
     }
 
-    /// The visit, while code of the service that is rolled out runs.
-    fn visit_here(&self) -> Option<Visit> {
+    /// The rollout's visit, if the open span belongs to the service that is rolled out.
+    fn current_visit(&self) -> Option<Visit> {
         let (service, visit) = self.rollout?;
         (self.pod().service == service).then_some(visit)
     }
 
-    /// The fault of the code that runs.
+    /// The fault injected into the open span's service, if any.
     pub(crate) fn fault(&self) -> Option<Fault> {
-        self.visit_here()?.fault
+        self.current_visit()?.fault
     }
 
     /// Applies the rollout to the span that has just been opened.
     fn apply_rollout(&mut self) {
-        let (Some(visit), Some(open)) = (self.visit_here(), self.open.last_mut()) else {
+        let (Some(visit), Some(open)) = (self.current_visit(), self.open.last_mut()) else {
             return;
         };
         let is_request = matches!(open.kind, Kind::Server | Kind::Consumer);
@@ -160,7 +160,7 @@ impl<'a> Recorder<'a> {
     }
 
     /// Advances the clock by a random duration around `median_nanos`.
-    pub(crate) fn pass(&mut self, median_nanos: u64) {
+    pub(crate) fn elapse(&mut self, median_nanos: u64) {
         self.now += (self.rng.log_normal(median_nanos) as f64 * self.slowness) as u64;
     }
 
@@ -196,14 +196,14 @@ impl<'a> Recorder<'a> {
             Some(caller) => caller.thread,
             None => self.rng.below(24),
         };
-        self.open.push(Open {
+        self.open.push(OpenSpan {
             number: self.number,
             pod,
             thread,
             library,
             kind,
             name: name.into(),
-            begins: self.now,
+            start: self.now,
             fields: Piece::default(),
             error: None,
         });
@@ -221,7 +221,7 @@ impl<'a> Recorder<'a> {
 
     fn end(&mut self) {
         let Some(open) = self.open.pop() else { return };
-        self.now = self.now.max(open.begins + MICROS);
+        self.now = self.now.max(open.start + MICROS);
         let parent = self.open.last();
         let mut span = Piece::default();
         span.trace_id(1, self.trace);
@@ -234,7 +234,7 @@ impl<'a> Recorder<'a> {
         }
         span.text(5, &open.name);
         span.varint(6, open.kind as u64);
-        span.time(7, open.begins);
+        span.time(7, open.start);
         span.time(8, self.now);
         span.append(&open.fields);
         if let Some(message) = &open.error {
@@ -245,7 +245,7 @@ impl<'a> Recorder<'a> {
             status.varint(3, 2);
             span.message(15, &status);
         }
-        // Sampled; and whether the parent is in another process, which is known of every span.
+        // Flags: sampled, "is remote" is known, and whether the parent is in another process.
         let is_remote = parent.is_some_and(|parent| parent.pod != open.pod);
         span.fixed32(16, if is_remote { 0x301 } else { 0x101 });
         self.ended.push(Recorded {
@@ -256,13 +256,13 @@ impl<'a> Recorder<'a> {
         });
     }
 
-    /// Branches that start together; goes on when the last has ended.
+    /// Runs branches that start together. The clock continues from the end of the slowest branch.
     pub(crate) fn concurrently(&mut self, branches: usize, mut body: impl FnMut(&mut Self, usize)) {
-        let begins = self.now;
-        let mut ends = begins;
+        let start = self.now;
+        let mut ends = start;
         for branch in 0..branches {
             if self.fault() != Some(Fault::Sequential) {
-                self.now = begins + branch as u64 * 30 * MICROS;
+                self.now = start + branch as u64 * 30 * MICROS;
             }
             body(self, branch);
             ends = ends.max(self.now);
@@ -325,12 +325,12 @@ impl<'a> Recorder<'a> {
         self.attribute(key, |any| model::proto::write_bytes(&mut any.bytes, 7, value));
     }
 
-    /// A text that no other trace has; the same for the same number.
+    /// Adds a string attribute that is unique to this copy of the traffic. Equal numbers yield equal strings.
     pub(crate) fn unique(&mut self, key: &str, number: u32) {
         self.attribute(key, |any| any.unique_text(1, number));
     }
 
-    /// The open span failed, with a class of error and a sentence about it.
+    /// Marks the open span as failed, with an error type and a status message.
     pub(crate) fn fail(&mut self, error_type: &str, message: &str) {
         let open = self.open.last_mut().expect("a span that fails is open");
         if open.error.is_none() {
@@ -355,7 +355,7 @@ impl<'a> Recorder<'a> {
         let mut link = Piece::default();
         link.trace_id(1, message.trace);
         link.span_id(2, message.span);
-        // Sampled, and from another process.
+        // Flags: sampled, and remote.
         link.fixed32(6, 0x301);
         self.fields().message(13, &link);
     }

@@ -78,7 +78,7 @@ impl Entry {
     }
 }
 
-/// A request of a customer, who has a session and perhaps an account.
+/// Records a customer's request, with a session id and sometimes a user id.
 fn customer(run: &mut Recorder<'_>, call: (&str, &str, &str), body: impl FnOnce(&mut Recorder<'_>) -> Outcome) {
     run.visit(Service::Storefront, call, None, |run| {
         let number = run.number();
@@ -106,10 +106,10 @@ fn product_page(run: &mut Recorder<'_>) {
     let product = &PRODUCTS[run.rng.index(PRODUCTS.len())];
     let path = format!("/products/{}", product.slug);
     customer(run, ("GET", "/products/{slug}", &path), |run| {
-        let is_gone = run.rng.happens(30);
+        let is_discontinued = run.rng.happens(30);
         let mut found = Ok(());
         run.concurrently(3, |run, branch| match branch {
-            0 => found = get_product(run, product, is_gone),
+            0 => found = get_product(run, product, is_discontinued),
             1 => {
                 let _ = run.grpc(
                     Service::Inventory,
@@ -130,15 +130,15 @@ fn product_page(run: &mut Recorder<'_>) {
     });
 }
 
-fn get_product(run: &mut Recorder<'_>, product: &Product, is_gone: bool) -> Outcome {
+fn get_product(run: &mut Recorder<'_>, product: &Product, is_discontinued: bool) -> Outcome {
     run.grpc(Service::Catalog, "shop.catalog.v1.Catalog/GetProduct", |run| {
         run.text("app.product.sku", product.sku);
         let key = "product:?";
-        if !is_gone && run.is_cached(key, 900) {
+        if !is_discontinued && run.is_cached(key, 900) {
             return Ok(());
         }
-        run.sql(&statements::PRODUCT, u64::from(!is_gone));
-        if is_gone {
+        run.sql(&statements::PRODUCT, u64::from(!is_discontinued));
+        if is_discontinued {
             return Err(Failure::NotFound);
         }
         run.sql(&statements::PRICE, 1);
@@ -190,7 +190,7 @@ fn category_page(run: &mut Recorder<'_>) {
             if run.pod().is_canary || run.fault() == Some(Fault::QueryPerProduct) {
                 for _ in 0..products {
                     run.sql(&statements::PRICE, 1);
-                    run.pass(30 * MICROS);
+                    run.elapse(30 * MICROS);
                 }
             } else {
                 run.sql(&statements::PRICES, products);
@@ -219,7 +219,7 @@ fn search(run: &mut Recorder<'_>) {
                 );
                 run.text("server.address", "opensearch.shop.internal");
                 run.int("server.port", 9200);
-                run.pass(22 * MILLIS);
+                run.elapse(22 * MILLIS);
                 if is_refused {
                     run.throw(&exceptions::SEARCH_REFUSED);
                     return;
@@ -330,7 +330,7 @@ fn place_order(run: &mut Recorder<'_>) {
 fn faults_of_order(run: &mut Recorder<'_>) {
     match run.fault() {
         Some(Fault::MoreQueries) => (0..37).for_each(|_| run.sql(&statements::PRICE, 1)),
-        Some(Fault::NewCall) => run.provider(FRAUD_CHECK, |run| run.pass(60 * MILLIS)),
+        Some(Fault::NewCall) => run.provider(FRAUD_CHECK, |run| run.elapse(60 * MILLIS)),
         Some(Fault::ChargeTwice) => {
             let _ = run.grpc(Service::Payment, "shop.payment.v1.Payment/Charge", |run| {
                 run.wait(2 * SECONDS);
@@ -341,10 +341,16 @@ fn faults_of_order(run: &mut Recorder<'_>) {
     }
 }
 
-fn change_stock(run: &mut Recorder<'_>, what: &str, statement: &Statement, items: usize, is_sold_out: bool) -> Outcome {
+fn change_stock(
+    run: &mut Recorder<'_>,
+    method: &str,
+    statement: &Statement,
+    items: usize,
+    is_sold_out: bool,
+) -> Outcome {
     run.grpc(
         Service::Inventory,
-        &format!("shop.inventory.v1.Inventory/{what}"),
+        &format!("shop.inventory.v1.Inventory/{method}"),
         |run| {
             run.int("app.order.items", items as u64);
             for item in 0..items {
@@ -387,10 +393,10 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
                     run.wait(2 * SECONDS);
                     run.throw(&exceptions::CARDGATE_TIMEOUT);
                 });
-                run.pass(100 * MILLIS);
-                ask_cardgate(run, Some(1), is_declined);
+                run.elapse(100 * MILLIS);
+                call_cardgate(run, Some(1), is_declined);
             } else {
-                ask_cardgate(run, None, is_declined);
+                call_cardgate(run, None, is_declined);
             }
             if is_declined {
                 let declined = &exceptions::DECLINED[run.rng.index(exceptions::DECLINED.len())];
@@ -408,17 +414,17 @@ fn charge(run: &mut Recorder<'_>, cents: u64) -> Outcome {
     })
 }
 
-fn ask_cardgate(run: &mut Recorder<'_>, resend: Option<u64>, is_declined: bool) {
+fn call_cardgate(run: &mut Recorder<'_>, resend: Option<u64>, is_declined: bool) {
     run.provider(CARDGATE, |run| {
         if let Some(resend) = resend {
             run.int("http.request.resend_count", resend);
         }
-        run.pass(160 * MILLIS);
+        run.elapse(160 * MILLIS);
         run.http_response(if is_declined { 402 } else { 200 });
     });
 }
 
-/// An order is packed soon after it was placed; some wait while the consumers are busy.
+/// Consumes an order soon after it was placed. Some orders have a long consumer lag.
 fn fulfil(run: &mut Recorder<'_>, message: Message, order: u32, items: usize) {
     let lag = match run.rng.happens(80) {
         true => run.rng.log_normal(1_200 * MILLIS),
@@ -480,17 +486,17 @@ fn payment_webhook(run: &mut Recorder<'_>) {
     });
 }
 
-/// Customers are told what was shipped: one batch of messages from as many traces, which it links to.
+/// Sends shipment notifications: one trace that consumes a batch of messages and links to the trace of each.
 pub(crate) fn notify(run: &mut Recorder<'_>, shipments: &[Message]) {
     let pod = run.shop.pod_of(Service::Notification, run.rng);
     run.span_in(pod, Library::Kafka, Kind::Consumer, "process shipments", |run| {
-        run.queue("shipments", "process", "process");
+        run.messaging_attributes("shipments", "process", "process");
         run.text("messaging.consumer.group.name", "notification");
         run.int("messaging.batch.message_count", shipments.len() as u64);
         for shipment in shipments {
             run.link(*shipment);
         }
-        run.pass(100 * MICROS);
+        run.elapse(100 * MICROS);
         run.concurrently(shipments.len(), |run, _| {
             run.step("send shipment mail", 900 * MICROS, |run| {
                 let language = run.rng.pick(&["de", "de", "nl", "fr", "en"]);

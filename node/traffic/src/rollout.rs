@@ -1,8 +1,8 @@
-//! The traffic of one service while new pods start beside the old ones.
+//! Simulates a rollout: the traffic of one service while new pods start beside the old ones.
 //!
 //! Two steps: [`Rollout::visits`] draws when each request arrives, at which pod and with which fault; [`Rollout::record`] turns
-//! visits into spans. Every trace is drawn anew, because copies of a template would make any statistical test wrong. Tests that
-//! play thousands of rollouts take only the first step for each.
+//! visits into spans. Every trace is drawn independently, because copies of a template would invalidate any statistical
+//! test. Tests that simulate thousands of rollouts run only the first step for each.
 
 use std::ops::Range;
 
@@ -21,22 +21,22 @@ pub(crate) const OLD_PODS: usize = 3;
 /// One trace that reaches the service.
 #[derive(Debug, Clone, Copy)]
 pub struct Visit {
-    /// After the first request.
+    /// The arrival time, relative to the first request.
     pub at_nanos: u64,
     /// Where the trace begins.
     pub entry: Entry,
-    /// Among the pods of the service, the old ones first.
+    /// Index among the pods of the service; the old pods are first.
     pub pod: usize,
     /// Applies to the spans of that pod.
     pub fault: Option<Fault>,
-    /// Factor on all durations inside the requests of that pod.
+    /// Multiplies all durations inside the requests of that pod.
     pub slowness: f64,
-    /// All other randomness of the trace.
+    /// The seed for all other randomness in the trace.
     pub seed: u64,
 }
 
 impl Visit {
-    /// Whether a new pod takes it.
+    /// Whether a new pod serves the request.
     pub fn is_new(&self) -> bool {
         self.pod >= OLD_PODS
     }
@@ -48,14 +48,15 @@ pub struct Rollout {
     scenario: Scenario,
     shop: Shop,
     rng: SeededRng,
-    /// By pod.
+    /// The slowness factor of each pod.
     slowness: Vec<f64>,
-    /// Seconds of [`Effect::Burst`].
+    /// The time range of [`Effect::Burst`], in seconds after the start of the new pods.
     burst: Range<f64>,
 }
 
 impl Rollout {
-    /// `hashes`: the pod-template hashes in the names of old and new pods, which otherwise follow from the seed.
+    /// `hashes` are the pod-template hashes in the names of old and new pods. By default they are derived from the
+    /// seed.
     pub fn new(scenario: Scenario, seed: u64, hashes: Option<[String; 2]>) -> Self {
         let shop = Shop::rolling_out(seed, &scenario, hashes);
         let name = scenario.to_string();
@@ -74,7 +75,7 @@ impl Rollout {
         }
     }
 
-    /// Poisson arrivals in this time after the first request.
+    /// Draws Poisson arrivals within a time range, which is relative to the first request.
     pub fn visits(&mut self, nanos: Range<u64>) -> Vec<Visit> {
         let (mut visits, mut at) = (Vec::new(), nanos.start);
         loop {

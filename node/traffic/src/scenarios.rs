@@ -4,14 +4,14 @@ use crate::recorder::{MILLIS, SECONDS};
 use crate::requests::Entry;
 use crate::shop::Service::{self, Catalog, Checkout, Fulfilment, Storefront};
 
-/// A deviation of one request to the service that is rolled out.
+/// A fault injected into one request to the service that is rolled out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
     /// A category page fetches each price separately (N+1).
     QueryPerProduct,
     /// No product is in the cache.
     CacheMiss,
-    /// An order makes 37 queries more.
+    /// An order makes 37 extra queries.
     MoreQueries,
     /// The first charge times out and is sent again.
     ChargeTwice,
@@ -25,34 +25,35 @@ pub enum Fault {
     Renamed,
     /// The request fails with this status message.
     Fail(&'static str),
-    /// Spans of this name take so many nanoseconds more.
+    /// Spans of this name take the given nanoseconds longer.
     Wait(&'static str, u64),
-    /// Spans whose name ends like this take so many per cent of their time.
+    /// Spans whose name has this suffix take the given percentage of their usual time.
     Slower(&'static str, u64),
 }
 
 /// How traffic changes during a rollout.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Effect {
-    /// A share of the new pods' requests has a fault: of one entry point, or of all.
+    /// A share of the new pods' requests has a fault, at one entry point or at all.
     New(Option<Entry>, f64, Fault),
-    /// A share of all pods' requests has it from minute 0 on.
+    /// A share of all pods' requests has the fault once the new pods have started.
     Outage(f64, Fault),
-    /// A share of all pods' requests has always had it.
+    /// A share of all pods' requests has the fault both before and after the new pods start.
     Known(Option<Entry>, f64, Fault),
-    /// New pods take so many times as long.
+    /// The durations of new pods are multiplied by this factor.
     Speed(f64),
-    /// New pods begin so many times as slow, which decays in 30 seconds.
+    /// New pods start slower by this factor, which decays with a time constant of 30 seconds.
     WarmUp(f64),
     /// New pods get 20 % slower each minute.
     Leak,
-    /// New pods miss the cache, which decays in 20 seconds.
+    /// New pods miss the cache, at a rate that decays with a time constant of 20 seconds.
     ColdCache,
     /// New pods fail all orders for ten seconds.
     Burst,
     /// New pods get more of the slow operations.
     OtherMix,
-    /// Cart's requests take five times as long, and it moves from one old pod to one new pod.
+    /// Requests for carts and orders take five times as long and are pinned to one pod: first an old pod, then a new
+    /// pod.
     PinnedCaller,
 }
 
@@ -61,7 +62,7 @@ pub(crate) enum Effect {
 pub struct Scenario {
     /// `CHANGE` in `--rollout SERVICE=CHANGE`.
     pub change: &'static str,
-    /// Traces that reach the service.
+    /// The rate of traces that reach the service.
     pub requests_per_second: f64,
     pub(crate) service: Service,
     pub(crate) effects: &'static [Effect],

@@ -1,4 +1,4 @@
-//! Random numbers that follow from a seed.
+//! A seeded pseudo-random number generator.
 //!
 //! Owns [`SeededRng`]. Durations are drawn with integers only, so that the same seed gives the same traces on every machine.
 
@@ -17,12 +17,12 @@ impl SeededRng {
         mix(self.0)
     }
 
-    /// 0 to `bound` - 1.
+    /// A uniform integer in `0..bound`.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.next_u64() % bound.max(1)
     }
 
-    /// From 0 to below 1.
+    /// A uniform number in `0.0..1.0`.
     pub(crate) fn fraction(&mut self) -> f64 {
         (self.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
@@ -40,8 +40,7 @@ impl SeededRng {
         from[self.index(from.len())]
     }
 
-    /// A duration around `median`, from a quarter of it to four times as long; about a log-normal distribution, as
-    /// latencies have.
+    /// A duration around `median`, from a quarter of it to four times as long; roughly log-normal, like real latencies.
     pub(crate) fn log_normal(&mut self, median: u64) -> u64 {
         // The sum of four uniform distributions is close to normal: octaves above a quarter, with 16 bits of fraction.
         let octaves: u64 = (0..4).map(|_| self.below(1 << 16)).sum();

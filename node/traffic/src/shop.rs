@@ -1,5 +1,5 @@
 //! The shop whose traffic is generated: its services, the pods that they run in, and the instrumentation libraries that
-//! make their spans.
+//! produce their spans.
 //!
 //! Owns [`Shop`]. The services' behaviour is in [`crate::requests`].
 
@@ -35,7 +35,7 @@ enum Language {
     Rust,
 }
 
-/// Which part of a program made a span.
+/// The instrumentation library that produced a span.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Library {
     /// The service's own code.
@@ -110,7 +110,7 @@ impl Service {
     }
 }
 
-/// A running copy of a service.
+/// One replica of a service.
 #[derive(Debug)]
 pub(crate) struct Pod {
     pub(crate) service: Service,
@@ -129,7 +129,7 @@ impl Shop {
     pub(crate) fn new(rng: &mut SeededRng) -> Self {
         let mut pods = Vec::new();
         for service in SERVICES {
-            // One replica set of each release.
+            // One ReplicaSet for each release.
             let hashes = draw_hashes(rng);
             for replica in 0..service.profile().replicas {
                 let is_canary = replica + 1 == service.profile().replicas;

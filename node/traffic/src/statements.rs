@@ -1,6 +1,6 @@
 //! The SQL of the shop's services.
 
-/// A statement as the service's source code has it.
+/// A statement as it appears in the service's source code.
 #[derive(Debug)]
 pub(crate) struct Statement {
     pub(crate) operation: &'static str,

@@ -1,8 +1,8 @@
 //! Request templates: encoded once, then copied and patched for each send.
 //!
-//! Owns [`Templates`]: some traffic of the shop (`requests`) as export requests in the order in which they would arrive,
-//! and [`Layout`], how much traffic that is and over which time it is spread. [`Templates::copy`] gives one request of one
-//! copy of that traffic, with ids, times and unique texts of its own.
+//! Owns [`Templates`], the shop's traffic (`requests`) as export requests in arrival order, and [`Layout`], the size
+//! and time range of that traffic. [`Templates::copy`] returns one request of one copy of the traffic, with its own
+//! ids, times and unique strings.
 
 use model::proto::Fields;
 
@@ -12,33 +12,33 @@ use crate::requests;
 use crate::seeded_rng::SeededRng;
 use crate::shop::{Library, Shop, scope};
 
-/// Spans of one pod in one request: a batch processor sends what gathered in its interval, up to 512.
+/// Spans of one pod in one request: a batch processor sends the spans that accumulated in its interval, up to 512.
 const BATCH_SPANS: usize = 50;
 /// Spans of one request, which a Collector in front of many pods merges from their batches.
 const REQUEST_SPANS: usize = 300;
-/// How much later than others one span in a hundred is sent.
-const LATE: u64 = 4 * SECONDS;
-/// Shipments that are announced together.
-const SHIPMENTS: usize = 6;
+/// The extra delay with which one span in a hundred is sent.
+const LATE_DELAY: u64 = 4 * SECONDS;
+/// Shipment messages that the notification service consumes in one batch.
+const SHIPMENTS_PER_BATCH: usize = 6;
 /// Length and compression flag in front of a gRPC message.
 pub const PREFIX_BYTES: usize = 5;
 
 /// The size and time range of one copy of the traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
-    /// Spans in a copy, rounded up to whole traces.
+    /// Spans in a copy, rounded up to complete traces.
     pub spans: u64,
     /// Traces of a copy begin evenly spread over this time.
     pub window_nanos: u64,
     /// This many copies are consecutive in time and end now; later copies use the current time.
     pub copies: u64,
-    /// Whether requests are sent while their spans happen: then they have whole traces, of a second at most. All others are
-    /// full, and a trace is spread over many of them.
+    /// Whether requests are sent in real time. If so, a request holds the complete traces that ended within one second
+    /// at most. If not, requests are full and a trace is spread over many requests.
     pub is_live: bool,
 }
 
 impl Default for Layout {
-    /// 30 MB of a few busy seconds.
+    /// About 30 MB: a few seconds under high load.
     fn default() -> Self {
         Self {
             spans: 55_000,
@@ -49,13 +49,13 @@ impl Default for Layout {
     }
 }
 
-/// One request, with room for the gRPC prefix in front.
+/// One request, with the gRPC prefix in front.
 #[derive(Debug)]
 struct Template {
     framed: Vec<u8>,
     patches: Vec<Patch>,
     spans: u32,
-    /// When the last of its spans has ended, after the start of the copy.
+    /// The end of its last span, relative to the start of the copy.
     ends: u64,
 }
 
@@ -74,18 +74,18 @@ pub struct Templates {
 }
 
 impl Templates {
-    /// Everything follows from the seed.
+    /// Generates the traffic of the default layout from a seed.
     pub fn new(seed: u64) -> Self {
         Self::laid_out(seed, Layout::default())
     }
 
-    /// The same traces as in any other layout, as many as are asked for.
+    /// Generates the traffic of a layout. For one seed, every layout has a prefix of the same sequence of traces.
     pub fn laid_out(seed: u64, layout: Layout) -> Self {
         let mut rng = SeededRng::new(seed);
         let shop = Shop::new(&mut rng);
         let mut traces = record(&shop, &mut rng, layout.spans);
-        place(&mut traces, &mut rng, layout.window_nanos);
-        let trace_count = u32::try_from(traces.len()).expect("a copy has some thousand traces");
+        assign_starts(&mut traces, &mut rng, layout.window_nanos);
+        let trace_count = u32::try_from(traces.len()).expect("a copy has only thousands of traces");
         let requests = match layout.is_live {
             true => live_requests(&shop, traces),
             false => busy_requests(&shop, &mut rng, traces),
@@ -93,12 +93,12 @@ impl Templates {
         Self::of(requests, layout, trace_count, seed)
     }
 
-    /// Traces whose times count from `start_unix_nanos`.
+    /// Traces whose times are relative to `start_unix_nanos`.
     pub(crate) fn dated(shop: &Shop, traces: Vec<Vec<Recorded>>, seed: u64, start_unix_nanos: u64) -> Self {
-        let trace_count = u32::try_from(traces.len()).expect("a copy has some thousand traces");
+        let trace_count = u32::try_from(traces.len()).expect("a copy has only thousands of traces");
         let traces = traces.into_iter().map(|spans| Trace {
             spans,
-            takes: Vec::new(),
+            consumed: Vec::new(),
         });
         let requests = busy_requests(shop, &mut SeededRng::new(seed), traces.collect());
         Self {
@@ -139,7 +139,7 @@ impl Templates {
         self.requests[request % self.requests.len()].spans
     }
 
-    /// The time within which all spans of a copy lie.
+    /// The time from the start of a copy to the end of its last span.
     pub fn nanos(&self) -> u64 {
         self.ends
     }
@@ -154,7 +154,8 @@ impl Templates {
         bytes
     }
 
-    /// All requests of a copy taken apart, for tests and benchmarks that fill tables without a receiver.
+    /// All requests of a copy, split into resources and spans, for tests and benchmarks that fill tables without a
+    /// receiver.
     pub fn batches(&self, copy: u64, base_unix_nanos: u64) -> Vec<Batch> {
         let mut batches = Vec::new();
         for request in 0..self.len() {
@@ -172,18 +173,19 @@ impl Templates {
         batches
     }
 
-    /// When the spans of a copy have all ended, if sending begins at `begun_unix_nanos` without a rate: the copies of the
-    /// past follow one another up to then. `None`: copies after that are of the time when they are sent.
-    pub fn base_in_the_past(&self, copy: u64, begun_unix_nanos: u64) -> Option<u64> {
+    /// The time by which all spans of a copy end, if sending starts at `started_unix_nanos` without a rate. The first
+    /// [`Layout::copies`] copies are consecutive and end at that time. `None` for later copies, which use the time at
+    /// which they are sent.
+    pub fn base_in_the_past(&self, copy: u64, started_unix_nanos: u64) -> Option<u64> {
         if let Some(start) = self.start_unix_nanos {
             return Some(start + self.ends);
         }
         let after = self.layout.copies.checked_sub(copy + 1)?;
-        Some(begun_unix_nanos.saturating_sub(after * self.layout.window_nanos))
+        Some(started_unix_nanos.saturating_sub(after * self.layout.window_nanos))
     }
 
-    /// How long after the first request of a copy is due its last span ends, if no request is sent before its spans have
-    /// ended. Negative if they have all ended before.
+    /// The time from when a copy's first request is due to the end of its last span, chosen so that no request is sent
+    /// before its spans have ended. Negative if all spans end before the first request is due.
     pub fn base_after_first_request(&self, spans_per_nano: f64) -> i64 {
         let mut before = 0;
         let mut lead = i64::MIN;
@@ -195,7 +197,7 @@ impl Templates {
         self.ends as i64 - lead
     }
 
-    /// Trace ids of one copy, so that a test can ask for what was sent.
+    /// Trace ids of one copy, so that a test can query the traces that were sent.
     pub fn trace_ids(&self, copy: u64) -> impl Iterator<Item = model::TraceId> {
         let copy = Copy {
             salt: mix(self.seed ^ mix(copy)),
@@ -221,11 +223,11 @@ fn messages(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
         .filter_map(|entry| entry.bytes().ok())
 }
 
-/// A trace whose times count from its own start until it is placed.
+/// A trace whose times are relative to its own start until `assign_starts` shifts them.
 struct Trace {
     spans: Vec<Recorded>,
     /// Messages of earlier traces that this trace consumes; it begins after they were sent.
-    takes: Vec<Message>,
+    consumed: Vec<Message>,
 }
 
 /// Records traces until they total `spans` spans.
@@ -233,37 +235,37 @@ fn record(shop: &Shop, rng: &mut SeededRng, spans: u64) -> Vec<Trace> {
     let (mut traces, mut shipments) = (Vec::new(), Vec::new());
     let mut recorded = 0;
     while recorded < spans.max(1) {
-        let trace = u32::try_from(traces.len()).expect("a copy has some thousand traces");
-        let number = u32::try_from(recorded).expect("a copy has some ten thousand spans");
+        let trace = u32::try_from(traces.len()).expect("a copy has only thousands of traces");
+        let number = u32::try_from(recorded).expect("a copy has only tens of thousands of spans");
         let mut run = Recorder::new(shop, rng, trace, number);
-        let takes = if shipments.len() < SHIPMENTS {
+        let consumed = if shipments.len() < SHIPMENTS_PER_BATCH {
             requests::Entry::draw(run.rng).record(&mut run);
             Vec::new()
         } else {
-            let takes = std::mem::take(&mut shipments);
-            requests::notify(&mut run, &takes);
-            takes
+            let consumed = std::mem::take(&mut shipments);
+            requests::notify(&mut run, &consumed);
+            consumed
         };
         shipments.append(&mut run.sent);
         recorded += run.ended.len() as u64;
         let spans = run.ended;
-        traces.push(Trace { spans, takes });
+        traces.push(Trace { spans, consumed });
     }
     traces
 }
 
-/// Gives each trace its time: spans are evenly spread, so that a rate is kept by sending them in order.
-fn place(traces: &mut [Trace], rng: &mut SeededRng, window_nanos: u64) {
+/// Assigns each trace its start. Spans are spread evenly, so that sending them in order yields a constant rate.
+fn assign_starts(traces: &mut [Trace], rng: &mut SeededRng, window_nanos: u64) {
     let total: u64 = traces.iter().map(|trace| trace.spans.len() as u64).sum();
     let mut begins = Vec::with_capacity(traces.len());
     let mut before = 0;
     for trace in traces {
         let even = (u128::from(before) * u128::from(window_nanos) / u128::from(total.max(1))) as u64;
-        let taken = trace
-            .takes
+        let sent_times = trace
+            .consumed
             .iter()
             .map(|message| begins[message.trace as usize] + message.sent);
-        let begin = taken
+        let begin = sent_times
             .max()
             .map_or(even, |sent| even.max(sent + rng.log_normal(SECONDS / 4)));
         for span in &mut trace.spans {
@@ -275,12 +277,12 @@ fn place(traces: &mut [Trace], rng: &mut SeededRng, window_nanos: u64) {
     }
 }
 
-/// Requests in the order in which busy pods would send them. Each pod sends when it has a full batch, and a Collector merges
-/// some of them, so a trace is spread over many requests.
+/// Requests in the order in which busy pods would send them. Each pod sends when it has a full batch, and a Collector
+/// merges several batches, so a trace is spread over many requests.
 fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Template> {
     let spans = traces.into_iter().flat_map(|trace| trace.spans);
     let mut sent: Vec<(u64, Recorded)> = spans
-        .map(|span| (span.ends + if rng.happens(10) { LATE } else { 0 }, span))
+        .map(|span| (span.ends + if rng.happens(10) { LATE_DELAY } else { 0 }, span))
         .collect();
     sent.sort_by_key(|(at, _)| *at);
     let mut open: Vec<Vec<Recorded>> = shop.pods.iter().map(|_| Vec::new()).collect();
@@ -294,28 +296,28 @@ fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Te
     }
     batches.extend(open.into_iter().filter(|batch| !batch.is_empty()));
     let mut requests = Vec::new();
-    let (mut gathered, mut spans) = (Vec::new(), 0);
+    let (mut pending, mut spans) = (Vec::new(), 0);
     for batch in batches {
         spans += batch.len();
-        gathered.push(batch);
+        pending.push(batch);
         if spans >= REQUEST_SPANS {
-            requests.push(into_request(shop, std::mem::take(&mut gathered)));
+            requests.push(into_request(shop, std::mem::take(&mut pending)));
             spans = 0;
         }
     }
     if spans > 0 {
-        requests.push(into_request(shop, gathered));
+        requests.push(into_request(shop, pending));
     }
     requests
 }
 
-/// Requests of whole traces that ended within a second, as a Collector sends them that selects traces by their end. A
+/// Requests of complete traces that ended within one second, as sent by a Collector that groups spans by trace. A
 /// query for the newest traces therefore finds them complete.
 fn live_requests(shop: &Shop, mut traces: Vec<Trace>) -> Vec<Template> {
     let ends = |trace: &Trace| trace.spans.iter().map(|span| span.ends).max().unwrap_or(0);
     traces.sort_by_cached_key(ends);
     let mut requests = Vec::new();
-    let (mut gathered, mut since) = (Vec::<Recorded>::new(), 0);
+    let (mut pending, mut since) = (Vec::<Recorded>::new(), 0);
     let merged = |mut spans: Vec<Recorded>| {
         spans.sort_by_key(|span| span.pod);
         let mut batches: Vec<Vec<Recorded>> = Vec::new();
@@ -329,21 +331,21 @@ fn live_requests(shop: &Shop, mut traces: Vec<Trace>) -> Vec<Template> {
     };
     for trace in traces {
         let now = ends(&trace);
-        if gathered.len() >= REQUEST_SPANS || (!gathered.is_empty() && now - since >= SECONDS) {
-            requests.push(merged(std::mem::take(&mut gathered)));
+        if pending.len() >= REQUEST_SPANS || (!pending.is_empty() && now - since >= SECONDS) {
+            requests.push(merged(std::mem::take(&mut pending)));
         }
-        if gathered.is_empty() {
+        if pending.is_empty() {
             since = now;
         }
-        gathered.extend(trace.spans);
+        pending.extend(trace.spans);
     }
-    if !gathered.is_empty() {
-        requests.push(merged(gathered));
+    if !pending.is_empty() {
+        requests.push(merged(pending));
     }
     requests
 }
 
-/// A request of some batches, each of one pod.
+/// Builds a request from batches that each belong to one pod.
 fn into_request(shop: &Shop, batches: Vec<Vec<Recorded>>) -> Template {
     let spans: usize = batches.iter().map(Vec::len).sum();
     let ends = batches.iter().flatten().map(|span| span.ends).max();
@@ -360,12 +362,12 @@ fn into_request(shop: &Shop, batches: Vec<Vec<Recorded>>) -> Template {
     Template {
         framed: framed.bytes,
         patches: framed.patches,
-        spans: u32::try_from(spans).expect("a request has some hundred spans"),
+        spans: u32::try_from(spans).expect("a request has only hundreds of spans"),
         ends: ends.unwrap_or(0),
     }
 }
 
-/// The batch of one pod: a `ScopeSpans` for each library that made some of its spans.
+/// The batch of one pod: a `ScopeSpans` for each library that produced spans in the batch.
 fn resource_spans(shop: &Shop, mut batch: Vec<Recorded>) -> Piece {
     batch.sort_by_key(|span| span.library);
     let pod = &shop.pods[batch[0].pod];

@@ -13,7 +13,7 @@ use wire::tempopb::trace::v1::span::SpanKind;
 
 use super::*;
 
-struct Seen {
+struct ParsedSpan {
     trace: Vec<u8>,
     span: Vec<u8>,
     parent: Vec<u8>,
@@ -24,8 +24,8 @@ struct Seen {
     links: usize,
 }
 
-/// Every span of one copy, read back.
-fn read(templates: &Templates, copy: u64, base: u64) -> Vec<Seen> {
+/// Parses every span of one copy.
+fn read(templates: &Templates, copy: u64, base: u64) -> Vec<ParsedSpan> {
     let mut all = Vec::new();
     for request in 0..templates.len() {
         let bytes = templates.copy(copy, request, base);
@@ -42,12 +42,12 @@ fn read(templates: &Templates, copy: u64, base: u64) -> Vec<Seen> {
                     Repeated::Attribute(_) => attributes += 1,
                     Repeated::Event(_) => events += 1,
                     Repeated::Link(_) => links += 1,
-                    Repeated::Unknown(_) | Repeated::Again { .. } => panic!("no such fields are sent"),
+                    Repeated::Unknown(_) | Repeated::Again { .. } => panic!("unknown or duplicate field"),
                 }
                 Ok(())
             })
             .unwrap();
-            all.push(Seen {
+            all.push(ParsedSpan {
                 trace: view.trace_id.to_vec(),
                 span: view.span_id.to_vec(),
                 parent: view.parent_span_id.to_vec(),
@@ -64,7 +64,7 @@ fn read(templates: &Templates, copy: u64, base: u64) -> Vec<Seen> {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_bytes_and_another_does_not() {
+fn the_bytes_depend_only_on_the_seed_and_the_copy() {
     let (one, same, other) = (Templates::new(1), Templates::new(1), Templates::new(2));
     assert_eq!(one.copy(3, 5, 77), same.copy(3, 5, 77));
     assert_ne!(one.copy(3, 5, 77), other.copy(3, 5, 77));
@@ -72,28 +72,28 @@ fn the_same_seed_gives_the_same_bytes_and_another_does_not() {
 }
 
 #[test]
-fn a_copy_is_whole_traces_with_fresh_ids() {
+fn a_copy_has_complete_traces_with_unique_ids() {
     let templates = Templates::new(1);
     let base = 1_700_000_000_000_000_000;
     let (first, second) = (read(&templates, 0, base), read(&templates, 1, base));
     assert_eq!(first.len() as u64, templates.spans());
-    let ids: HashSet<_> = first.iter().chain(&second).map(|seen| &seen.span).collect();
+    let ids: HashSet<_> = first.iter().chain(&second).map(|parsed| &parsed.span).collect();
     assert_eq!(ids.len(), first.len() + second.len(), "span ids are unique");
-    let traces: HashSet<_> = first.iter().map(|seen| seen.trace.clone()).collect();
+    let traces: HashSet<_> = first.iter().map(|parsed| parsed.trace.clone()).collect();
     let named: HashSet<_> = templates.trace_ids(0).map(|id| id.0.to_vec()).collect();
     assert_eq!(traces, named);
     let mut roots: HashMap<_, usize> = HashMap::new();
-    let known: HashSet<_> = first.iter().map(|seen| (&seen.trace, &seen.span)).collect();
-    for seen in &first {
-        if seen.parent.is_empty() {
-            *roots.entry(&seen.trace).or_default() += 1;
+    let known: HashSet<_> = first.iter().map(|parsed| (&parsed.trace, &parsed.span)).collect();
+    for parsed in &first {
+        if parsed.parent.is_empty() {
+            *roots.entry(&parsed.trace).or_default() += 1;
         } else {
             assert!(
-                known.contains(&(&seen.trace, &seen.parent)),
+                known.contains(&(&parsed.trace, &parsed.parent)),
                 "every parent is in the trace"
             );
         }
-        assert!(seen.start < seen.end && seen.end <= base && seen.start >= base - templates.nanos());
+        assert!(parsed.start < parsed.end && parsed.end <= base && parsed.start >= base - templates.nanos());
     }
     assert!(
         roots.len() == traces.len() && roots.values().all(|count| *count == 1),
@@ -103,23 +103,23 @@ fn a_copy_is_whole_traces_with_fresh_ids() {
 
 /// Benchmarks rely on this: their results are per span of this traffic.
 #[test]
-fn spans_are_as_large_and_as_rich_as_those_of_sdks() {
+fn span_sizes_and_contents_are_realistic() {
     let templates = Templates::new(1);
     let all = read(&templates, 0, 1_700_000_000_000_000_000);
     let spans = all.len() as f64;
-    let mean = |of: fn(&Seen) -> usize| all.iter().map(of).sum::<usize>() as f64 / spans;
+    let mean = |of: fn(&ParsedSpan) -> usize| all.iter().map(of).sum::<usize>() as f64 / spans;
     let bytes: usize = (0..templates.len())
         .map(|request| templates.copy(0, request, 1 << 60).len())
         .sum();
-    for (what, value, expected) in [
+    for (measure, value, expected) in [
         ("spans", spans, 55_000.0..55_500.0),
         ("bytes per span", bytes as f64 / spans, 450.0..550.0),
         ("spans per request", spans / templates.len() as f64, 280.0..300.1),
-        ("attributes per span", mean(|seen| seen.attributes), 7.0..14.0),
-        ("events per span", mean(|seen| seen.events), 0.005..0.04),
-        ("links per span", mean(|seen| seen.links), 0.005..0.2),
+        ("attributes per span", mean(|parsed| parsed.attributes), 7.0..14.0),
+        ("events per span", mean(|parsed| parsed.events), 0.005..0.04),
+        ("links per span", mean(|parsed| parsed.links), 0.005..0.2),
     ] {
-        assert!(expected.contains(&value), "{value} {what}");
+        assert!(expected.contains(&value), "{value} {measure}");
     }
 }
 
@@ -179,22 +179,25 @@ fn traces_are_plausible() {
             assert!(span.parent_span_id.is_empty() && matches!(span.kind(), SpanKind::Server | SpanKind::Consumer));
             continue;
         };
-        let (within, above) = (&parent.span, &parent.span.name);
+        let (parent_span, parent_name) = (&parent.span, &parent.span.name);
         assert!(
-            span.start_time_unix_nano >= within.start_time_unix_nano,
-            "{above} > {name}"
+            span.start_time_unix_nano >= parent_span.start_time_unix_nano,
+            "{parent_name} > {name}"
         );
         if span.kind() != SpanKind::Consumer {
-            assert!(span.end_time_unix_nano <= within.end_time_unix_nano, "{above} > {name}");
+            assert!(
+                span.end_time_unix_nano <= parent_span.end_time_unix_nano,
+                "{parent_name} > {name}"
+            );
         }
         assert!(
-            value(&within.attributes, "db.system.name").is_none(),
+            value(&parent_span.attributes, "db.system.name").is_none(),
             "a database calls {name}"
         );
         match span.kind() {
-            SpanKind::Server => assert_eq!((within.kind(), above), (SpanKind::Client, name)),
-            SpanKind::Consumer => assert_eq!(within.kind(), SpanKind::Producer),
-            _ => assert_eq!(*pod, parent.pod, "{above} > {name}"),
+            SpanKind::Server => assert_eq!((parent_span.kind(), parent_name), (SpanKind::Client, name)),
+            SpanKind::Consumer => assert_eq!(parent_span.kind(), SpanKind::Producer),
+            _ => assert_eq!(*pod, parent.pod, "{parent_name} > {name}"),
         }
         if matches!(span.kind(), SpanKind::Server) {
             callers.insert((parent.service.clone(), service.clone()));
@@ -212,11 +215,11 @@ fn traces_are_plausible() {
 #[test]
 fn traffic_contains_the_planted_faults() {
     let all = decoded(&Templates::new(1));
-    let count = |is_so: &dyn Fn(&Decoded) -> bool| all.values().filter(|span| is_so(span)).count() as f64;
-    let took = |span: &Span| span.end_time_unix_nano - span.start_time_unix_nano;
+    let count = |predicate: &dyn Fn(&Decoded) -> bool| all.values().filter(|span| predicate(span)).count() as f64;
+    let duration = |span: &Span| span.end_time_unix_nano - span.start_time_unix_nano;
     let of = |span: &Decoded, key: &str| text(&span.span.attributes, key);
     let spans = all.len() as f64;
-    for (what, found, expected) in [
+    for (measure, found, expected) in [
         ("errors", count(&|span| span.span.status.is_some()) / spans, 0.005..0.03),
         (
             "declined cards",
@@ -224,13 +227,13 @@ fn traffic_contains_the_planted_faults() {
             5.0..100.0,
         ),
         (
-            "requests that fail for those who made them",
+            "failed root spans",
             count(&|span| span.span.parent_span_id.is_empty() && span.span.status.is_some()),
             10.0..100.0,
         ),
         (
             "slow queries",
-            count(&|span| !of(span, "db.query.text").is_empty() && took(&span.span) > 500_000_000),
+            count(&|span| !of(span, "db.query.text").is_empty() && duration(&span.span) > 500_000_000),
             5.0..100.0,
         ),
         (
@@ -239,12 +242,12 @@ fn traffic_contains_the_planted_faults() {
             0.15..0.35,
         ),
         (
-            "errors below the cart",
+            "errors in the cart service",
             count(&|span| span.service == "cart" && span.span.status.is_some()),
             5.0..500.0,
         ),
     ] {
-        assert!(expected.contains(&found), "{found} {what}");
+        assert!(expected.contains(&found), "{found} {measure}");
     }
     let traces = all
         .values()
@@ -253,9 +256,9 @@ fn traffic_contains_the_planted_faults() {
     assert!(traces.map(|trace| trace.len()).max() > Some(3_000));
 }
 
-/// No span is sent before it has ended, and none is much older than its turn.
+/// No span is sent before it has ended, and the median delay until it is sent is bounded.
 #[test]
-fn a_rate_sends_spans_as_they_happen() {
+fn a_live_layout_sends_spans_soon_after_they_end() {
     for rate in [20.0, 300.0, 50_000.0] {
         let layout = Layout {
             spans: 5_000,
