@@ -1,10 +1,10 @@
 //! The cost of erasure and thinning: `cargo bench -p vivace-lifecycle`.
 //!
-//! An hour of the traffic of `vivace load` (`VIVACE_BENCH_SPANS`, 14 million) is flushed and merged in this process, with clocks
-//! that move when told to. A secret that every block holds is erased, and two days later the blocks are thinned.
+//! An hour of the traffic of `vivace load` (`VIVACE_BENCH_SPANS`, 14 million) is flushed and merged in this process,
+//! with manual clocks. A secret that every block holds is erased, and two days later the blocks are thinned.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark may panic on any error")]
 #![allow(dead_code, reason = "the tests use the rest of their fixtures")]
 
 #[path = "../../search/tests/it/fixture.rs"]
@@ -39,15 +39,15 @@ async fn timed(work: impl Future<Output = ()>) -> (f64, f64) {
         let ticks = stat.rsplit_once(')').unwrap().1.split_whitespace().skip(11).take(2);
         ticks.map(|ticks| ticks.parse::<f64>().unwrap()).sum::<f64>() / 100.0
     };
-    let (begun, before) = (Instant::now(), cpu());
+    let (started, before) = (Instant::now(), cpu());
     work.await;
-    (begun.elapsed().as_secs_f64(), cpu() - before)
+    (started.elapsed().as_secs_f64(), cpu() - before)
 }
 
 fn total(node: &Node, of: fn(&BlockRecord) -> u64) -> f64 {
-    let world = &node.host.world;
-    let view = world.catalog.view();
-    view.blocks_of(&world.tenant).map(|record| of(record)).sum::<u64>() as f64
+    let fixture = &node.host.fixture;
+    let view = fixture.catalog.view();
+    view.blocks_of(&fixture.tenant).map(|record| of(record)).sum::<u64>() as f64
 }
 
 /// Returns the number of traces that hold the secret: one in each flush.
@@ -56,7 +56,7 @@ async fn receive(node: &mut Node, templates: &Templates, copies: u64) -> u32 {
     for copy in 1..=copies {
         for request in 0..templates.len() {
             let framed = templates.copy(copy, request, NOW + copy * (HOUR / copies));
-            node.host.world.send_body(&framed[PREFIX_BYTES..]);
+            node.host.fixture.send_body(&framed[PREFIX_BYTES..]);
         }
         if copy % COPIES_PER_FLUSH == 0 || copy == copies {
             let mut leak = span_of(leaks, 0, copy * 3_600 / copies, 1);
@@ -70,14 +70,14 @@ async fn receive(node: &mut Node, templates: &Templates, copies: u64) -> u32 {
 
 /// Merges with a node's default settings.
 async fn merge(node: &Node) {
-    let (world, scratch) = (&node.host.world, tempfile::tempdir().unwrap());
+    let (fixture, scratch) = (&node.host.fixture, tempfile::tempdir().unwrap());
     let compactor = Compactor::new(CompactorOptions {
         settings: settings::CompactionSettings::default(),
         scratch_dir: scratch.path().join("merge"),
-        store: world.flusher.store.clone(),
-        catalog: Arc::clone(&world.catalog) as _,
-        blocks: Arc::clone(&world.blocks),
-        new_block_id: Arc::clone(&world.flusher.new_block_id),
+        store: fixture.flusher.store.clone(),
+        catalog: Arc::clone(&fixture.catalog) as _,
+        blocks: Arc::clone(&fixture.blocks),
+        new_block_id: Arc::clone(&fixture.flusher.new_block_id),
         clock: Arc::clone(&node.host.clock) as _,
         retention_of: Arc::new(|_| Duration::MAX),
         metrics: Arc::default(),
@@ -91,10 +91,10 @@ async fn merge(node: &Node) {
 
 #[tokio::main]
 async fn main() {
-    let wanted = std::env::var("VIVACE_BENCH_SPANS").map_or(14_000_000, |text| text.parse::<u64>().unwrap());
+    let target_spans = std::env::var("VIVACE_BENCH_SPANS").map_or(14_000_000, |text| text.parse::<u64>().unwrap());
     let (mut node, templates, mut leaks) = (Node::new("retention: 400d"), Templates::new(7), 0);
     let (_, storing) = timed(async {
-        leaks = receive(&mut node, &templates, wanted.div_ceil(templates.spans())).await;
+        leaks = receive(&mut node, &templates, target_spans.div_ceil(templates.spans())).await;
         node.jump_to(3 * HOUR);
         merge(&node).await;
     })
@@ -109,7 +109,7 @@ async fn main() {
 
     node.configure(ERASE);
     let (hiding, _) = timed(node.scan()).await;
-    assert_eq!(node.host.world.hidden.len(), leaks as usize);
+    assert_eq!(node.host.fixture.hidden.len(), leaks as usize);
     println!("erasure: hidden after {hiding:.1} s");
     let (rewriting, _) = timed(node.run_until(5 * HOUR)).await;
     assert_eq!(total(&node, |block| block.spans), spans - f64::from(leaks));
@@ -124,7 +124,7 @@ async fn main() {
     println!("thinning: {nanos:.0} ns of CPU a span, {ratio:.3} times that of storing alone");
     let kept_spans = 100.0 * total(&node, |block| block.spans) / spans;
     let kept_bytes = 100.0 * total(&node, |block| block.bytes) / bytes;
-    // A block stays whole for 50 hours at most.
+    // A block stays unthinned for 50 hours at most.
     let month = (50.0 * 100.0 + 670.0 * kept_bytes) / 720.0;
     println!(
         "thinning: {kept_spans:.1} % of the spans stay, in {kept_bytes:.1} % of the bytes; 30 days take {month:.1} %"

@@ -1,8 +1,8 @@
 //! Erases matched traces from the bucket and reports when none of their bytes remain. Runs on the ring's leader.
 //!
 //! ```text
-//! count ─► rewrite the blocks that hold them ─► none is left: note the objects that may still have their bytes
-//!       ─► move other blocks out of these ─► wait until retention and the collector have deleted them
+//! count the matches ─► rewrite their blocks ─► when none is left, record the objects that may still have their bytes
+//!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
 //! ```
 //! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not record
 //! the tenant of a replaced section, so every object with such a section is assumed to contain the bytes.
@@ -19,7 +19,7 @@ use seeded_bugs::SeededBug;
 use shard::compaction::{Compactor, Rewrite};
 
 use crate::erasures::{Erasures, Findings};
-use crate::{HOUR_NANOS, Host, is_held, percent};
+use crate::{HOUR_NANOS, Host, must_wait, percent};
 
 #[derive(Debug)]
 pub struct Eraser {
@@ -35,23 +35,23 @@ type Queue = BTreeMap<(u64, BlockId), Option<Arc<Findings>>>;
 
 #[derive(Debug, Default)]
 struct Progress {
-    /// As of the last round. `None`: this round is the first, which only counts.
+    /// The findings of the previous round. `None` in the first round, which only counts the matches.
     before: Option<Arc<Findings>>,
-    /// Blocks that hold none of its traces.
+    /// Blocks that hold none of the matched traces.
     cleared: BTreeSet<BlockId>,
     large_since: Option<Duration>,
     clean: Option<Clean>,
 }
 
-/// Since when no block holds a found trace.
+/// The state since the moment from which no block holds a matched trace.
 #[derive(Debug)]
 struct Clean {
     epoch: u64,
     since_unix_nanos: u64,
-    /// Objects that had bytes outside of any block then.
+    /// Objects that had bytes outside of any block at that moment.
     tainted: Arc<BTreeSet<ObjectId>>,
     /// Whether those objects were already deleted a round ago, so that every node has evicted them from its caches.
-    were_gone: bool,
+    were_deleted: bool,
 }
 
 /// The state of one call of [`Eraser::plan`].
@@ -60,7 +60,7 @@ struct Round<'a> {
     view: Arc<CatalogView>,
     queue: Queue,
     tainted: Option<Arc<BTreeSet<ObjectId>>>,
-    /// Objects whose blocks have to move out.
+    /// Objects whose remaining blocks must be moved, so that the objects can be deleted.
     vacated: BTreeSet<ObjectId>,
 }
 
@@ -81,12 +81,12 @@ impl Eraser {
         self.erasures.0.lock().bucket.clear();
     }
 
-    /// One round, each `retention.interval`: lists the blocks to rewrite and checks whether the bucket is clean.
+    /// Runs once per `retention.interval`: lists the blocks to rewrite and checks whether the bucket is clean.
     pub async fn plan(&self, host: &dyn Host) {
         let findings = self.erasures.0.lock().findings.clone();
-        let mut known = std::mem::take(&mut *self.tenants.lock());
+        let mut progress_by_tenant = std::mem::take(&mut *self.tenants.lock());
         let mut failures = std::mem::take(&mut *self.failures.lock());
-        known.retain(|tenant, progress| {
+        progress_by_tenant.retain(|tenant, progress| {
             let both = progress.before.as_ref().zip(findings.get(tenant));
             both.is_some_and(|(before, now)| before.queries == now.queries)
         });
@@ -100,13 +100,13 @@ impl Eraser {
         };
         let mut bucket = BTreeMap::new();
         for (tenant, findings) in findings.into_iter().filter(|(_, findings)| findings.is_searched) {
-            let progress = known.entry(tenant.clone()).or_default();
-            let why = match round.list_holders(&tenant, &findings, progress).await {
-                Some(why) => Some(why),
+            let progress = progress_by_tenant.entry(tenant.clone()).or_default();
+            let reason = match round.list_holders(&tenant, &findings, progress).await {
+                Some(reason) => Some(reason),
                 None => round.wait_for_objects(findings.epoch, &mut progress.clean),
             };
-            let why = why.map(|why| failures.remove(&tenant).unwrap_or(why));
-            bucket.insert(tenant, (findings.epoch, why));
+            let reason = reason.map(|reason| failures.remove(&tenant).unwrap_or(reason));
+            bucket.insert(tenant, (findings.epoch, reason));
             progress.before = Some(findings);
         }
         if !round.vacated.is_empty() {
@@ -115,7 +115,7 @@ impl Eraser {
                 round.queue.entry((record.max_unix_nanos, record.id)).or_default();
             }
         }
-        *self.tenants.lock() = known;
+        *self.tenants.lock() = progress_by_tenant;
         *self.queue.lock() = round.queue;
         self.erasures.0.lock().bucket = bucket;
     }
@@ -149,11 +149,11 @@ impl Eraser {
         match compactor.rewrite(claim, rewrite).await {
             Ok(None) => {}
             Ok(Some(traces)) => {
-                let queries: Vec<_> = findings.queries.iter().map(|query| without_texts(query)).collect();
-                tracing::info!(%tenant, %block, traces, ?queries, "wrote a block again for erasure");
+                let queries: Vec<_> = findings.queries.iter().map(|query| redact(query)).collect();
+                tracing::info!(%tenant, %block, traces, ?queries, "rewrote a block for erasure");
             }
             Err(error) => {
-                let failure = format!("block {block} cannot be written again: {}", chain(&error));
+                let failure = format!("block {block} cannot be rewritten: {}", chain(&error));
                 tracing::warn!(%tenant, "erasure: {failure}");
                 self.failures.lock().insert(tenant, failure);
             }
@@ -162,15 +162,15 @@ impl Eraser {
     }
 }
 
-/// A query for the log, cut before its first quoted text, which may be the secret.
-fn without_texts(query: &str) -> String {
+/// Redacts a query for the log: cuts it before its first string literal, which may be the secret.
+fn redact(query: &str) -> String {
     query
         .split_once(['"', '`'])
         .map_or_else(|| query.to_owned(), |(head, _)| format!("{head}…"))
 }
 
 impl Round<'_> {
-    /// Lists the blocks that hold found traces. Returns why the tenant's blocks are not clean, if they are not.
+    /// Lists the blocks that hold matched traces. Returns why the tenant's blocks are not clean, if they are not.
     async fn list_holders(
         &mut self,
         tenant: &TenantId,
@@ -184,14 +184,14 @@ impl Round<'_> {
         progress
             .cleared
             .retain(|block| is_stable && self.view.block(*block).is_some());
-        let (mut holders, mut traces, mut why) = (Vec::new(), 0, None);
+        let (mut holders, mut traces, mut reason) = (Vec::new(), 0, None);
         for record in self.view.blocks_of(tenant) {
             if findings.traces.is_empty() || progress.cleared.contains(&record.id) {
                 continue;
             }
-            // While matches keep coming, each round would read the filters of the whole history again.
+            // While new matches keep arriving, each round would otherwise read the filters of the whole history again.
             if !is_stable && !record.is_joined_with(&findings.times) {
-                why.get_or_insert_with(|| "distant blocks are asked for other parts of the traces next".to_owned());
+                reason.get_or_insert_with(|| "the remaining blocks are checked for these traces next".to_owned());
                 continue;
             }
             match held_traces(self.host, &self.view, record, &findings.traces).await {
@@ -200,26 +200,26 @@ impl Round<'_> {
                     traces += held;
                     holders.push((record.max_unix_nanos, record.id));
                 }
-                Err(error) => why = Some(format!("block {} cannot be read: {error:#}", record.id)),
+                Err(error) => reason = Some(format!("block {} cannot be read: {error:#}", record.id)),
             }
         }
-        let waits = is_held(self.host, &mut progress.large_since, traces, findings.searched);
+        let is_delayed = must_wait(self.host, &mut progress.large_since, traces, findings.searched);
         if holders.is_empty() {
-            return why;
+            return reason;
         }
         progress.clean = None;
         let (blocks, share) = (holders.len(), percent(traces, findings.searched));
-        let state = if waits {
+        let state = if is_delayed {
             format!(
-                "so many stay for {} (retention.large_drop_wait)",
+                "a deletion this large waits for {} (retention.large_drop_wait)",
                 self.host.settings().large_drop_wait
             )
         } else if progress.before.is_none() {
-            "they go from the next run of retention on".to_owned()
+            "their deletion starts with the next run of retention".to_owned()
         } else {
             self.queue
                 .extend(holders.into_iter().map(|key| (key, Some(Arc::clone(findings)))));
-            "their blocks are being written again".to_owned()
+            "their blocks are being rewritten".to_owned()
         };
         Some(format!(
             "{traces} traces in {blocks} blocks are hidden, {share:.0} % of the tenant's: {state}"
@@ -235,7 +235,7 @@ impl Round<'_> {
                 epoch,
                 since_unix_nanos: now.unix_nanos,
                 tainted,
-                were_gone: false,
+                were_deleted: false,
             });
             return Some("no block holds a match; waiting for live spans and replaced objects".to_owned());
         };
@@ -244,14 +244,17 @@ impl Round<'_> {
         let left = clean.tainted.iter().filter(|id| view.knows_object(**id)).count();
         // A merge chooses its output's id before it reads, so an earlier merge has an earlier id, whenever it is
         // announced.
-        let named_by = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
-        let orphans = view.announced().filter(|id| id.0.unix_millis() <= named_by).count();
-        let were_gone = std::mem::replace(&mut clean.were_gone, left == 0);
+        let announced_id_millis_max = (clean.since_unix_nanos + HOUR_NANOS / 4) / 1_000_000;
+        let orphans = view
+            .announced()
+            .filter(|id| id.0.unix_millis() <= announced_id_millis_max)
+            .count();
+        let were_deleted = std::mem::replace(&mut clean.were_deleted, left == 0);
         if left > 0 {
             Some(format!(
                 "{left} replaced objects are deleted after retention.delete_grace"
             ))
-        } else if !were_gone || now.unix_nanos < clean.since_unix_nanos + HOUR_NANOS {
+        } else if !were_deleted || now.unix_nanos < clean.since_unix_nanos + HOUR_NANOS {
             Some("waiting an hour after the last match, for merges that began before it".to_owned())
         } else {
             (orphans > 0).then(|| format!("{orphans} failed uploads are deleted after retention.orphan_age"))
@@ -259,7 +262,8 @@ impl Round<'_> {
     }
 }
 
-/// How many of `traces` a block holds, by its filter; 0 only if trace ids confirm that.
+/// Estimates from a block's trace filter how many of `traces` the block holds. Returns 0 if the block's trace ids show
+/// that all filter hits are false positives.
 async fn held_traces(
     host: &dyn Host,
     view: &CatalogView,
@@ -269,28 +273,28 @@ async fn held_traces(
     let blocks = host.background_context().blocks;
     let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
     let filtering = move || {
-        let suspects = traces.iter().filter(|trace| filter.may_contain((*trace).into()));
-        suspects.copied().collect()
+        let candidates = traces.iter().filter(|trace| filter.may_contain((*trace).into()));
+        candidates.copied().collect()
     };
-    let suspects: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
-    if suspects.is_empty() {
+    let candidates: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
+    if candidates.is_empty() {
         return Ok(0);
     }
     let open = blocks.open(view, record).await?;
-    let groups: BTreeSet<usize> = suspects
+    let groups: BTreeSet<usize> = candidates
         .iter()
         .flat_map(|trace| open.index().groups_of_trace(trace))
         .collect();
     for group in groups {
         let ids = open.block().trace_ids(group).await?;
-        if ids.iter().any(|trace| suspects.binary_search(trace).is_ok()) {
-            return Ok(suspects.len() as u64);
+        if ids.iter().any(|trace| candidates.binary_search(trace).is_ok()) {
+            return Ok(candidates.len() as u64);
         }
     }
     Ok(0)
 }
 
-/// Objects that wait for their deletion, and those of which a section was replaced or has expired.
+/// Objects that are pending deletion, and objects with a replaced or expired section.
 fn tainted_objects(view: &CatalogView) -> BTreeSet<ObjectId> {
     // Per object: row groups in its blocks, and the ends of the last row group and index among them.
     let mut named: BTreeMap<ObjectId, (usize, u32, Option<u64>)> = BTreeMap::new();
@@ -300,8 +304,9 @@ fn tainted_objects(view: &CatalogView) -> BTreeSet<ObjectId> {
         (*last, *end) = (record.row_groups.end.max(*last), record.index.end().max(*end));
     }
     named.retain(|object, (groups, last, end)| {
-        let is_whole = *groups == *last as usize && *end == view.object(*object).map(|object| object.footer.offset);
-        !is_whole && !seeded_bugs::is(SeededBug::EraseLeavesSharedObject)
+        let is_fully_used =
+            *groups == *last as usize && *end == view.object(*object).map(|object| object.footer.offset);
+        !is_fully_used && !seeded_bugs::is(SeededBug::EraseLeavesSharedObject)
     });
     named
         .into_keys()

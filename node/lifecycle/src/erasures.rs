@@ -1,6 +1,7 @@
 //! One node's erasure state: the traces that it hides, and the progress of their physical deletion.
 //!
-//! The scanner writes the findings, the eraser the state of the bucket, the server that of the log. Queries and `/status` read.
+//! The scanner writes the findings, the eraser the state of the bucket, and the server the state of the log. Queries
+//! and `/status` read them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use serde::Serialize;
 use settings::LimitSettings;
 
 /// The log is wiped this often while there is an `erase`, since a node may hold a match that it never saw.
-const WIPE_EVERY: Duration = Duration::from_secs(15 * 60);
-/// A wipe counts for this long from its start. The leader waits an hour after the last match, so every wipe that counts then
-/// began after it.
-const WIPE_VALID: Duration = Duration::from_secs(45 * 60);
+const WIPE_INTERVAL: Duration = Duration::from_secs(15 * 60);
+/// A wipe is valid for this long from its start. The leader waits an hour after the last match, so every wipe that is
+/// still valid then began after that match.
+const WIPE_VALID_FOR: Duration = Duration::from_secs(45 * 60);
 
 const NOT_SEARCHED: &str = "not all spans have been searched yet";
 
@@ -26,11 +27,11 @@ pub(crate) struct Findings {
     pub(crate) queries: Vec<String>,
     /// Ascending.
     pub(crate) traces: Arc<[TraceId]>,
-    /// Covers the matching spans.
+    /// The time ranges of the matching spans.
     pub(crate) times: TimeCoverage,
     /// Traces of the blocks that were searched.
     pub(crate) searched: u64,
-    /// Whether the first pass over all blocks is over, or has found as many traces as fit.
+    /// Whether the first pass over all blocks is complete, or has reached the limit of traces.
     pub(crate) is_searched: bool,
     /// Why matches may be missing after that pass.
     pub(crate) problem: Option<String>,
@@ -63,7 +64,7 @@ pub struct ErasureStatus {
     pub pending: BTreeMap<String, String>,
 }
 
-/// Why the findings may lack traces that `queries` find.
+/// Why the findings may lack traces that match `queries`.
 fn incomplete<'f>(findings: Option<&'f Arc<Findings>>, queries: &[String]) -> Option<&'f str> {
     match findings.filter(|findings| findings.queries == queries) {
         Some(findings) => findings
@@ -81,17 +82,18 @@ impl Erasures {
         if queries.is_empty() || snapshot.is_empty() {
             return;
         }
-        // The entry tells the scanner of a tenant whose spans are all live on other nodes.
+        // Inserting the entry makes the scanner aware of a tenant whose spans are all live on other nodes.
         let findings = Arc::clone(self.0.lock().findings.entry(snapshot.tenant.clone()).or_default());
         snapshot.hidden = Arc::clone(&findings.traces);
-        if let Some(why) = incomplete(Some(&findings), queries) {
+        if let Some(reason) = incomplete(Some(&findings), queries) {
             snapshot
                 .missing
-                .push(format!("traces that are to be erased may be shown: {why}"));
+                .push(format!("traces that are to be erased may be shown: {reason}"));
         }
     }
 
-    /// The tenants that have an `erase`: of those `stored`, those named in the limits, and those known from before.
+    /// The tenants that have an `erase`, among the `stored` tenants, the tenants named in the limits, and the tenants
+    /// that already have findings.
     pub fn tenants(&self, limits: &LimitSettings, stored: impl FnOnce() -> Vec<TenantId>) -> BTreeSet<TenantId> {
         let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();
         let named = limits.tenants.keys().filter(|tenant| erases(tenant));
@@ -110,7 +112,7 @@ impl Erasures {
         let state = self.0.lock();
         state.findings.values().any(|findings| {
             let is_new = state.wiped_from.is_none_or(|from| from <= findings.changed_at);
-            let is_old = state.wiped_from.is_some_and(|from| from + WIPE_EVERY <= now);
+            let is_old = state.wiped_from.is_some_and(|from| from + WIPE_INTERVAL <= now);
             is_old || (is_new && findings.changed_at + quiet <= now)
         })
     }
@@ -131,17 +133,17 @@ impl Erasures {
         now: Duration,
     ) -> ErasureStatus {
         let state = self.0.lock();
-        let reason = |tenant: &TenantId| {
+        let pending_reasons = |tenant: &TenantId| {
             let findings = state.findings.get(tenant);
             let (epoch, changed_at) = findings.map_or((0, now), |findings| (findings.epoch, findings.changed_at));
             let bucket = match state.bucket.get(tenant) {
                 _ if !is_leader => None,
-                Some((judged, why)) if *judged == epoch || why.is_some() => why.as_deref(),
+                Some((checked_epoch, reason)) if *checked_epoch == epoch || reason.is_some() => reason.as_deref(),
                 _ => Some("the bucket is checked in the next run of retention"),
             };
             let is_wiped = state
                 .wiped_from
-                .is_some_and(|from| changed_at < from && now < from + WIPE_VALID);
+                .is_some_and(|from| changed_at < from && now < from + WIPE_VALID_FOR);
             let log = (!is_wiped).then(|| {
                 state
                     .wipe_problem
@@ -154,7 +156,7 @@ impl Erasures {
         };
         ErasureStatus {
             checks_bucket: is_leader,
-            pending: tenants.iter().filter_map(reason).collect(),
+            pending: tenants.iter().filter_map(pending_reasons).collect(),
         }
     }
 }

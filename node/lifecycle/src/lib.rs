@@ -11,12 +11,12 @@
 //!
 //! Invariants:
 //! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
-//! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped whole.
+//! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped entirely.
 //! - No block is thinned by a selection that could not read everything.
-//! - A rewrite changes no answer that summaries give.
-//! - Erasure is reported as done only when no object and no log holds a span that was found.
+//! - A rewrite changes no query result that is computed from summaries.
+//! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
-//! Out of scope: whole blocks past their retention (`shard::retention`), timers and the log's files (`server`).
+//! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`server`).
 
 mod eraser;
 mod erasures;
@@ -41,11 +41,11 @@ pub use self::erasures::{ErasureStatus, Erasures};
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
 
-/// A deletion of more than `1 / LARGE_PART` of the whole waits for `retention.large_drop_wait`.
-const LARGE_PART: u64 = 5;
+/// A deletion of more than `1 / LARGE_DROP_DIVISOR` of the whole waits for `retention.large_drop_wait`.
+const LARGE_DROP_DIVISOR: u64 = 5;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// The node on which the rules are carried out.
+/// The node on which the rules run.
 pub trait Host: Send + Sync {
     /// The limits in effect now.
     fn limits(&self) -> Arc<LimitSettings>;
@@ -54,7 +54,7 @@ pub trait Host: Send + Sync {
     fn clock(&self) -> &dyn Clock;
     /// All of a tenant's spans, hidden ones too.
     fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
-    /// A fresh budget that bounds memory alone.
+    /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;
 }
 
@@ -66,20 +66,20 @@ fn rules(queries: &[String], sample_percent: Option<f64>) -> query::Result<Arc<R
     }))
 }
 
-/// A selection with a budget of its own. A failure is named in [`Selection::missing`].
+/// Runs a selection with its own budget. A failure is reported in [`Selection::missing`].
 async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, rules: &Arc<Rules>) -> Selection {
     let selected = search::select::select(snapshot, target, rules, &host.background_context()).await;
     selected.unwrap_or_else(|error| {
-        let mut nothing = Selection::default();
-        nothing.missing.push(error.to_string());
-        nothing
+        let mut failed = Selection::default();
+        failed.missing.push(error.to_string());
+        failed
     })
 }
 
 /// Whether a deletion has to wait: it is large, and has been so in every round for less than `large_drop_wait`.
-fn is_held(host: &dyn Host, large_since: &mut Option<Duration>, part: u64, whole: u64) -> bool {
+fn must_wait(host: &dyn Host, large_since: &mut Option<Duration>, part: u64, whole: u64) -> bool {
     let now = host.clock().monotonic();
-    *large_since = (part * LARGE_PART > whole).then(|| large_since.unwrap_or(now));
+    *large_since = (part * LARGE_DROP_DIVISOR > whole).then(|| large_since.unwrap_or(now));
     large_since.is_some_and(|since| now.saturating_sub(since) < host.settings().large_drop_wait.duration())
 }
 

@@ -1,4 +1,4 @@
-//! Searches for the traces that `erase` finds, on every node: the live spans in each pass, and each block once.
+//! Searches for the traces that match `erase`, on every node: the live spans in each pass, and each block once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use search::snapshot::Snapshot;
 use crate::erasures::{Erasures, Findings};
 use crate::{Host, rules, select};
 
-/// Blocks of one tenant in one pass, so that a long history holds up neither live spans nor other tenants.
-const BLOCKS_AT_ONCE: usize = 64;
+/// Blocks of one tenant in one pass, so that a long history delays neither live spans nor other tenants.
+const BLOCKS_PER_PASS: usize = 64;
 /// The delay before an unreadable block is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A full set of findings is rebuilt after this time, during which the leader has erased some of its traces.
-const FULL_FOR: Duration = Duration::from_secs(3_600);
+const REBUILD_FULL_AFTER: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub struct Scanner {
     erasures: Arc<Erasures>,
-    /// Traces of one tenant that are hidden at once.
+    /// Maximum number of hidden traces per tenant.
     traces_max: usize,
     tenants: BTreeMap<TenantId, Progress>,
     epochs: u64,
@@ -31,7 +31,7 @@ pub struct Scanner {
 struct Progress {
     findings: Findings,
     seen: BTreeSet<BlockId>,
-    /// When and why each failed. They are tried again one at a time.
+    /// The time and error of each block's last failed read. These blocks are retried one at a time.
     unreadable: BTreeMap<BlockId, (Duration, String)>,
     has_changed: bool,
 }
@@ -51,17 +51,17 @@ impl Scanner {
         self.tenants.retain(|tenant, _| tenants.contains(tenant));
         let published = &self.erasures.0;
         published.lock().findings.retain(|tenant, _| tenants.contains(tenant));
-        let mut is_left = false;
+        let mut has_blocks_left = false;
         for tenant in tenants {
             let progress = self.tenants.entry(tenant.clone()).or_default();
-            progress.follow(
+            progress.sync_queries(
                 host.limits().erase_of(tenant.as_str()),
                 self.traces_max,
                 host.clock().monotonic(),
             );
             if progress.findings.traces.len() < self.traces_max {
                 match progress.search(host, tenant, self.traces_max).await {
-                    Ok(has_more) => is_left |= has_more,
+                    Ok(has_more) => has_blocks_left |= has_more,
                     Err(error) => progress.findings.problem = Some(format!("{error:#}")),
                 }
             }
@@ -80,15 +80,15 @@ impl Scanner {
             let findings = Arc::new(findings.clone());
             published.lock().findings.insert(tenant.clone(), findings);
         }
-        is_left
+        has_blocks_left
     }
 }
 
 impl Progress {
-    /// Starts over if the queries have changed. Traces stay hidden meanwhile, unless a query was taken out.
-    fn follow(&mut self, queries: &[String], traces_max: usize, now: Duration) {
+    /// Starts over if the queries have changed. Traces stay hidden meanwhile, unless a query was removed.
+    fn sync_queries(&mut self, queries: &[String], traces_max: usize, now: Duration) {
         let is_full = self.findings.traces.len() >= traces_max;
-        if self.findings.queries == queries && !(is_full && self.findings.changed_at + FULL_FOR <= now) {
+        if self.findings.queries == queries && !(is_full && self.findings.changed_at + REBUILD_FULL_AFTER <= now) {
             return;
         }
         let before = std::mem::take(self).findings;
@@ -102,7 +102,7 @@ impl Progress {
         let rules = rules(&self.findings.queries, None)?;
         let mut snapshot = host.unfiltered_snapshot(tenant).await?;
         // An unreachable shard must not make every block count as unreadable.
-        let away = std::mem::take(&mut snapshot.missing).pop();
+        let unavailable = std::mem::take(&mut snapshot.missing).pop();
         let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());
         self.seen.retain(|block| snapshot.view.block(*block).is_some());
         self.unreadable.retain(|block, _| snapshot.view.block(*block).is_some());
@@ -111,9 +111,9 @@ impl Progress {
         let batch = self.next_batch(&snapshot, traces_max, now);
         if !batch.is_empty() {
             match self.add(select(host, &snapshot, Target::Blocks(&batch), &rules).await) {
-                Some(why) => self
+                Some(reason) => self
                     .unreadable
-                    .extend(batch.iter().map(|block| (*block, (now, why.clone())))),
+                    .extend(batch.iter().map(|block| (*block, (now, reason.clone())))),
                 None => {
                     self.unreadable.retain(|block, _| !batch.contains(block));
                     self.seen.extend(batch);
@@ -124,7 +124,7 @@ impl Progress {
         let seen = snapshot.blocks().filter(|record| self.seen.contains(&record.id));
         self.findings.searched = seen.map(|record| record.traces).sum();
         self.findings.is_searched |= !has_more;
-        self.findings.problem = away
+        self.findings.problem = unavailable
             .or(live)
             .or_else(|| Some(self.unreadable.values().next()?.1.clone()));
         Ok(has_more)
@@ -140,17 +140,17 @@ impl Progress {
             return Vec::from_iter(due.map(|(block, _)| *block));
         }
         unseen.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
-        // Every trace may match.
+        // Bounds the batch by its traces, because every trace may match.
         let mut traces = 0;
-        let fit = unseen.into_iter().take(BLOCKS_AT_ONCE).take_while(|record| {
-            let has_room = traces <= traces_max as u64 / 2;
+        let fit = unseen.into_iter().take(BLOCKS_PER_PASS).take_while(|record| {
+            let has_capacity = traces <= traces_max as u64 / 2;
             traces += record.traces;
-            has_room
+            has_capacity
         });
         fit.map(|record| record.id).collect()
     }
 
-    /// Returns why the selection is incomplete, if it is.
+    /// Adds a selection to the findings. Returns why the selection is incomplete, if it is.
     fn add(&mut self, mut selection: Selection) -> Option<String> {
         let known = &self.findings.traces;
         let found = selection.found.iter().map(|(trace, _)| *trace);

@@ -15,7 +15,7 @@ use settings::Limits;
 use shard::compaction::{Compactor, Rewrite};
 use shard::retention::Safeguards;
 
-use crate::{HOUR_NANOS, Host, is_held, nanos, percent, rules, select};
+use crate::{HOUR_NANOS, Host, must_wait, nanos, percent, rules, select};
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
 #[derive(Debug)]
@@ -26,15 +26,15 @@ pub struct Thinner {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The oldest last.
+    /// Sorted with the oldest block last.
     due: Vec<Arc<BlockRecord>>,
     large_since: BTreeMap<TenantId, Option<Duration>>,
     /// The error of the latest rewrite that failed since the last round.
     failure: Option<String>,
 }
 
-/// The ring's time from which a block is thinned. One hour is for the neighbours that hold other parts of its traces; the other
-/// for late spans, which are merged with each other first.
+/// The ring time at which a block is due for thinning. An hour is added to its age, for the adjacent blocks that hold
+/// other spans of its traces, and to its creation time, so that late spans are merged with each other first.
 fn due_at(record: &BlockRecord, limits: &Limits) -> Option<u64> {
     let after = limits.thins_after().filter(|_| !record.extent.is_thinned)?;
     let after = if seeded_bugs::is(SeededBug::ThinYoung) {
@@ -59,7 +59,7 @@ impl Thinner {
         *self.state.lock() = State::default();
     }
 
-    /// Lists the blocks that are due. Returns a notice for operators, if something waits or has failed.
+    /// Lists the blocks that are due. Returns a notice for operators, if thinning is delayed or has failed.
     pub async fn plan(&self, host: &dyn Host) -> Option<String> {
         let (view, now, settings) = (host.catalog().view(), host.catalog().now(), host.limits());
         let before = std::mem::take(&mut *self.state.lock());
@@ -68,23 +68,23 @@ impl Thinner {
         let overdue = now
             .unix_nanos
             .saturating_sub(HOUR_NANOS + nanos(host.settings().interval.duration()));
-        let (mut state, mut held) = (State::default(), Vec::new());
+        let (mut state, mut delayed) = (State::default(), Vec::new());
         for (tenant, blocks) in view.tenants() {
             let limits = settings.of(tenant.as_str());
-            let whole: Vec<_> = blocks
+            let unthinned: Vec<_> = blocks
                 .iter()
                 .filter_map(|record| Some((due_at(record, &limits)?, record)))
                 .collect();
-            let due = whole
+            let due = unthinned
                 .iter()
                 .filter(|(at, _)| *at <= now.unix_nanos)
                 .map(|(_, record)| Arc::clone(record));
-            let late = whole.iter().filter(|(at, _)| *at < overdue).count();
+            let overdue_blocks = unthinned.iter().filter(|(at, _)| *at < overdue).count();
             let mut since = before.large_since.get(tenant).copied().flatten();
-            match is_held(host, &mut since, late as u64, whole.len() as u64) {
-                true => held.extend(
+            match must_wait(host, &mut since, overdue_blocks as u64, unthinned.len() as u64) {
+                true => delayed.extend(
                     due.max_by_key(|record| record.max_unix_nanos)
-                        .map(|newest| (late, newest)),
+                        .map(|newest| (overdue_blocks, newest)),
                 ),
                 false => state.due.extend(due),
             }
@@ -92,22 +92,22 @@ impl Thinner {
         }
         state.due.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
         *self.state.lock() = state;
-        let Some((late, newest)) = held.iter().max_by_key(|(late, _)| *late) else {
+        let Some((overdue_blocks, newest)) = delayed.iter().max_by_key(|(overdue_blocks, _)| *overdue_blocks) else {
             return before.failure;
         };
-        let staying = match kept_traces(host, newest, &settings.of(newest.tenant.as_str())).await {
+        let kept_share = match kept_traces(host, newest, &settings.of(newest.tenant.as_str())).await {
             Ok(kept) => format!(
                 "{:.1} % of the traces would stay",
                 percent(kept.len() as u64, newest.traces)
             ),
-            Err(error) => format!("nothing can be said: {error:#}"),
+            Err(error) => format!("the kept share is unknown: {error:#}"),
         };
         Some(format!(
-            "{late} blocks of tenant {} are due at once, so they wait for {} (retention.large_drop_wait), as do those of {} other \
-             tenants. Of the newest one {staying}",
+            "{overdue_blocks} blocks of tenant {} are due at once, so they wait for {} (retention.large_drop_wait), \
+             as do those of {} other tenants. Of the newest one {kept_share}",
             newest.tenant,
             host.settings().large_drop_wait,
-            held.len() - 1
+            delayed.len() - 1
         ))
     }
 
@@ -163,9 +163,13 @@ async fn kept_traces(host: &dyn Host, record: &BlockRecord, limits: &Limits) -> 
         bail!("{missing}");
     }
     if selection.traces < record.traces {
-        bail!("only {} of its {} traces were judged", selection.traces, record.traces);
+        bail!(
+            "only {} of its {} traces were evaluated",
+            selection.traces,
+            record.traces
+        );
     }
-    let stand_in = selection.first_of_sample().filter(|_| selection.found.is_empty());
+    let placeholder = selection.first_of_sample().filter(|_| selection.found.is_empty());
     let found = selection.found.into_iter().map(|(trace, _)| trace);
-    Ok(found.chain(stand_in).collect())
+    Ok(found.chain(placeholder).collect())
 }

@@ -21,7 +21,7 @@ use crate::{percent, rules};
 const BLOCKS_MAX: usize = 256;
 const SPANS_MAX: u64 = 10_000_000;
 /// Row groups are sampled for trace sizes until they hold this many spans.
-const WEIGHED_SPANS: usize = 200_000;
+const SIZE_SAMPLE_SPANS: usize = 200_000;
 
 /// The outcome of [`run`]; prints as a table.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -41,10 +41,10 @@ pub struct Share {
     pub bytes_percent: f64,
 }
 
-/// Tries `wanted`, which are within the limits of the settings, on the newest blocks that are not thinned.
+/// Runs `proposed`, which must be within the limits of the settings, on the newest blocks that are not thinned.
 ///
-/// Errors: a query does not parse, the budget is exhausted, a block cannot be weighed.
-pub async fn run(snapshot: &Arc<Snapshot>, wanted: &RetentionRules, context: &QueryContext) -> search::Result<Trial> {
+/// Errors: a query does not parse, the budget is exhausted, a block cannot be read to sample trace sizes.
+pub async fn run(snapshot: &Arc<Snapshot>, proposed: &RetentionRules, context: &QueryContext) -> search::Result<Trial> {
     let mut records: Vec<_> = snapshot
         .blocks()
         .filter(|record| !record.extent.is_thinned)
@@ -58,14 +58,14 @@ pub async fn run(snapshot: &Arc<Snapshot>, wanted: &RetentionRules, context: &Qu
         spans - record.spans < SPANS_MAX
     });
     let ids: Vec<_> = records.iter().map(|record| record.id).collect();
-    let sizes = weigh(snapshot, &records, context).await?;
+    let sizes = sample_trace_sizes(snapshot, &records, context).await?;
     let mut trial = Trial {
         blocks: ids.len(),
         ..Trial::default()
     };
     for (verb, queries, sample) in [
-        ("keep", &wanted.keep, wanted.keep_percent),
-        ("erase", &wanted.erase, 0.0),
+        ("keep", &proposed.keep, proposed.keep_percent),
+        ("erase", &proposed.erase, 0.0),
     ] {
         if queries.is_empty() && sample == 0.0 {
             continue;
@@ -86,20 +86,20 @@ pub async fn run(snapshot: &Arc<Snapshot>, wanted: &RetentionRules, context: &Qu
 }
 
 /// OTLP bytes of the traces in the first row group of some blocks.
-async fn weigh(
+async fn sample_trace_sizes(
     snapshot: &Snapshot,
     records: &[Arc<BlockRecord>],
     context: &QueryContext,
 ) -> search::Result<BTreeMap<TraceId, u64>> {
-    let (mut sizes, mut weighed) = (BTreeMap::new(), 0);
+    let (mut sizes, mut sampled_spans) = (BTreeMap::new(), 0);
     for record in records {
-        if weighed >= WEIGHED_SPANS {
+        if sampled_spans >= SIZE_SAMPLE_SPANS {
             break;
         }
         let open = context.blocks.open(&snapshot.view, record).await?;
         let rows = open.block().row_group(0, Columns::All).await;
         let rows = rows.map_err(shard::Error::from)?;
-        weighed += rows.len();
+        sampled_spans += rows.len();
         // Decoded, a row group is some eight times as large.
         let held = 8 * rows.bytes();
         context.budget.hold(held)?;
@@ -131,11 +131,13 @@ fn add_sizes(rows: &RowGroup, sizes: &mut BTreeMap<TraceId, u64>) -> block::Resu
 fn share(rule: String, selection: &Selection, sizes: &BTreeMap<TraceId, u64>, counts: impl Fn(u64) -> bool) -> Share {
     let found = selection.found.iter().filter(|(_, bits)| counts(*bits));
     let traces = found.clone().count() as u64;
-    let own: Vec<u64> = found.filter_map(|(trace, _)| sizes.get(trace).copied()).collect();
-    let weight = match own.len() {
+    let matched_sizes: Vec<u64> = found.filter_map(|(trace, _)| sizes.get(trace).copied()).collect();
+    let weight = match matched_sizes.len() {
         0 => 1.0,
         count => {
-            own.iter().sum::<u64>() as f64 / count as f64 / (sizes.values().sum::<u64>() as f64 / sizes.len() as f64)
+            matched_sizes.iter().sum::<u64>() as f64
+                / count as f64
+                / (sizes.values().sum::<u64>() as f64 / sizes.len() as f64)
         }
     };
     Share {

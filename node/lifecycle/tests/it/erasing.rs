@@ -1,4 +1,5 @@
-//! Erasure: hidden at once, gone from all bytes afterwards, and never reported as done before.
+//! Tests of erasure: matched traces are hidden at once, later removed from every object, and only then reported as
+//! erased.
 
 use std::sync::Arc;
 
@@ -31,12 +32,13 @@ fn harmless(traces: std::ops::Range<u8>) -> Vec<Span> {
         .collect()
 }
 
-/// Trace 0 leaks in a block that shares its object with another tenant. Other parts of it lie in the next block and a day later.
-async fn leaked() -> Node {
+/// Trace 0 leaks in a block that shares its object with another tenant. Its other spans are in the next block and a day
+/// later.
+async fn node_with_leak() -> Node {
     let mut node = Node::new("");
-    node.host.world.tenant = TenantId::new("zoo").unwrap();
-    node.host.world.send(&harmless(0..3));
-    node.host.world.tenant = TenantId::single();
+    node.host.fixture.tenant = TenantId::new("zoo").unwrap();
+    node.host.fixture.send(&harmless(0..3));
+    node.host.fixture.tenant = TenantId::single();
     node.flush(&[harmless(0..20), vec![leaking(0, 3)]].concat()).await;
     node.flush(
         &[
@@ -52,7 +54,7 @@ async fn leaked() -> Node {
 
 async fn is_in_bucket(node: &Node) -> bool {
     let secrets = [SECRET.as_bytes(), b"db.password"];
-    !objects_holding(&node.host.world.flusher.store, &secrets)
+    !objects_holding(&node.host.fixture.flusher.store, &secrets)
         .await
         .unwrap()
         .1
@@ -61,31 +63,31 @@ async fn is_in_bucket(node: &Node) -> bool {
 
 async fn run_until_erased(node: &mut Node) {
     let end = node.elapsed() + 4 * HOUR;
-    while let Some(why) = node.pending() {
-        assert!(node.elapsed() < end, "{why}");
+    while let Some(reason) = node.pending() {
+        assert!(node.elapsed() < end, "{reason}");
         node.run_until(node.elapsed() + 10 * MINUTE).await;
     }
     assert!(!is_in_bucket(node).await);
 }
 
-/// Searches, metrics, traces, names and values, as one text each.
-async fn answers(world: &Fixture) -> Vec<String> {
+/// The results of searches, metrics queries, trace lookups and tag queries, each as a string.
+async fn query_results(fixture: &Fixture) -> Vec<String> {
     let mut all = Vec::new();
     for query in [
         "{ span.db.password != nil }",
         "{ nestedSetParent < 0 } > { kind = internal } | select(name)",
     ] {
-        all.push(format!("{:?}", world.find(query).await));
+        all.push(format!("{:?}", fixture.find(query).await));
     }
     for query in [
         "{ } | rate() by (name)",
         "{ } | compare({ status = error })",
         "{ } >> { } | rate() by (rootName)",
     ] {
-        all.push(format!("{:?}", world.measure(query, first_hours(HOUR)).await.0));
+        all.push(format!("{:?}", fixture.measure(query, first_hours(HOUR)).await.0));
     }
     for trace in 0..42 {
-        all.push(format!("{:?}", world.trace(trace).await));
+        all.push(format!("{:?}", fixture.trace(trace).await));
     }
     let tags = |chunk: &dyn Chunk, (names, values): &mut (TagNames, TagValues), budget: &Budget| {
         let wanted = TagFilter::new(TimeRange::ALWAYS, None)?;
@@ -94,7 +96,7 @@ async fn answers(world: &Fixture) -> Vec<String> {
             .iter()
             .try_for_each(|field| collect_tag_values(&wanted, &query::parse_field(field)?, chunk, values, budget))
     };
-    let (snapshot, context) = (world.snapshot().await, world.context(Budget::default()));
+    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
     let mut words = std::collections::BTreeSet::new();
     for (names, mut values) in search::scan::scan(&snapshot, TimeRange::ALWAYS, &context, None, tags)
         .await
@@ -113,13 +115,15 @@ async fn answers(world: &Fixture) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_answer_is_as_if_the_trace_had_never_come_from_the_first_search_on() {
+async fn erased_traces_are_hidden_from_all_queries_after_the_first_scan() {
     let mut clean = Fixture::new();
     clean.send(&harmless(1..41));
-    let expected = answers(&clean).await;
-    let mut node = leaked().await;
-    node.host.world.send(&[harmless(30..42), vec![leaking(41, 3)]].concat());
-    assert!(answers(&node.host.world).await.contains(&SECRET.to_owned()) && is_in_bucket(&node).await);
+    let expected = query_results(&clean).await;
+    let mut node = node_with_leak().await;
+    node.host
+        .fixture
+        .send(&[harmless(30..42), vec![leaking(41, 3)]].concat());
+    assert!(query_results(&node.host.fixture).await.contains(&SECRET.to_owned()) && is_in_bucket(&node).await);
     let counted = node.counted().await;
 
     node.configure(ERASE);
@@ -127,57 +131,57 @@ async fn every_answer_is_as_if_the_trace_had_never_come_from_the_first_search_on
     node.erasures.hide(&mut early, &node.host.limits());
     assert!(early.missing[0].contains("may be shown"));
     node.scan().await;
-    assert_eq!(answers(&node.host.world).await, expected);
+    assert_eq!(query_results(&node.host.fixture).await, expected);
 
-    node.host.world.flush().await;
+    node.host.fixture.flush().await;
     node.round().await;
     assert_eq!(node.stored().await[&trace_id(0)], 13, "the first run only counts");
     run_until_erased(&mut node).await;
     node.configure("");
     node.scan().await;
     assert_eq!(
-        (answers(&node.host.world).await, node.counted().await),
+        (query_results(&node.host.fixture).await, node.counted().await),
         (expected, counted)
     );
-    node.host.world.tenant = TenantId::new("zoo").unwrap();
+    node.host.fixture.tenant = TenantId::new("zoo").unwrap();
     assert_eq!(
-        node.host.world.trace(0).await,
+        node.host.fixture.trace(0).await,
         harmless(0..1),
         "the same id in another tenant"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_that_a_merge_left_to_another_tenant_goes_too() {
-    let mut node = leaked().await;
+async fn an_object_still_used_by_another_tenant_after_a_merge_is_deleted() {
+    let mut node = node_with_leak().await;
     node.jump_to(8 * DAY);
-    while node.host.world.merge().await {}
+    while node.host.fixture.merge().await {}
     node.configure(ERASE);
     run_until_erased(&mut node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_match_that_comes_later_makes_erased_false_until_it_is_gone() {
-    let mut node = leaked().await;
+async fn a_late_match_makes_erased_false_until_it_is_deleted() {
+    let mut node = node_with_leak().await;
     node.configure(ERASE);
     run_until_erased(&mut node).await;
-    node.host.world.send(&[leaking(0, 3)]);
+    node.host.fixture.send(&[leaking(0, 3)]);
     node.scan().await;
     assert!(node.pending().is_some());
     node.run_until(node.elapsed() + 3 * HOUR).await;
-    assert!(node.pending().is_some(), "it is in the log until it is flushed");
-    node.host.world.flush().await;
+    assert!(node.pending().is_some(), "the span is in the log until it is flushed");
+    node.host.fixture.flush().await;
     run_until_erased(&mut node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_catalog_rebuilt_from_the_bucket_after_any_round_comes_to_the_same_end() {
+async fn erasure_completes_after_a_catalog_rebuild_in_any_round() {
     for rounds in [0, 2, 5, 9] {
-        let mut node = leaked().await;
+        let mut node = node_with_leak().await;
         node.configure(ERASE);
         let checkpointer = shard::catalog_checkpoint::CatalogCheckpointer {
-            store: node.host.world.flusher.store.clone(),
-            catalog: Arc::clone(&node.host.world.catalog) as _,
+            store: node.host.fixture.flusher.store.clone(),
+            catalog: Arc::clone(&node.host.fixture.catalog) as _,
             cluster: 7,
             metrics: Arc::default(),
             copy: Arc::default(),
@@ -186,12 +190,15 @@ async fn a_catalog_rebuilt_from_the_bucket_after_any_round_comes_to_the_same_end
             node.run_until(node.elapsed() + 10 * MINUTE).await;
         }
         checkpointer.run().await.unwrap();
-        let (world, options) = (&node.host.world, shard::rebuild::RebuildOptions { without_root: false });
-        let rebuilt = shard::rebuild::rebuild(&world.flusher.store, 7, options, &*world.flusher.new_block_id)
+        let (fixture, options) = (
+            &node.host.fixture,
+            shard::rebuild::RebuildOptions { without_root: false },
+        );
+        let rebuilt = shard::rebuild::rebuild(&fixture.flusher.store, 7, options, &*fixture.flusher.new_block_id)
             .await
             .unwrap();
-        world.catalog.edit(|catalog| *catalog = rebuilt.catalog);
-        node = Node::on(node.host);
+        fixture.catalog.edit(|catalog| *catalog = rebuilt.catalog);
+        node = Node::restarted(node.host);
         run_until_erased(&mut node).await;
         let stored = node.stored().await;
         assert!(
@@ -202,19 +209,22 @@ async fn a_catalog_rebuilt_from_the_bucket_after_any_round_comes_to_the_same_end
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn erasing_everything_waits_a_day_in_which_it_can_be_taken_back() {
-    let mut node = leaked().await;
-    let before = answers(&node.host.world).await;
+async fn erasing_everything_waits_a_day_and_can_be_cancelled() {
+    let mut node = node_with_leak().await;
+    let before = query_results(&node.host.fixture).await;
     node.configure("erase: ['{ }']");
     node.run_until(DAY).await;
-    let why = node.pending().unwrap();
-    assert!(why.contains("100 %") && why.contains("large_drop_wait"), "{why}");
+    let reason = node.pending().unwrap();
+    assert!(
+        reason.contains("100 %") && reason.contains("large_drop_wait"),
+        "{reason}"
+    );
     node.jump_to(DAY + HOUR);
     node.eraser.plan(&node.host).await;
     node.configure("");
-    assert!(node.eraser.step(&node.host, &node.host.world.compactor()).await);
+    assert!(node.eraser.step(&node.host, &node.host.fixture.compactor()).await);
     node.round().await;
-    assert_eq!(answers(&node.host.world).await, before);
+    assert_eq!(query_results(&node.host.fixture).await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,7 +242,7 @@ async fn more_matches_than_fit_are_erased_in_several_rounds() {
         .await;
     }
     node.scan().await;
-    assert_eq!(node.host.world.hidden.len(), 2);
+    assert_eq!(node.host.fixture.hidden.len(), 2);
     assert!(node.pending().unwrap().contains("the others follow"));
     node.run_until(3 * HOUR).await;
     run_until_erased(&mut node).await;
@@ -240,9 +250,9 @@ async fn more_matches_than_fit_are_erased_in_several_rounds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_that_cannot_be_read_is_named_and_keeps_erased_false() {
-    let mut node = leaked().await;
-    let (snapshot, store) = (node.host.world.snapshot().await, &node.host.world.flusher.store);
+async fn an_unreadable_block_is_reported_and_keeps_erased_false() {
+    let mut node = node_with_leak().await;
+    let (snapshot, store) = (node.host.fixture.snapshot().await, &node.host.fixture.flusher.store);
     let lost = snapshot.blocks().last().unwrap();
     store
         .inner()
@@ -254,18 +264,18 @@ async fn a_block_that_cannot_be_read_is_named_and_keeps_erased_false() {
     assert!(node.pending().unwrap().contains(&lost.id.to_string()));
     assert!(
         !node.stored().await.contains_key(&trace_id(0)),
-        "the other blocks do not wait for it"
+        "the unreadable block does not delay the other blocks"
     );
 }
 
 proptest! {
     #[test]
-    fn a_secret_is_found_in_compressed_bytes_however_they_are_cut(noise: Vec<u8>, piece in 1..200_usize, is_there: bool) {
-        let plain = [&[7; 131_060][..], if is_there { SECRET.as_bytes() } else { b"" }].concat();
+    fn a_secret_is_found_in_compressed_bytes_at_any_chunk_size(noise: Vec<u8>, piece in 1..200_usize, is_present: bool) {
+        let plain = [&[7; 131_060][..], if is_present { SECRET.as_bytes() } else { b"" }].concat();
         let frame = zstd::bulk::compress(&plain, 1).unwrap();
         let bytes = [&frame[..4], &noise, &frame, &noise].concat();
         let secrets = [SECRET.as_bytes()];
         let mut search = SecretSearch::new(&secrets);
-        prop_assert_eq!(bytes.chunks(piece).any(|piece| search.finds_in_next(piece)), is_there);
+        prop_assert_eq!(bytes.chunks(piece).any(|piece| search.finds_in_next(piece)), is_present);
     }
 }

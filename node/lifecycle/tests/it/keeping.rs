@@ -1,4 +1,4 @@
-//! Thinning: which traces stay, when the others go, and that rates and percentiles do not change.
+//! Tests of thinning: which traces are kept, when the others are dropped, and that rates and percentiles do not change.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ fn sampled_others() -> impl Iterator<Item = u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
+async fn rules_keep_complete_traces_and_metrics_are_unchanged_until_retention_ends() {
     let mut node = shop(RULES).await;
     let p99 = "{ } | quantile_over_time(duration, .99) by (resource.service.name)";
     let before = node.summarised(p99).await;
@@ -68,15 +68,15 @@ async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
         node.round().await;
         assert_eq!((node.stored().await, node.counted().await), (expected.clone(), 20_000));
         assert_eq!(node.summarised(p99).await, before);
-        let world = &node.host.world;
-        let (_, scanned) = world
+        let fixture = &node.host.fixture;
+        let (_, scanned) = fixture
             .measure("{ span.flavour != nil } | rate()", first_hours(MINUTE))
             .await;
         assert_eq!(
             scanned.stats.missing,
             ["before 2023-11-14T23:11:40Z only kept traces are counted"]
         );
-        let (snapshot, context) = (world.snapshot().await, node.host.background_context());
+        let (snapshot, context) = (fixture.snapshot().await, node.host.background_context());
         let compared = search::whole_traces::scan(
             &snapshot,
             TimeRange::ALWAYS,
@@ -84,12 +84,19 @@ async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
             Box::new(|_, _, _| Ok(Vec::new())),
         );
         assert_eq!(compared.await.unwrap().missing, scanned.stats.missing);
-        let (widened, _) = world.summarised(&metrics_plan(p99, first_hours(MINUTE))).await.unwrap();
+        let (widened, _) = fixture
+            .summarised(&metrics_plan(p99, first_hours(MINUTE)))
+            .await
+            .unwrap();
         assert_eq!(
             widened, before,
-            "summaries answer at any size, in steps of five minutes"
+            "summaries serve queries of any size, in steps of five minutes"
         );
-        assert_eq!(world.merge().await, day == 3, "a block a day");
+        assert_eq!(
+            fixture.merge().await,
+            day == 3,
+            "thinned blocks are merged into one per day"
+        );
     }
     node.run_until(402 * DAY).await;
     assert!(node.stored().await.is_empty());
@@ -99,13 +106,13 @@ async fn rules_keep_whole_traces_and_rates_stay_until_retention_ends() {
 async fn rules_that_keep_nothing_leave_one_trace_to_carry_the_summary() {
     let mut node = shop("retention: 400d, thin_after: 48h, keep: [], keep_percent: 0").await;
     node.jump_to(2 * DAY - HOUR);
-    assert!(node.host.world.merge().await);
+    assert!(node.host.fixture.merge().await);
     node.run_until(3 * DAY).await;
     assert_eq!((node.stored().await.len(), node.counted().await), (1, 20_000));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_error_keeps_the_spans_that_are_still_there() {
+async fn a_late_error_keeps_the_spans_that_are_not_thinned_yet() {
     for (late, spans) in [(5 * HOUR, 3), (60 * HOUR, 1)] {
         let mut node = Node::new(ERRORS);
         // A minute before a full hour, and a minute after it.
@@ -119,7 +126,7 @@ async fn a_late_error_keeps_the_spans_that_are_still_there() {
 }
 
 /// One of four traces has an error.
-async fn small(limits: &str) -> Node {
+async fn four_traces(limits: &str) -> Node {
     let mut node = Node::new(limits);
     node.flush(&[1, 2, 3, 4].map(|flavour| span_of(flavour.into(), 0, 0, flavour)))
         .await;
@@ -127,8 +134,8 @@ async fn small(limits: &str) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thinning_that_begins_on_old_blocks_waits_a_day_and_says_what_would_stay() {
-    let mut node = small("retention: 400d").await;
+async fn enabling_thinning_on_old_blocks_waits_a_day_and_reports_the_kept_share() {
+    let mut node = four_traces("retention: 400d").await;
     node.run_until(5 * DAY).await;
     node.configure(ERRORS);
     let notice = node.round().await.unwrap();
@@ -143,10 +150,10 @@ async fn thinning_that_begins_on_old_blocks_waits_a_day_and_says_what_would_stay
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_or_a_rule_that_was_taken_out_thins_nothing() {
-    let mut node = small(ERRORS).await;
+async fn a_wrong_clock_or_a_removed_rule_thins_nothing() {
+    let mut node = four_traces(ERRORS).await;
     let due = 49 * HOUR + SECOND;
-    node.host.world.catalog.set_now(RingTime {
+    node.host.fixture.catalog.set_now(RingTime {
         unix_nanos: NOW + due,
         is_trusted: true,
     });
@@ -154,15 +161,15 @@ async fn a_wrong_clock_or_a_rule_that_was_taken_out_thins_nothing() {
     node.jump_to(due);
     node.thinner.plan(&node.host).await;
     node.configure("retention: 400d");
-    assert!(node.thinner.step(&node.host, &node.host.world.compactor()).await);
+    assert!(node.thinner.step(&node.host, &node.host.fixture.compactor()).await);
     assert_eq!(node.stored().await.len(), 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_block_is_thinned_while_a_part_of_its_traces_cannot_be_read() {
-    let mut node = small(ERRORS).await;
+async fn no_block_is_thinned_while_other_spans_of_its_traces_are_unreadable() {
+    let mut node = four_traces(ERRORS).await;
     node.flush(&[span_of(1, 1, 1, 4)]).await;
-    let (snapshot, store) = (node.host.world.snapshot().await, &node.host.world.flusher.store);
+    let (snapshot, store) = (node.host.fixture.snapshot().await, &node.host.fixture.flusher.store);
     let object = snapshot.view.object(snapshot.blocks().last().unwrap().object).unwrap();
     store.inner().delete(&store.path(&object.path)).await.unwrap();
     node.run_until(49 * HOUR + MINUTE).await;
@@ -171,7 +178,7 @@ async fn no_block_is_thinned_while_a_part_of_its_traces_cannot_be_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trial_gives_the_share_of_each_rule_and_changes_nothing() {
+async fn a_dry_run_reports_the_share_of_each_rule_and_changes_nothing() {
     let node = shop("").await;
     let rules = RetentionRules {
         keep: ["{ status = error }", "{ traceDuration > 2s }"]
@@ -180,7 +187,7 @@ async fn a_trial_gives_the_share_of_each_rule_and_changes_nothing() {
         keep_percent: 1.0,
         erase: vec!["{ span.nowhere != nil }".to_owned()],
     };
-    let snapshot = node.host.world.snapshot().await;
+    let snapshot = node.host.fixture.snapshot().await;
     let trial = lifecycle::trial::run(&snapshot, &rules, &node.host.background_context())
         .await
         .unwrap();
@@ -201,7 +208,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn a_trace_stays_whole_or_goes_whole_whatever_is_cut_merged_and_killed(
+    fn a_trace_is_kept_or_dropped_entirely_across_flushes_merges_and_restarts(
         batches in prop::collection::vec(prop::collection::vec((0..12_u32, 0..3_000_u64, 1..9_u8), 1..8), 1..7),
         rule in prop::sample::select(vec!["{ status = error }", "{ } | count() > 2", "{ traceDuration > 20m }", "{ kind = server } && { kind = client }"]),
         percent in prop::sample::select(vec![0.0, 30.0]),
@@ -211,7 +218,7 @@ proptest! {
             let mut node = Node::new(&format!("retention: 400d, thin_after: 48h, keep: ['{rule}'], keep_percent: {percent}"));
             let mut sent = 0;
             for (own, batch) in (100..).zip(batches) {
-                // Each block has a trace of its own, to stand in if rules keep nothing.
+                // Each block has a trace of its own, which can be the placeholder if the rules keep nothing.
                 let spans = (sent..).zip(batch.into_iter().chain([(own, 0, 1)]));
                 let spans: Vec<_> = spans.map(|(number, (trace, start, flavour))| span_of(trace, number, start, flavour)).collect();
                 sent += spans.len() as u8;
@@ -219,23 +226,23 @@ proptest! {
             }
             let (before, mut found) = (node.stored().await, Vec::new());
             for trace in (0..12).map(id) {
-                let matches = node.host.world.find(&format!("{{ trace:id = \"{trace}\" }} && ({rule})")).await;
+                let matches = node.host.fixture.find(&format!("{{ trace:id = \"{trace}\" }} && ({rule})")).await;
                 found.extend((!matches.is_empty() || is_sampled(&trace, percent / 100.0)).then_some(trace));
             }
             for (step, merges) in (0..).zip(merges) {
                 node.jump_to(49 * HOUR + step * 10 * MINUTE);
                 node.thinner.plan(&node.host).await;
-                node.thinner.step(&node.host, &node.host.world.compactor()).await;
+                node.thinner.step(&node.host, &node.host.fixture.compactor()).await;
                 if merges {
-                    node.host.world.merge().await;
+                    node.host.fixture.merge().await;
                 }
-                node = Node::on(node.host);
+                node = Node::restarted(node.host);
             }
             node.run_until(4 * DAY).await;
             let after = node.stored().await;
             assert!(after.iter().all(|(trace, spans)| before[trace] == *spans));
             assert!(found.iter().all(|trace| after.get(trace) == before.get(trace)));
-            let blocks = node.host.world.snapshot().await;
+            let blocks = node.host.fixture.snapshot().await;
             assert!(blocks.blocks().all(|record| record.extent.is_thinned));
             assert_eq!(node.counted().await, usize::from(sent));
         });

@@ -1,6 +1,6 @@
-//! Thinning and erasure over real blocks, with an in-process catalog and object store and manual clocks.
+//! Tests of thinning and erasure over real blocks, with an in-process catalog and object store and manual clocks.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+#![expect(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 mod erasing;
 #[path = "../../../search/tests/it/fixture.rs"]

@@ -1,4 +1,4 @@
-//! One node that leads the ring, driven round by round.
+//! A test node that leads the ring and is driven round by round.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) fn id(trace: u32) -> TraceId {
     )
 }
 
-/// Span 0 is the root. A flavour that 4 divides is an error.
+/// Span 0 is the root. A span whose flavour is divisible by 4 is an error.
 pub(crate) fn span_of(trace: u32, number: u8, start_seconds: u64, flavour: u8) -> Span {
     Span {
         trace_id: id(trace).0.to_vec(),
@@ -45,7 +45,7 @@ pub(crate) fn first_hours(step: u64) -> Intervals {
 }
 
 pub(crate) struct TestHost {
-    pub(crate) world: Fixture,
+    pub(crate) fixture: Fixture,
     pub(crate) clock: Arc<ManualClock>,
     settings: NodeSettings,
 }
@@ -60,7 +60,7 @@ impl Host for TestHost {
     }
 
     fn catalog(&self) -> &dyn CatalogClient {
-        &*self.world.catalog
+        &*self.fixture.catalog
     }
 
     fn clock(&self) -> &dyn Clock {
@@ -68,14 +68,14 @@ impl Host for TestHost {
     }
 
     fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
-        let snapshot = Snapshot::take_now(self.catalog(), &[Arc::clone(&self.world.shard)], tenant);
+        let snapshot = Snapshot::take_now(self.catalog(), &[Arc::clone(&self.fixture.shard)], tenant);
         // A rebuilt catalog does not know the shard.
         let snapshot = snapshot.or_else(|_| Snapshot::take_now(self.catalog(), &[], tenant));
         Box::pin(async { Ok(snapshot?) })
     }
 
     fn background_context(&self) -> QueryContext {
-        self.world.context(Budget::default())
+        self.fixture.context(Budget::default())
     }
 }
 
@@ -91,8 +91,8 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn new(limits: &str) -> Self {
         let clock = Arc::new(ManualClock::at(NOW));
-        let mut node = Self::on(TestHost {
-            world: Fixture::new(),
+        let mut node = Self::restarted(TestHost {
+            fixture: Fixture::new(),
             clock,
             settings: NodeSettings::default(),
         });
@@ -101,7 +101,7 @@ impl Node {
     }
 
     /// A freshly started process, with only the settings and the stored data.
-    pub(crate) fn on(host: TestHost) -> Self {
+    pub(crate) fn restarted(host: TestHost) -> Self {
         let safeguards = Arc::new(Safeguards::new(Arc::clone(&host.clock) as _, Duration::from_secs(600)));
         safeguards.surveyed(0);
         let erasures = Arc::<Erasures>::default();
@@ -125,8 +125,8 @@ impl Node {
     }
 
     pub(crate) async fn flush(&mut self, spans: &[Span]) {
-        self.host.world.send(spans);
-        self.host.world.flush().await;
+        self.host.fixture.send(spans);
+        self.host.fixture.flush().await;
     }
 
     /// Sets all clocks to `nanos` after [`NOW`].
@@ -135,7 +135,7 @@ impl Node {
         self.host
             .clock
             .advance(Duration::from_nanos(unix_nanos - self.host.clock.unix_nanos()));
-        self.host.world.catalog.set_now(RingTime {
+        self.host.fixture.catalog.set_now(RingTime {
             unix_nanos,
             is_trusted: true,
         });
@@ -151,20 +151,20 @@ impl Node {
         {}
         let mut snapshot = self.host.unfiltered_snapshot(&TenantId::single()).await.unwrap();
         self.erasures.hide(&mut snapshot, &limits);
-        self.host.world.hidden = snapshot.hidden;
+        self.host.fixture.hidden = snapshot.hidden;
     }
 
-    /// Everything that a node does in one `retention.interval`, but for merges. Returns the notice about thinning.
+    /// Everything that a node does in one `retention.interval`, except merges. Returns the notice about thinning.
     pub(crate) async fn round(&mut self) -> Option<String> {
         self.scan().await;
-        let (host, compactor) = (&self.host, self.host.world.compactor());
+        let (host, compactor) = (&self.host, self.host.fixture.compactor());
         self.eraser.plan(host).await;
         let notice = self.thinner.plan(host).await;
         while self.eraser.step(host, &compactor).await || self.thinner.step(host, &compactor).await {}
         let retention = Retention {
             settings: host.settings().clone(),
-            store: host.world.flusher.store.clone(),
-            catalog: Arc::clone(&host.world.catalog) as _,
+            store: host.fixture.flusher.store.clone(),
+            catalog: Arc::clone(&host.fixture.catalog) as _,
             safeguards: Arc::clone(&self.safeguards),
             is_dropped: Arc::new(|_| true),
             metrics: Arc::default(),
@@ -207,7 +207,7 @@ impl Node {
 
     /// Spans by trace, as they are stored.
     pub(crate) async fn stored(&self) -> BTreeMap<TraceId, usize> {
-        let snapshot = Arc::new(self.host.unfiltered_snapshot(&self.host.world.tenant).await.unwrap());
+        let snapshot = Arc::new(self.host.unfiltered_snapshot(&self.host.fixture.tenant).await.unwrap());
         let list = |chunk: &dyn Chunk, all: &mut Vec<TraceId>, _: &Budget| {
             let traces = chunk.traces()?;
             all.extend(traces.ordinals.iter().map(|ordinal| traces.ids[*ordinal as usize]));
@@ -233,12 +233,12 @@ impl Node {
 
     pub(crate) async fn summarised(&self, query: &str) -> SeriesSet {
         let plan = metrics_plan(query, first_hours(5 * MINUTE)).into_long_range();
-        let (set, stats) = self.host.world.summarised(&plan).await.unwrap();
+        let (set, stats) = self.host.fixture.summarised(&plan).await.unwrap();
         assert_eq!(stats.missing, Vec::<String>::new());
         set
     }
 
-    /// Spans that summaries count.
+    /// The number of spans according to the summaries.
     pub(crate) async fn counted(&self) -> usize {
         let set = self.summarised("{ } | count_over_time()").await;
         set.series
