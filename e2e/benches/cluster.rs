@@ -1,22 +1,18 @@
-//! The throughput of three nodes on one machine, and the cost of replication:
-//! `cargo bench -p vivace-e2e --bench cluster`.
+//! Benchmark of a three-node cluster on one machine: throughput, the cost of replication, and write stalls during
+//! failover. Run it with `cargo bench -p vivace-e2e --bench cluster`.
 //!
-//! First the same nodes keep one copy of everything, then three, in one run: the two differ in replication alone.
-//! Senders, nodes and bucket share the machine; a node's CPU is its own, from the kernel's accounts, from the socket to
-//! the finished block. Nodes speak TLS to each other.
+//! One run measures replication factors 1 and 3 with otherwise equal settings. Senders, nodes and bucket share the
+//! machine. CPU time is that of the node processes, from the socket to the finished block. Nodes use TLS between them.
 //!
-//! Then, with three copies, the pauses that a writer sees: spans arrive at a steady rate at one node while the node
-//! that leads the ring is killed, and while another node is drained. The gap is the longest time from when a request
-//! was due to its acknowledgement.
+//! Then, with three replicas, one node receives spans at a steady rate while the ring's leader is killed, and again
+//! while another node is drained. The reported gap is the longest time from when a request was due to its
+//! acknowledgement.
 //!
-//! `VIVACE_BENCH_SPANS` sends more or fewer, `VIVACE_BIN` names the binary (else the youngest build, which should be a
-//! release one). Nothing fails here: it is a measurement.
+//! `VIVACE_BENCH_SPANS` sets the number of spans. `VIVACE_BIN` names the binary (default: the newest build, which
+//! should be a release build). No result is asserted.
 
 #[path = "../tests/it/cluster/authority.rs"]
-#[allow(
-    clippy::unwrap_used,
-    reason = "written for tests, where a step that cannot be done ends them"
-)]
+#[allow(clippy::unwrap_used, reason = "shared with the tests, which panic on a failed step")]
 mod authority;
 
 use std::net::SocketAddr;
@@ -25,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use vivace_e2e::accounts::cpu_seconds;
+use vivace_e2e::cpu_time::cpu_seconds;
 use vivace_e2e::process::{Node, NodeOptions, Scratch, free_addr, vivace_bin};
 
 use authority::Authority;
@@ -55,46 +51,50 @@ async fn run(spans: u64) -> anyhow::Result<()> {
         "copies", "spans/s", "ack p50 ms", "ack p99 ms", "ack max ms"
     );
     let single = Cluster::start(&bin, 1).await?;
-    let alone = single.flat_out(spans).await?;
-    alone.print(1);
+    let unreplicated = single.run_at_max_rate(spans).await?;
+    unreplicated.print(1);
     single.stop().await?;
     let mut cluster = Cluster::start(&bin, 3).await?;
-    let tripled = cluster.flat_out(spans).await?;
-    tripled.print(3);
+    let replicated = cluster.run_at_max_rate(spans).await?;
+    replicated.print(3);
     println!(
         "three copies take {:.2} times the CPU of one, and {:.2} of its spans/s",
-        tripled.cpu() / alone.cpu(),
-        tripled.spans_per_second / alone.spans_per_second
+        replicated.cpu() / unreplicated.cpu(),
+        replicated.spans_per_second / unreplicated.spans_per_second
     );
     let (leader, _) = cluster.leader().await?;
-    let gap = cluster.longest_gap((leader + 1) % NODES, Upset::Kill(leader)).await?;
+    let gap = cluster
+        .longest_gap((leader + 1) % NODES, Disruption::Kill(leader))
+        .await?;
     println!("longest time to an acknowledgement while the ring's leader is killed: {gap:.0} ms");
     cluster.restart(leader).await?;
     // Three copies need three nodes, so a new node replaces the one that is drained.
     cluster.grow().await?;
     cluster.settled().await?;
-    let gap = cluster.longest_gap(leader, Upset::Empty((leader + 1) % NODES)).await?;
+    let gap = cluster
+        .longest_gap(leader, Disruption::Drain((leader + 1) % NODES))
+        .await?;
     println!("longest time to an acknowledgement while all shards of a node move: {gap:.0} ms");
     cluster.stop().await
 }
 
-/// The disruption applied while spans arrive.
+/// The disruption applied during the load.
 #[derive(Clone, Copy)]
-enum Upset {
+enum Disruption {
     Kill(usize),
     /// Drains this node: all of its replicas move to the others.
-    Empty(usize),
+    Drain(usize),
 }
 
-struct Measured {
+struct Measurement {
     spans: f64,
     spans_per_second: f64,
     ack_ms: [f64; 3],
-    /// Per node, user plus system time.
+    /// User plus system time of each node.
     cpu_seconds: Vec<f64>,
 }
 
-impl Measured {
+impl Measurement {
     /// CPU seconds of all nodes per million spans.
     fn cpu(&self) -> f64 {
         self.cpu_seconds.iter().sum::<f64>() / self.spans * 1e6
@@ -116,9 +116,9 @@ impl Measured {
 struct Cluster {
     options: Vec<NodeOptions>,
     admins: Vec<SocketAddr>,
-    /// `None`: killed.
+    /// `None` for a node that was killed.
     nodes: Vec<Option<Node>>,
-    /// Where nodes reach each other.
+    /// The nodes' peer addresses.
     peers: Vec<SocketAddr>,
     authority: Authority,
     copies: u64,
@@ -204,18 +204,18 @@ impl Cluster {
     async fn leader(&self) -> anyhow::Result<(usize, Value)> {
         for number in (0..self.nodes.len()).filter(|number| self.nodes[*number].is_some()) {
             let (client, url) = self.client(number);
-            let Ok(answer) = client.get(format!("{url}/status")).send().await else {
+            let Ok(response) = client.get(format!("{url}/status")).send().await else {
                 continue;
             };
-            let status: Value = answer.json().await?;
+            let status: Value = response.json().await?;
             if status["view"]["hasQuorum"] == true {
                 return Ok((number, status));
             }
         }
-        anyhow::bail!("nobody leads the ring")
+        anyhow::bail!("the ring has no leader")
     }
 
-    /// Waits until every shard has its copies and nothing moves.
+    /// Waits until every shard has all its replicas and no shard is moving.
     async fn settled(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + SETTLE_MAX;
         loop {
@@ -237,42 +237,42 @@ impl Cluster {
         }
     }
 
-    /// Sends as fast as it is acknowledged, a part to each node, and waits until all of it is in blocks.
-    async fn flat_out(&self, spans: u64) -> anyhow::Result<Measured> {
+    /// Sends spans at the maximum rate, an equal share to each node, and waits until all are flushed to blocks.
+    async fn run_at_max_rate(&self, spans: u64) -> anyhow::Result<Measurement> {
         let before = self.cpu_seconds()?;
         let part = (spans / NODES as u64).to_string();
-        let words = ["--spans", &part, "--connections", "2"];
-        let loads = (0..NODES).map(|number| self.load(number, &words));
+        let args = ["--spans", &part, "--connections", "2"];
+        let loads = (0..NODES).map(|number| self.load(number, &args));
         let reports = futures::future::try_join_all(loads).await?;
         self.flushed().await?;
         let after = self.cpu_seconds()?;
-        let most = |key: &str| reports.iter().map(|report| number(report, key)).fold(0.0, f64::max);
+        let max_of = |key: &str| reports.iter().map(|report| number(report, key)).fold(0.0, f64::max);
         let spans: f64 = reports.iter().map(|report| number(report, "spans_acknowledged")).sum();
-        Ok(Measured {
+        Ok(Measurement {
             spans,
-            spans_per_second: spans / most("seconds"),
-            ack_ms: [most("ack_p50_ms"), most("ack_p99_ms"), most("ack_max_ms")],
+            spans_per_second: spans / max_of("seconds"),
+            ack_ms: [max_of("ack_p50_ms"), max_of("ack_p99_ms"), max_of("ack_max_ms")],
             cpu_seconds: after.iter().zip(before).map(|(after, before)| after - before).collect(),
         })
     }
 
-    async fn load(&self, number: usize, more: &[&str]) -> anyhow::Result<Value> {
+    async fn load(&self, number: usize, extra_args: &[&str]) -> anyhow::Result<Value> {
         let seed = (number + 7).to_string();
         let load = tokio::process::Command::new(&self.options[number].bin)
             .args(["load", "--json", "--seed", &seed])
             .args(["--endpoint", &self.node(number)?.otlp_grpc.to_string()])
-            .args(more)
+            .args(extra_args)
             .output()
             .await?;
-        let said = String::from_utf8_lossy(&load.stderr);
-        anyhow::ensure!(load.status.success(), "vivace load failed: {said}");
+        let stderr = String::from_utf8_lossy(&load.stderr);
+        anyhow::ensure!(load.status.success(), "vivace load failed: {stderr}");
         serde_json::from_slice(&load.stdout).context("the report of vivace load")
     }
 
     /// User and system time of each node so far.
     fn cpu_seconds(&self) -> anyhow::Result<Vec<f64>> {
         let nodes = self.nodes.iter().flatten();
-        let pids = nodes.map(|node| node.process.id().context("a node has gone"));
+        let pids = nodes.map(|node| node.process.id().context("a node has exited"));
         pids.map(|pid| Ok(cpu_seconds(pid?)?.iter().sum())).collect()
     }
 
@@ -283,11 +283,11 @@ impl Cluster {
             let metrics = format!("{}/metrics", node.http_url());
             loop {
                 let text = reqwest::get(&metrics).await?.text().await?;
-                let is_gone = |line| text.lines().any(|other| other == line);
-                if is_gone("vivace_live_spans 0") && is_gone("vivace_spooled_blocks 0") {
+                let has_line = |line| text.lines().any(|other| other == line);
+                if has_line("vivace_live_spans 0") && has_line("vivace_spooled_blocks 0") {
                     break;
                 }
-                anyhow::ensure!(Instant::now() < deadline, "live spans did not become blocks");
+                anyhow::ensure!(Instant::now() < deadline, "live spans were not flushed in time");
                 tokio::time::sleep(Duration::from_millis(200)).await;
             }
         }
@@ -295,34 +295,34 @@ impl Cluster {
     }
 
     /// The longest time to an acknowledgement for writes to node `at` during `upset`, in milliseconds.
-    async fn longest_gap(&mut self, at: usize, upset: Upset) -> anyhow::Result<f64> {
+    async fn longest_gap(&mut self, at: usize, disruption: Disruption) -> anyhow::Result<f64> {
         let duration = format!("{}s", STEADY_FOR.as_secs());
-        // Requests of few spans, so that there are enough of them to see a short gap.
-        let words = ["--rate", STEADY_RATE, "--duration", &duration];
-        let victim = match upset {
-            Upset::Kill(number) => self.nodes[number].take(),
-            Upset::Empty(_) => None,
+        // Small requests are frequent enough to reveal a short gap.
+        let args = ["--rate", STEADY_RATE, "--duration", &duration];
+        let victim = match disruption {
+            Disruption::Kill(number) => self.nodes[number].take(),
+            Disruption::Drain(_) => None,
         };
-        let happens = async {
+        let disrupt = async {
             tokio::time::sleep(STEADY_FOR / 4).await;
             if let Some(mut victim) = victim {
                 victim.process.kill().await?;
             }
-            if let Upset::Empty(number) = upset {
+            if let Disruption::Drain(number) = disruption {
                 let (leader, status) = self.leader().await?;
                 let members = status["view"]["members"].as_array().context("no members")?;
                 let name = format!("node-{number}");
                 let member = members.iter().find(|member| member["pod"] == name.as_str());
-                let member = &member.context("the node is no member")?["raftId"];
+                let member = &member.context("the node is not a member")?["raftId"];
                 let drain = json!({"command": "drain", "member": member, "mode": "remove"});
                 let (client, url) = self.client(leader);
-                let told = client.post(format!("{url}/command")).json(&drain).send().await?;
-                told.error_for_status()?;
+                let response = client.post(format!("{url}/command")).json(&drain).send().await?;
+                response.error_for_status()?;
             }
             anyhow::Ok(())
         };
-        let (report, happened) = tokio::join!(self.load(at, &words), happens);
-        happened?;
+        let (report, disrupted) = tokio::join!(self.load(at, &args), disrupt);
+        disrupted?;
         Ok(number(&report?, "ack_max_ms"))
     }
 }

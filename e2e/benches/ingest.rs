@@ -1,13 +1,16 @@
-//! One node's ingest cost from socket to bucket: `cargo bench -p vivace-e2e --bench ingest`.
+//! Benchmark of one node's ingest cost from socket to bucket: `cargo bench -p vivace-e2e --bench ingest`.
 //!
-//! A node with its defaults, except that live spans become a block soon after the load ends, so that the whole way is
-//! paid for; `vivace load` sends 2 million spans over gRPC as fast as they are acknowledged, each after its fdatasync.
-//! `VIVACE_BENCH_SPANS` sends fewer, `VIVACE_BENCH_ROUNDS` repeats on a fresh node, `VIVACE_BIN` names the binary (else
-//! the youngest build, which should be a release one). `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with metrics
-//! from spans and reports their cost; `VIVACE_BENCH_ACCESS=1` does the same with a token that each request has to show,
-//! and once more while others show 100 wrong ones a second. Sender and node share the machine. CPU is the node's own,
-//! user and system, from the kernel's accounts; every goal is of a machine of two cores. Nothing fails here: it is a
-//! measurement.
+//! The node has default settings, except that it flushes soon after the load ends, so that writing blocks is included.
+//! `vivace load` sends 2 million spans over gRPC as fast as the node acknowledges them, which it does after fdatasync.
+//! Sender and node share the machine. CPU time is the node's user plus system time. The goals are for two cores; no
+//! result is asserted.
+//!
+//! - `VIVACE_BENCH_SPANS` sets the number of spans.
+//! - `VIVACE_BENCH_ROUNDS` repeats the run, each time on a fresh node.
+//! - `VIVACE_BIN` names the binary (default: the newest build, which should be a release build).
+//! - `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with span metrics and reports their cost.
+//! - `VIVACE_BENCH_ACCESS=1` repeats each round with token authentication, and again while other clients send 100
+//!   invalid tokens a second.
 //!
 //! Machine speed varies, so each round is followed by a baseline: decoding the same requests with prost. The goal of 5
 //! CPU-seconds was set where the baseline took 1.1.
@@ -21,8 +24,8 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message as _;
 use serde_json::json;
 use tokio::task::JoinSet;
-use vivace_e2e::accounts::cpu_seconds;
 use vivace_e2e::client::http_client;
+use vivace_e2e::cpu_time::cpu_seconds;
 use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 
 /// Longest wait for the last block.
@@ -32,11 +35,11 @@ const SETTLE_MAX: Duration = Duration::from_secs(120);
 const TOKEN: &str = "vvt_benchmark0benchmark0benchmark0benchmark0abc";
 const TOKEN_SHA256: &str = "c5fd96025b2dd20f5f6bf47917523bc4da6dfde317bce9f0843eec8a0c2656e4";
 
-/// Clients with wrong tokens, and the time between two requests of each: 100 requests a second in all.
-const STRANGERS: usize = 10;
-const STRANGER_EVERY: Duration = Duration::from_millis(100);
+/// Clients with invalid tokens, and the request interval of each: 100 requests a second in total.
+const UNAUTHORIZED_CLIENTS: usize = 10;
+const UNAUTHORIZED_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Spans that prost decodes: more than the caches hold.
+/// Spans decoded for the prost baseline: more than the CPU caches hold.
 const PROST_SPANS: usize = 200_000;
 
 fn main() -> anyhow::Result<()> {
@@ -61,11 +64,12 @@ fn main() -> anyhow::Result<()> {
             let with = runtime.block_on(measure(spans, round, settings.clone(), Some(TOKEN), 0))?;
             with.print();
             measured.compare("tokens", &with, "<= 1.02");
-            let beside = runtime.block_on(measure(spans, round, settings, Some(TOKEN), STRANGERS))?;
-            beside.print();
+            let with_invalid_tokens =
+                runtime.block_on(measure(spans, round, settings, Some(TOKEN), UNAUTHORIZED_CLIENTS))?;
+            with_invalid_tokens.print();
             println!(
-                "100 wrong tokens a second beside it: {:.3} times as many spans/s   >= 0.95",
-                beside.spans_per_second / with.spans_per_second
+                "with 100 invalid tokens a second: {:.3} times as many spans/s   >= 0.95",
+                with_invalid_tokens.spans_per_second / with.spans_per_second
             );
         }
     }
@@ -79,7 +83,7 @@ fn from_env(name: &str, default: u64) -> anyhow::Result<u64> {
     }
 }
 
-struct Measured {
+struct Measurement {
     spans: f64,
     spans_per_second: f64,
     ack_ms: [f64; 3],
@@ -88,11 +92,11 @@ struct Measured {
     bucket_bytes: f64,
     otlp_bytes: f64,
     generator_nanos: f64,
-    /// Decoding a million of these spans with prost.
+    /// Seconds that prost takes to decode a million of these spans.
     prost_seconds: f64,
 }
 
-impl Measured {
+impl Measurement {
     fn cpu_per_million(&self) -> f64 {
         self.cpu_seconds.iter().sum::<f64>() / (self.spans / 1e6)
     }
@@ -152,19 +156,19 @@ impl Measured {
     }
 }
 
-/// `more` is added to the node's settings; `strangers` clients send wrong tokens during the load.
+/// `extra_settings` is added to the node's settings; `unauthorized_clients` send invalid tokens during the load.
 async fn measure(
     spans: u64,
     round: u64,
-    more: serde_json::Value,
+    extra_settings: serde_json::Value,
     token: Option<&str>,
-    strangers: usize,
-) -> anyhow::Result<Measured> {
+    unauthorized_clients: usize,
+) -> anyhow::Result<Measurement> {
     let bin = vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?;
     println!("round {round}: {}", bin.display());
     let scratch = Scratch::new("bench-ingest")?;
     let mut settings = json!({"flush": {"tail_age": "5s"}, "compaction": {"enabled": false}});
-    for (section, value) in more.as_object().into_iter().flatten() {
+    for (section, value) in extra_settings.as_object().into_iter().flatten() {
         settings[section] = value.clone();
     }
     let options = NodeOptions {
@@ -183,10 +187,10 @@ async fn measure(
         load.arg("--token-file").arg(file);
     }
     let mut refused = JoinSet::new();
-    for stranger in 0..strangers {
-        refused.spawn(show_wrong_tokens(
+    for client_index in 0..unauthorized_clients {
+        refused.spawn(send_invalid_tokens(
             format!("{}/v1/traces", node.otlp_http_url()),
-            stranger,
+            client_index,
         ));
     }
     let load = load.output().await?;
@@ -207,11 +211,11 @@ async fn measure(
     let metrics = token.iter().fold(metrics, |metrics, token| metrics.bearer_auth(token));
     let settled = async {
         loop {
-            let asked = metrics.try_clone().context("a request without a body")?;
-            let text = asked.send().await?.text().await?;
+            let request = metrics.try_clone().context("the request cannot be cloned")?;
+            let text = request.send().await?.text().await?;
             if ["vivace_live_spans 0", "vivace_spooled_blocks 0"]
                 .iter()
-                .all(|gone| text.lines().any(|line| line == *gone))
+                .all(|wanted| text.lines().any(|line| line == *wanted))
             {
                 return anyhow::Ok(());
             }
@@ -220,15 +224,15 @@ async fn measure(
     };
     tokio::time::timeout(SETTLE_MAX, settled)
         .await
-        .context("live spans did not become blocks")??;
-    let pid = node.process.id().context("the node has gone")?;
-    let mut measured = Measured {
+        .context("live spans were not flushed in time")??;
+    let pid = node.process.id().context("the node has exited")?;
+    let mut measured = Measurement {
         spans: number("spans_acknowledged"),
         spans_per_second: number("spans_per_second"),
         ack_ms: [number("ack_p50_ms"), number("ack_p99_ms"), number("ack_max_ms")],
         cpu_seconds: cpu_seconds(pid)?,
         peak_rss_bytes: peak_rss_bytes(pid)?,
-        bucket_bytes: bytes_below(&options.data_dir.join("objects"))?,
+        bucket_bytes: dir_size(&options.data_dir.join("objects"))?,
         otlp_bytes: number("bytes"),
         generator_nanos: number("generator_ns_per_span"),
         prost_seconds: f64::NAN,
@@ -238,18 +242,22 @@ async fn measure(
     Ok(measured)
 }
 
-/// Sends requests without spans, each with another token that no grant knows. Ends only with an error.
-async fn show_wrong_tokens(url: String, stranger: usize) -> anyhow::Result<()> {
+/// Sends empty requests, each with a different unknown token. Returns only on an error.
+async fn send_invalid_tokens(url: String, client_index: usize) -> anyhow::Result<()> {
     let client = http_client()?;
-    let mut ticks = tokio::time::interval(STRANGER_EVERY);
+    let mut ticks = tokio::time::interval(UNAUTHORIZED_INTERVAL);
     for number in 0_u64.. {
         ticks.tick().await;
         let post = client.post(&url).header("content-type", "application/x-protobuf");
-        let answer = post
-            .bearer_auth(format!("vvt_{stranger:03}{number:040}"))
+        let response = post
+            .bearer_auth(format!("vvt_{client_index:03}{number:040}"))
             .send()
             .await?;
-        anyhow::ensure!(answer.status() == 401, "a wrong token was answered {}", answer.status());
+        anyhow::ensure!(
+            response.status() == 401,
+            "an invalid token got status {}",
+            response.status()
+        );
     }
     Ok(())
 }
@@ -257,16 +265,16 @@ async fn show_wrong_tokens(url: String, stranger: usize) -> anyhow::Result<()> {
 /// Seconds that prost takes to decode and drop a million spans of `vivace load`; the best of several runs.
 async fn prost_seconds(bin: &std::path::Path) -> anyhow::Result<f64> {
     let requests = Arc::new(Mutex::new(Vec::new()));
-    let taken = Arc::clone(&requests);
-    let take = move |body: Bytes| {
-        taken.lock().unwrap_or_else(PoisonError::into_inner).push(body);
+    let received = Arc::clone(&requests);
+    let record = move |body: Bytes| {
+        received.lock().unwrap_or_else(PoisonError::into_inner).push(body);
         std::future::ready(())
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let endpoint = listener.local_addr()?.to_string();
     let limit = axum::extract::DefaultBodyLimit::disable();
     let router = axum::Router::new()
-        .route("/v1/traces", axum::routing::post(take))
+        .route("/v1/traces", axum::routing::post(record))
         .layer(limit);
     let sink = tokio::spawn(axum::serve(listener, router).into_future());
     let spans = PROST_SPANS.to_string();
@@ -301,12 +309,12 @@ fn peak_rss_bytes(pid: u32) -> anyhow::Result<f64> {
     Ok(kib.trim().parse::<f64>()? * 1024.0)
 }
 
-fn bytes_below(dir: &std::path::Path) -> anyhow::Result<f64> {
+fn dir_size(dir: &std::path::Path) -> anyhow::Result<f64> {
     let mut bytes = 0.0;
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         bytes += match entry.metadata()? {
-            meta if meta.is_dir() => bytes_below(&entry.path())?,
+            meta if meta.is_dir() => dir_size(&entry.path())?,
             meta => meta.len() as f64,
         };
     }

@@ -1,9 +1,10 @@
-//! Load times of the web UI: `cargo bench -p vivace-e2e --bench page`.
+//! Benchmark of the web UI's load times: `cargo bench -p vivace-e2e --bench page`.
 //!
-//! A node with the [`shop`] and one trace of [`SPANS`] spans, and Chromium without a window or a GPU on the same cores. For each
-//! screen: first paint, the moment when everything is drawn, requests to the API, elements, and the heap without garbage;
-//! medians of [`TURNS`] loads, of which the first, with an empty cache, is not counted. Then [`FRAMES`] frames of scrolling through the long trace. Nothing fails here:
-//! it is a measurement. `VIVACE_BIN` names the binary, else the youngest build.
+//! A node holds the [`shop`] and one trace of [`SPANS`] spans. A headless Chromium without a GPU runs on the same
+//! cores. For each screen the benchmark reports first paint, time until fully drawn, API requests, DOM elements, and
+//! heap size after garbage collection. Values are medians of [`LOADS`] page loads, after one uncounted load with an
+//! empty cache. It then measures [`FRAMES`] frames of scrolling through the long trace. No result is asserted.
+//! `VIVACE_BIN` names the binary (default: the newest build).
 
 use std::time::{Duration, SystemTime};
 
@@ -17,10 +18,10 @@ use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 use vivace_e2e::shop::{of_service, shop, trace_id};
 
 const SPANS: u32 = 50_000;
-const TURNS: usize = 8;
+const LOADS: usize = 8;
 const FRAMES: u32 = 200;
-const LONG: [u8; 16] = [7; 16];
-/// Spans of one request.
+const LONG_TRACE_ID: [u8; 16] = [7; 16];
+/// Spans per request.
 const BATCH: u32 = 5_000;
 
 /// A screen, the condition that shows it fully drawn, and its budget in milliseconds.
@@ -85,7 +86,7 @@ async fn run() -> anyhow::Result<()> {
         let address = address
             .replace("SHORT", &hex(&trace_id(2)))
             .replace("SLOW", &hex(&trace_id(19)))
-            .replace("LONG", &hex(&LONG));
+            .replace("LONG", &hex(&LONG_TRACE_ID));
         let url = format!("{}/{address}", node.http_url());
         let measured = measure(&scratch, &url, drawn)
             .await
@@ -93,15 +94,15 @@ async fn run() -> anyhow::Result<()> {
         let [paint, drawn, requests, elements, heap] = measured;
         println!("{name:22}{paint:>8.0}{drawn:>8.0}{budget:>8}{requests:>10}{elements:>10}{heap:>8.1}");
     }
-    scroll(&scratch, &format!("{}/?trace={}", node.http_url(), hex(&LONG))).await?;
+    scroll(&scratch, &format!("{}/?trace={}", node.http_url(), hex(&LONG_TRACE_ID))).await?;
     node.stop().await
 }
 
-/// Spans in groups of ten below the root.
+/// One batch of the long trace, starting at span `first`. The spans form groups of ten below the root.
 fn long_trace(now_ns: u64, first: u32) -> ExportTraceServiceRequest {
     let id = |number: u32| u64::from(number + 1).to_be_bytes().to_vec();
     let spans = (first..first + BATCH).map(|number| Span {
-        trace_id: LONG.to_vec(),
+        trace_id: LONG_TRACE_ID.to_vec(),
         span_id: id(number),
         parent_span_id: match number {
             0 => Vec::new(),
@@ -123,18 +124,18 @@ fn long_trace(now_ns: u64, first: u32) -> ExportTraceServiceRequest {
     }
 }
 
-/// First paint and all drawn in milliseconds, requests to the API, elements, megabytes of heap.
+/// Returns first paint (ms), time until fully drawn (ms), API requests, DOM elements and heap size (MB).
 async fn measure(scratch: &Scratch, url: &str, drawn: &str) -> anyhow::Result<[f64; 5]> {
     let browser = Browser::start(scratch.path(), Options::default()).await?;
     let watch = format!(
-        "const look = () => {{ if (document.body && ({drawn})) requestAnimationFrame(() => (window.drawn = performance.now())); \
-         else requestAnimationFrame(look) }}; look()"
+        "const poll = () => {{ if (document.body && ({drawn})) requestAnimationFrame(() => (window.drawn = performance.now())); \
+         else requestAnimationFrame(poll) }}; poll()"
     );
     browser
         .devtools("Page.addScriptToEvaluateOnNewDocument", &json!({"source": watch}))
         .await?;
-    let mut turns = Vec::new();
-    for _ in 0..=TURNS {
+    let mut samples = Vec::new();
+    for _ in 0..=LOADS {
         browser.open(url).await?;
         browser.until("window.drawn").await?;
         browser.devtools("HeapProfiler.collectGarbage", &json!({})).await?;
@@ -143,18 +144,18 @@ async fn measure(scratch: &Scratch, url: &str, drawn: &str) -> anyhow::Result<[f
                     return [paint?.startTime ?? 0, window.drawn, requests.length, document.querySelectorAll('*').length, \
                     performance.memory.usedJSHeapSize / 1e6]";
         let read = browser.run(read, &[]).await?;
-        turns.push(
+        samples.push(
             read.as_array()
-                .context("no numbers")?
+                .context("the script returned no array")?
                 .iter()
                 .map(|one| one.as_f64().unwrap_or(0.0))
                 .collect::<Vec<_>>(),
         );
     }
     browser.end().await?;
-    turns.remove(0);
+    samples.remove(0);
     Ok(std::array::from_fn(|column| {
-        let mut values: Vec<f64> = turns.iter().map(|turn| turn[column]).collect();
+        let mut values: Vec<f64> = samples.iter().map(|sample| sample[column]).collect();
         values.sort_by(f64::total_cmp);
         values[values.len() / 2]
     }))

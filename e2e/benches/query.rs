@@ -1,14 +1,15 @@
-//! Query latency over HTTP: `cargo bench -p vivace-e2e --bench query`.
+//! Benchmark of query latency over HTTP: `cargo bench -p vivace-e2e --bench query`.
 //!
-//! A node takes in 2 million spans (`VIVACE_BENCH_SPANS`) and turns them into blocks; each question is asked again and again
-//! by one client, first of the blocks as they were cut, then of what they were merged into. The tables show:
-//! - the first answer of a node that was just started on that data, and how many reads of the object store it took;
+//! A node ingests 2 million spans (`VIVACE_BENCH_SPANS`) and flushes them to blocks. One client repeats each query,
+//! first before and then after compaction. The tables show:
+//! - cold: the latency of the first query after a restart, and its number of object store reads;
 //! - warm: median and 95th percentile over [`ROUNDS`], beside the goal for the median on two cores;
-//! - the response's statistics: spans inspected, spans per second at the median, and bytes read or found in memory;
+//! - the response's statistics: spans inspected per second at the median, and bytes read or found in memory;
 //! - the response's length.
 //!
-//! Questions about live spans go to a second node that has made no block yet. `VIVACE_BIN` names the binary, else the
-//! youngest build. `VIVACE_BENCH_QUESTION=p99` asks those alone whose names hold that word. On one core: `taskset -c 0 cargo bench …`. Nothing fails here but a wrong answer: it is a measurement.
+//! Queries of live spans run on a second node that has not flushed yet. `VIVACE_BIN` names the binary (default: the
+//! newest build). `VIVACE_BENCH_QUESTION=p99` runs only the queries whose names contain that text. For one core, use
+//! `taskset -c 0 cargo bench …`. No latency is asserted; only a wrong response fails the run.
 
 #[path = "query/rollout.rs"]
 mod rollout;
@@ -21,18 +22,18 @@ use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 
 /// Longest wait for the last block.
 const SETTLE_MAX: Duration = Duration::from_secs(180);
-/// How often each question is asked once everything is warm.
+/// Measured runs of each query, with warm caches.
 const ROUNDS: usize = 30;
 
 /// `VIVACE_BENCH_ROUNDS` overrides [`ROUNDS`], which leaves time to observe the node.
 fn rounds() -> usize {
-    let said = std::env::var("VIVACE_BENCH_ROUNDS").ok();
-    said.and_then(|text| text.parse().ok()).unwrap_or(ROUNDS)
+    let value = std::env::var("VIVACE_BENCH_ROUNDS").ok();
+    value.and_then(|text| text.parse().ok()).unwrap_or(ROUNDS)
 }
 
-/// Whether this question is asked: all are, unless `VIVACE_BENCH_QUESTION` holds a part of some names.
-fn is_asked(question: &Question) -> bool {
-    std::env::var("VIVACE_BENCH_QUESTION").is_ok_and(|wanted| question.name.contains(&wanted))
+/// Whether the query's name contains `VIVACE_BENCH_QUESTION`; true if that is unset.
+fn is_selected(case: &Case) -> bool {
+    std::env::var("VIVACE_BENCH_QUESTION").is_ok_and(|wanted| case.name.contains(&wanted))
         || std::env::var_os("VIVACE_BENCH_QUESTION").is_none()
 }
 /// Unmeasured runs of each query before the measured ones.
@@ -40,8 +41,8 @@ const WARM_UP: usize = 3;
 /// An attribute with a value per request, in the generated data.
 const NEEDLE: &str = "span.app.request.id";
 
-/// One question, how it may be answered, and the median we want.
-struct Question {
+/// One benchmarked query and the goal for its median latency.
+struct Case {
     name: &'static str,
     path: String,
     goal_ms: Option<f64>,
@@ -63,22 +64,22 @@ async fn run(spans: u64) -> anyhow::Result<()> {
         Ok(_) => {}
         Err(_) => rollout::run(&scratch).await?,
     }
-    let node = start(&scratch, "blocks", as_cut()).await?;
+    let node = start(&scratch, "blocks", without_compaction()).await?;
     load(&node, spans).await?;
-    until(&node, "nothing is live", |is| {
-        is("vivace_live_spans") == 0.0 && is("vivace_spooled_blocks") == 0.0
+    until(&node, "all spans are flushed", |metric| {
+        metric("vivace_live_spans") == 0.0 && metric("vivace_spooled_blocks") == 0.0
     })
     .await?;
-    let node = ask_of_blocks(&scratch, node, spans).await?;
+    let node = bench_blocks(&scratch, node, spans).await?;
     node.stop().await?;
 
     let node = start(&scratch, "blocks", json!({})).await?;
     // Outstanding blocks are counted before the first merge is chosen.
-    until(&node, "blocks are merged", |is| {
-        is("vivace_compaction_outstanding_blocks") == 0.0 && is("vivace_compaction_merges_total") > 0.0
+    until(&node, "blocks are merged", |metric| {
+        metric("vivace_compaction_outstanding_blocks") == 0.0 && metric("vivace_compaction_merges_total") > 0.0
     })
     .await?;
-    let node = ask_of_blocks(&scratch, node, spans).await?;
+    let node = bench_blocks(&scratch, node, spans).await?;
     node.stop().await?;
     let cpus = cpus();
 
@@ -93,14 +94,14 @@ async fn run(spans: u64) -> anyhow::Result<()> {
     let client = reqwest::Client::new();
     println!("\n{live_spans} live spans, {cpus} cores");
     header();
-    for question in about_live()? {
-        ask(&client, &live, &question, None).await?;
+    for case in live_cases()? {
+        measure_warm(&client, &live, &case, None).await?;
     }
     live.stop().await
 }
 
 /// Compaction is off, because a concurrent merge would distort the query times.
-fn as_cut() -> Value {
+fn without_compaction() -> Value {
     json!({"flush": {"tail_age": "3s"}, "compaction": {"enabled": false}})
 }
 
@@ -108,17 +109,17 @@ fn cpus() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Prints the table for this node's blocks. Returns a node that was restarted on the same data.
-async fn ask_of_blocks(scratch: &Scratch, mut node: Node, spans: u64) -> anyhow::Result<Node> {
+/// Benchmarks queries of this node's blocks and prints the table. Returns the node, restarted on the same data.
+async fn bench_blocks(scratch: &Scratch, mut node: Node, spans: u64) -> anyhow::Result<Node> {
     let client = reqwest::Client::new();
     let count = counter(&client, &node, "vivace_blocks").await?.unwrap_or_default();
     println!("\n{spans} spans in {count:.0} blocks, {} cores", cpus());
     header();
-    for question in about_blocks(&client, &node).await?.into_iter().filter(is_asked) {
+    for case in block_cases(&client, &node).await?.into_iter().filter(is_selected) {
         node.stop().await?;
-        node = start(scratch, "blocks", as_cut()).await?;
-        let cold = first(&client, &node, &question).await?;
-        ask(&client, &node, &question, Some(cold)).await?;
+        node = start(scratch, "blocks", without_compaction()).await?;
+        let cold = measure_cold(&client, &node, &case).await?;
+        measure_warm(&client, &node, &case, Some(cold)).await?;
     }
     Ok(node)
 }
@@ -160,10 +161,10 @@ async fn until(node: &Node, what: &str, holds: impl Fn(&dyn Fn(&str) -> f64) -> 
     };
     tokio::time::timeout(SETTLE_MAX, settled)
         .await
-        .with_context(|| format!("the node never said that {what}"))?
+        .with_context(|| format!("timed out waiting until {what}"))?
 }
 
-/// A number of the node's own metrics.
+/// The value of one of the node's metrics.
 async fn counter(client: &reqwest::Client, node: &Node, name: &str) -> anyhow::Result<Option<f64>> {
     let text = client
         .get(format!("{}/metrics", node.http_url()))
@@ -179,7 +180,7 @@ fn number(metrics: &str, name: &str) -> Option<f64> {
     metrics.lines().find_map(value)
 }
 
-async fn about_blocks(client: &reqwest::Client, node: &Node) -> anyhow::Result<Vec<Question>> {
+async fn block_cases(client: &reqwest::Client, node: &Node) -> anyhow::Result<Vec<Case>> {
     let found: Value = get_json(client, node, &search("{status = error}")?).await?;
     let trace = found
         .pointer("/traces/0/traceID")
@@ -190,72 +191,72 @@ async fn about_blocks(client: &reqwest::Client, node: &Node) -> anyhow::Result<V
         .pointer("/tagValues/0/value")
         .and_then(Value::as_str)
         .context("no value to look for")?;
-    let question = |name, path, goal_ms| Question { name, path, goal_ms };
+    let case = |name, path, goal_ms| Case { name, path, goal_ms };
     Ok(vec![
-        question("trace by id", format!("/api/traces/{trace}"), Some(10.0)),
-        question("needle", search(&format!("{{{NEEDLE} = \"{needle}\"}}"))?, Some(16.0)),
-        question(
+        case("trace by id", format!("/api/traces/{trace}"), Some(10.0)),
+        case("needle", search(&format!("{{{NEEDLE} = \"{needle}\"}}"))?, Some(16.0)),
+        case(
             "value that is nowhere",
             search(&format!("{{{NEEDLE} = \"nowhere\"}}"))?,
             None,
         ),
-        question("key that is nowhere", search("{.nowhere = 1}")?, None),
-        question("regex on name", search("{name =~ \".*(GET|select).*\"}")?, Some(40.0)),
-        question(
+        case("key that is nowhere", search("{.nowhere = 1}")?, None),
+        case("regex on name", search("{name =~ \".*(GET|select).*\"}")?, Some(40.0)),
+        case(
             "service and duration",
             search("{resource.service.name = \"cart\" && duration > 100ms}")?,
             None,
         ),
-        question(
+        case(
             "structural descendant",
             search("{resource.service.name = \"cart\"} >> {status = error}")?,
             Some(24.0),
         ),
-        question("count() > 20", search("{} | count() > 20")?, None),
-        question(
+        case("count() > 20", search("{} | count() > 20")?, None),
+        case(
             "rate by service",
             metrics("{} | rate() by (resource.service.name)")?,
             Some(30.0),
         ),
-        question(
+        case(
             "p99 by service",
             metrics("{} | quantile_over_time(duration, .99) by (resource.service.name)")?,
             Some(30.0),
         ),
-        question(
+        case(
             "rate by service, 30 days",
             month("{} | rate() by (resource.service.name)")?,
             Some(10.0),
         ),
-        question(
+        case(
             "p99 by service, 30 days",
             month("{} | quantile_over_time(duration, .99) by (resource.service.name)")?,
             Some(20.0),
         ),
-        question(
+        case(
             "values of a high-cardinality tag",
             format!("/api/v2/search/tag/{NEEDLE}/values"),
             Some(50.0),
         ),
-        question(
+        case(
             "values of service.name",
             "/api/v2/search/tag/resource.service.name/values".to_owned(),
             None,
         ),
-        question("tag names", "/api/v2/search/tags".to_owned(), None),
+        case("tag names", "/api/v2/search/tags".to_owned(), None),
     ])
 }
 
-fn about_live() -> anyhow::Result<Vec<Question>> {
-    let question = |name, path, goal_ms| Question { name, path, goal_ms };
+fn live_cases() -> anyhow::Result<Vec<Case>> {
+    let case = |name, path, goal_ms| Case { name, path, goal_ms };
     Ok(vec![
-        question("search for errors", search("{status = error}")?, None),
-        question(
+        case("search for errors", search("{status = error}")?, None),
+        case(
             "rate by service",
             metrics("{} | rate() by (resource.service.name)")?,
             Some(10.0),
         ),
-        question(
+        case(
             "p99 by service",
             metrics("{} | quantile_over_time(duration, .99) by (resource.service.name)")?,
             Some(10.0),
@@ -267,7 +268,7 @@ fn search(query: &str) -> anyhow::Result<String> {
     with_query("/api/search", &[("q", query), ("limit", "20")])
 }
 
-/// Over the last hour in steps of a minute.
+/// The path of a metrics query over the last hour, in steps of a minute.
 fn metrics(query: &str) -> anyhow::Result<String> {
     let now = jiff::Timestamp::now().as_second();
     let (start, end) = ((now - 3600).to_string(), (now + 60).to_string());
@@ -286,13 +287,13 @@ fn with_query(path: &str, pairs: &[(&str, &str)]) -> anyhow::Result<String> {
 
 async fn get_json(client: &reqwest::Client, node: &Node, path: &str) -> anyhow::Result<Value> {
     let body = get(client, node, path).await?;
-    serde_json::from_slice(&body).context("the answer is not JSON")
+    serde_json::from_slice(&body).context("the response is not JSON")
 }
 
 async fn get(client: &reqwest::Client, node: &Node, path: &str) -> anyhow::Result<Vec<u8>> {
-    let answer = client.get(format!("{}{path}", node.http_url())).send().await?;
-    let status = answer.status();
-    let body = answer.bytes().await?;
+    let response = client.get(format!("{}{path}", node.http_url())).send().await?;
+    let status = response.status();
+    let body = response.bytes().await?;
     anyhow::ensure!(
         status.is_success(),
         "{path}: {status}: {}",
@@ -304,12 +305,12 @@ async fn get(client: &reqwest::Client, node: &Node, path: &str) -> anyhow::Resul
 fn header() {
     println!(
         "{:34} {:>8} {:>6} {:>8} {:>8} {:>8} {:>9} {:>9} {:>10}",
-        "", "cold ms", "reads", "p50 ms", "p95 ms", "goal ms", "Mspans/s", "MB looked", "bytes"
+        "", "cold ms", "reads", "p50 ms", "p95 ms", "goal ms", "Mspans/s", "MB read", "bytes"
     );
 }
 
-/// The first answer of a node.
-struct Cold {
+/// The cost of the first query after a restart.
+struct ColdRun {
     ms: f64,
     /// Reads of the object store.
     reads: f64,
@@ -317,54 +318,54 @@ struct Cold {
 
 const STORE_READS: &str = "vivace_store_reads_total";
 
-async fn first(client: &reqwest::Client, node: &Node, question: &Question) -> anyhow::Result<Cold> {
+async fn measure_cold(client: &reqwest::Client, node: &Node, case: &Case) -> anyhow::Result<ColdRun> {
     let before = counter(client, node, STORE_READS).await?.unwrap_or_default();
-    let (ms, _) = timed(client, node, question).await?;
+    let (ms, _) = timed(client, node, case).await?;
     let after = counter(client, node, STORE_READS).await?.unwrap_or_default();
-    Ok(Cold {
+    Ok(ColdRun {
         ms,
         reads: after - before,
     })
 }
 
-async fn timed(client: &reqwest::Client, node: &Node, question: &Question) -> anyhow::Result<(f64, Vec<u8>)> {
+async fn timed(client: &reqwest::Client, node: &Node, case: &Case) -> anyhow::Result<(f64, Vec<u8>)> {
     let begun = Instant::now();
-    let body = get(client, node, &question.path).await?;
+    let body = get(client, node, &case.path).await?;
     Ok((begun.elapsed().as_secs_f64() * 1e3, body))
 }
 
-async fn ask(client: &reqwest::Client, node: &Node, question: &Question, cold: Option<Cold>) -> anyhow::Result<()> {
+async fn measure_warm(client: &reqwest::Client, node: &Node, case: &Case, cold: Option<ColdRun>) -> anyhow::Result<()> {
     for _ in 0..WARM_UP {
-        timed(client, node, question).await?;
+        timed(client, node, case).await?;
     }
     let rounds = rounds();
     let (mut times, mut body) = (Vec::with_capacity(rounds), Vec::new());
     for _ in 0..rounds {
-        let (ms, answer) = timed(client, node, question).await?;
+        let (ms, latest) = timed(client, node, case).await?;
         times.push(ms);
-        body = answer;
+        body = latest;
     }
     times.sort_by(f64::total_cmp);
     let at = |part: usize| times.get(rounds * part / 100).copied().unwrap_or_default();
-    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let says = |name: &str| -> Option<f64> {
-        let said = answer.pointer(&format!("/metrics/{name}"))?;
-        said.as_f64().or_else(|| said.as_str()?.parse().ok())
+    let response: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let statistic = |name: &str| -> Option<f64> {
+        let field = response.pointer(&format!("/metrics/{name}"))?;
+        field.as_f64().or_else(|| field.as_str()?.parse().ok())
     };
-    let shown = |value: Option<f64>, digits: usize| match value {
+    let format_value = |value: Option<f64>, digits: usize| match value {
         Some(value) => format!("{value:.digits$}"),
         None => "-".to_owned(),
     };
     println!(
         "{:34} {:>8} {:>6} {:8.1} {:8.1} {:>8} {:>9} {:>9} {:>10}",
-        question.name,
-        shown(cold.as_ref().map(|cold| cold.ms), 1),
-        shown(cold.as_ref().map(|cold| cold.reads), 0),
+        case.name,
+        format_value(cold.as_ref().map(|cold| cold.ms), 1),
+        format_value(cold.as_ref().map(|cold| cold.reads), 0),
         at(50),
         at(95),
-        shown(question.goal_ms, 0),
-        shown(says("inspectedSpans").map(|spans| spans / at(50) / 1e3), 0),
-        shown(says("inspectedBytes").map(|bytes| bytes / 1e6), 1),
+        format_value(case.goal_ms, 0),
+        format_value(statistic("inspectedSpans").map(|spans| spans / at(50) / 1e3), 0),
+        format_value(statistic("inspectedBytes").map(|bytes| bytes / 1e6), 1),
         body.len(),
     );
     Ok(())

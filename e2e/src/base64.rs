@@ -1,4 +1,4 @@
-//! Base64 with the standard alphabet and padding: Content-MD5, shared keys, the ids in Tempo's JSON.
+//! Base64 with the standard alphabet and padding, for Content-MD5, Azure shared keys and the ids in Tempo's JSON.
 
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -16,16 +16,16 @@ pub(crate) fn decode(text: &str) -> anyhow::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn goes_there_and_back() {
-        for (plain, coded) in [
+    fn round_trip() {
+        for (plain, encoded) in [
             ("", ""),
             ("f", "Zg=="),
             ("fo", "Zm8="),
             ("foo", "Zm9v"),
             ("foob", "Zm9vYg=="),
         ] {
-            assert_eq!(super::encode(plain.as_bytes()), coded);
-            assert_eq!(super::decode(coded).unwrap(), plain.as_bytes());
+            assert_eq!(super::encode(plain.as_bytes()), encoded);
+            assert_eq!(super::decode(encoded).unwrap(), plain.as_bytes());
         }
         assert!(super::decode("a b").is_err());
     }

@@ -1,7 +1,7 @@
-//! A real browser: Debian's Chromium without a window, driven by WebDriver, which is JSON over HTTP.
+//! A WebDriver client for Debian's headless Chromium, for the tests of the web UI.
 //!
-//! Owns [`Browser`]. Conditions are waited for, never times. At its end the browser's own log must be clean: no error, no
-//! violation of the page's policy.
+//! [`Browser`] waits for conditions, never for fixed times. At the end of a test its console log must contain no error
+//! and no Content Security Policy violation.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,44 +11,37 @@ use anyhow::{Context as _, bail};
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
-use crate::process::{Process, START_WITHIN, free_addr};
+use crate::process::{Process, START_TIMEOUT, free_addr};
 use crate::skip::Unavailable;
 
 /// How long a page may take to reach an awaited state, on a busy machine.
-const WITHIN: Duration = Duration::from_secs(180);
-const LOOK_EVERY: Duration = Duration::from_millis(30);
-const MODULES_WITHIN: Duration = Duration::from_secs(15);
-/// Whether this is a page of ours whose zone still has its initial text.
-const UNSTARTED: &str = "return document.getElementById('zone')?.textContent === 'Local'";
+const TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
+const MODULES_TIMEOUT: Duration = Duration::from_secs(15);
+/// A script that detects a page of ours whose modules have not run: its time zone button still has the initial text.
+const IS_NOT_STARTED: &str = "return document.getElementById('zone')?.textContent === 'Local'";
 
-/// Keys that are no text, as WebDriver writes them.
+/// WebDriver's codes for special keys.
 pub mod key {
-    /// Ends or closes.
     pub const ESCAPE: &str = "\u{e00c}";
-    /// Chooses.
     pub const ENTER: &str = "\u{e007}";
-    /// To the next thing that can have the focus.
     pub const TAB: &str = "\u{e004}";
-    /// One row on.
     pub const DOWN: &str = "\u{e015}";
-    /// Folds.
     pub const LEFT: &str = "\u{e012}";
-    /// To the last row.
     pub const END: &str = "\u{e010}";
-    /// To the first row.
     pub const HOME: &str = "\u{e011}";
 }
 
 /// Options of the emulated device.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
-    /// The system is dark.
+    /// Emulates `prefers-color-scheme: dark`.
     pub dark: bool,
-    /// Pixels; 1440 by 900 by default.
+    /// Width and height in pixels; 1440 by 900 by default.
     pub size: Option<(u32, u32)>,
 }
 
-/// A browser. Dropping it kills it.
+/// A browser session; the driver is killed on drop.
 #[derive(Debug)]
 pub struct Browser {
     _driver: Process,
@@ -56,7 +49,7 @@ pub struct Browser {
     session: String,
 }
 
-/// Whether there is a browser on this machine; none is not an error.
+/// Checks that Chromium and its driver are installed.
 pub fn installed() -> Result<(), Unavailable> {
     for program in ["chromium", "chromedriver"] {
         let found = Command::new(program).arg("--version").output();
@@ -73,9 +66,9 @@ impl Browser {
         command.arg(format!("--port={}", address.port()));
         let mut driver = Process::start("chromedriver", command, log_dir).await?;
         driver
-            .answering(&format!("http://{address}/status"), START_WITHIN)
+            .wait_for_http(&format!("http://{address}/status"), START_TIMEOUT)
             .await?;
-        let client = Client::builder().timeout(WITHIN).build()?;
+        let client = Client::builder().timeout(TIMEOUT).build()?;
         let (width, height) = options.size.unwrap_or((1440, 900));
         let arguments = [
             "--headless=new".to_owned(),
@@ -86,19 +79,19 @@ impl Browser {
             "--disable-background-networking".to_owned(),
             format!("--window-size={width},{height}"),
         ];
-        let wanted = json!({"capabilities": {"alwaysMatch": {
+        let expected = json!({"capabilities": {"alwaysMatch": {
             "browserName": "chrome",
             "goog:chromeOptions": {"args": arguments},
             "goog:loggingPrefs": {"browser": "ALL"},
         }}});
-        let made = call(
+        let session_info = call(
             &client,
             Method::POST,
             &format!("http://{address}/session"),
-            Some(&wanted),
+            Some(&expected),
         )
         .await?;
-        let id = made["sessionId"].as_str().context("no session")?;
+        let id = session_info["sessionId"].as_str().context("no session")?;
         let browser = Self {
             session: format!("http://{address}/session/{id}"),
             _driver: driver,
@@ -117,40 +110,41 @@ impl Browser {
         call(&self.client, Method::POST, &url, Some(body)).await
     }
 
-    /// A command of Chromium's own protocol.
+    /// Sends a command of the Chrome DevTools Protocol.
     pub async fn devtools(&self, command: &str, parameters: &Value) -> anyhow::Result<Value> {
         self.post("/goog/cdp/execute", &json!({"cmd": command, "params": parameters}))
             .await
     }
 
-    /// Opens an address and waits until it is loaded. Right after its start on a busy machine Chromium sometimes runs none of
-    /// a page's modules; then the page is loaded again, once. A file that did not arrive is among the complaints at the end.
+    /// Opens a URL and waits until the page has loaded. A newly started Chromium on a busy machine sometimes runs none
+    /// of a page's modules; the page is then reloaded once. A file that failed to load still appears in the console
+    /// errors at the end.
     pub async fn open(&self, url: &str) -> anyhow::Result<()> {
         self.post("/url", &json!({"url": url})).await?;
         let begun = Instant::now();
-        while self.run(UNSTARTED, &[]).await? == json!(true) {
-            if begun.elapsed() > MODULES_WITHIN {
-                eprintln!("no module of {url} runs; it is loaded again");
+        while self.run(IS_NOT_STARTED, &[]).await? == json!(true) {
+            if begun.elapsed() > MODULES_TIMEOUT {
+                eprintln!("no module of {url} has run; reloading the page");
                 return self.post("/refresh", &json!({})).await.map(drop);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Opens an empty tab and goes on in it. The former tab stays open.
+    /// Opens an empty tab and switches to it. The previous tab stays open.
     pub async fn new_tab(&self) -> anyhow::Result<()> {
         let tab = self.post("/window/new", &json!({"type": "tab"})).await?;
         self.post("/window", &json!({"handle": tab["handle"]})).await.map(drop)
     }
 
-    /// Runs the body of a function in the page; `arguments` are its arguments.
+    /// Runs `script` in the page as the body of a function with these `arguments`.
     pub async fn run(&self, script: &str, arguments: &[Value]) -> anyhow::Result<Value> {
         self.post("/execute/sync", &json!({"script": script, "args": arguments}))
             .await
     }
 
-    /// Waits until an expression is true, and gives its value.
+    /// Waits until a JavaScript expression is truthy, and returns its value.
     pub async fn until(&self, expression: &str) -> anyhow::Result<Value> {
         let script = format!("return ({expression})");
         let begun = Instant::now();
@@ -159,29 +153,29 @@ impl Browser {
             if !matches!(value, Value::Null | Value::Bool(false)) && value != json!("") && value != json!(0) {
                 return Ok(value);
             }
-            if begun.elapsed() > WITHIN {
-                let seen = self
+            if begun.elapsed() > TIMEOUT {
+                let page_text = self
                     .run("return location.href + '\\n' + document.body.innerText", &[])
                     .await?;
-                let complaints = self.complaints().await?;
+                let console_errors = self.console_errors().await?;
                 bail!(
-                    "never: {expression}\n{}\n{complaints:#?}",
-                    seen.as_str().unwrap_or_default()
+                    "timed out waiting for {expression}\n{}\n{console_errors:#?}",
+                    page_text.as_str().unwrap_or_default()
                 );
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until the text is seen on the page.
+    /// Waits until the text is visible on the page.
     pub async fn text(&self, text: &str) -> anyhow::Result<()> {
-        let wanted = serde_json::to_string(text)?;
-        self.until(&format!("document.body.innerText.includes({wanted})"))
+        let expected = serde_json::to_string(text)?;
+        self.until(&format!("document.body.innerText.includes({expected})"))
             .await?;
         Ok(())
     }
 
-    /// Presses keys one after the other, wherever the focus is.
+    /// Types the keys into the focused element.
     pub async fn keys(&self, text: &str) -> anyhow::Result<()> {
         let strokes = text.chars().flat_map(|key| {
             let key = key.to_string();
@@ -199,14 +193,14 @@ impl Browser {
         .map(drop)
     }
 
-    /// Clicks the first element of this selector, once it is there.
+    /// Waits for the first element that matches the selector, and clicks it.
     pub async fn click(&self, selector: &str) -> anyhow::Result<()> {
-        let place = self.place(selector).await?;
-        self.drag(place, place).await
+        let centre = self.centre_of(selector).await?;
+        self.drag(centre, centre).await
     }
 
-    /// The middle of the first element of this selector, once it has a size.
-    pub async fn place(&self, selector: &str) -> anyhow::Result<(f64, f64)> {
+    /// Waits until the first element that matches the selector has a size, and returns its centre.
+    pub async fn centre_of(&self, selector: &str) -> anyhow::Result<(f64, f64)> {
         let selector = serde_json::to_string(selector)?;
         let found = self
             .until(&format!(
@@ -218,18 +212,17 @@ impl Browser {
         Ok((found[0].as_f64().unwrap_or(0.0), found[1].as_f64().unwrap_or(0.0)))
     }
 
-    /// Presses the button of the pointer in one place and lets it go in another.
+    /// Presses the mouse button at `from` and releases it at `to`.
     pub async fn drag(&self, from: (f64, f64), to: (f64, f64)) -> anyhow::Result<()> {
-        let go = |(x, y): (f64, f64), ms: u32| json!({"type": "pointerMove", "duration": ms, "x": x.round(), "y": y.round()});
-        let moves =
-            json!([go(from, 0), {"type": "pointerDown", "button": 0}, go(to, 50), {"type": "pointerUp", "button": 0}]);
+        let move_to = |(x, y): (f64, f64), ms: u32| json!({"type": "pointerMove", "duration": ms, "x": x.round(), "y": y.round()});
+        let moves = json!([move_to(from, 0), {"type": "pointerDown", "button": 0}, move_to(to, 50), {"type": "pointerUp", "button": 0}]);
         let pointer =
             json!({"type": "pointer", "id": "mouse", "parameters": {"pointerType": "mouse"}, "actions": moves});
         self.post("/actions", &json!({"actions": [pointer]})).await.map(drop)
     }
 
-    /// The browser's console complaints since the last call.
-    pub async fn complaints(&self) -> anyhow::Result<Vec<String>> {
+    /// Console errors and Content Security Policy violations since the last call.
+    pub async fn console_errors(&self) -> anyhow::Result<Vec<String>> {
         let lines = self.post("/se/log", &json!({"type": "browser"})).await?;
         let bad = lines.as_array().into_iter().flatten();
         let bad = bad.filter(|line| {
@@ -238,12 +231,12 @@ impl Browser {
         Ok(bad.map(|line| line["message"].to_string()).collect())
     }
 
-    /// Ends it; fails if it has complained.
+    /// Closes the browser. Fails if its console has errors.
     pub async fn end(self) -> anyhow::Result<()> {
-        let complaints = self.complaints().await?;
+        let console_errors = self.console_errors().await?;
         call(&self.client, Method::DELETE, &self.session, None).await?;
-        if !complaints.is_empty() {
-            bail!("the browser complains: {complaints:#?}");
+        if !console_errors.is_empty() {
+            bail!("errors in the browser's console: {console_errors:#?}");
         }
         Ok(())
     }
@@ -256,13 +249,13 @@ async fn call(client: &Client, method: Method, url: &str, body: Option<&Value>) 
     }
     let response = request.send().await?;
     let status = response.status();
-    let mut answer: Value = response.json().await?;
+    let mut reply: Value = response.json().await?;
     if !status.is_success() {
         bail!(
-            "the browser refuses: {}: {}",
-            answer["value"]["error"],
-            answer["value"]["message"]
+            "the WebDriver command failed: {}: {}",
+            reply["value"]["error"],
+            reply["value"]["message"]
         );
     }
-    Ok(answer["value"].take())
+    Ok(reply["value"].take())
 }

@@ -1,7 +1,7 @@
-//! Small clients for the sockets of a node: [`Otlp`] sends, [`Tempo`] asks.
+//! Clients of a node's APIs: [`Otlp`] exports spans and [`Tempo`] queries them.
 //!
-//! The clients speak the published protocols and know nothing of our crates. An answer's meaning for the ledger is
-//! decided here, once, in [`Reply::outcome`].
+//! The clients use the published protocols and none of our crates. [`Reply::outcome`] is the only place that maps a
+//! reply to its outcome in the ledger.
 
 use std::time::Duration;
 
@@ -23,34 +23,35 @@ use crate::strict;
 /// The header, and gRPC metadata key, that names the tenant.
 pub const TENANT_HEADER: &str = "x-scope-orgid";
 
-/// Longer than any answer may take on a busy machine; a test that meets it has found a hang.
+/// Longer than any request takes on a busy machine, so a timeout means a hang.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How an export was answered.
+/// The result of an export request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// Everything was taken.
+    /// All spans were accepted.
     Accepted,
-    /// Some spans were refused by name.
+    /// Partial success: some spans were rejected.
     Partial {
-        /// How many.
+        /// The number of rejected spans.
         rejected: i64,
         /// The first reason.
         message: String,
     },
-    /// Refused for good: 4xx other than 429, or the gRPC code that means the same.
+    /// A permanent refusal: 4xx other than 429, or the equivalent gRPC code.
     Refused(String),
     /// A retryable refusal: 429, 503 and their gRPC codes.
     Busy(String),
-    /// No answer, or one that leaves open whether it was stored.
+    /// No response, or one that does not tell whether the spans were stored.
     Broken(String),
 }
 
 impl Reply {
     /// The ledger's outcome for the request's spans.
     ///
-    /// Busy counts as unknown although nothing should have been stored: a store that keeps part of a request that it
-    /// asks to be retried is saved by deduplication, and the ledger must not be stricter than the promise.
+    /// `Busy` counts as unknown although nothing should have been stored. A node may keep part of a request that it
+    /// asks the client to retry, because the retry is deduplicated, and the ledger must not be stricter than that
+    /// guarantee.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Accepted => Outcome::Ok,
@@ -74,7 +75,7 @@ enum Transport {
 }
 
 impl Otlp {
-    /// Over gRPC; connects with the first request.
+    /// A gRPC client that connects on its first request.
     pub fn grpc(url: &str, tenant: Option<&str>) -> anyhow::Result<Self> {
         let channel = Channel::from_shared(url.to_owned())?
             .connect_timeout(TIMEOUT)
@@ -87,7 +88,7 @@ impl Otlp {
         })
     }
 
-    /// Over HTTP with protobuf bodies; `url` is the base, without `/v1/traces`.
+    /// An HTTP client with protobuf bodies; `url` is the base, without `/v1/traces`.
     pub fn http(url: &str, tenant: Option<&str>) -> anyhow::Result<Self> {
         let transport = Transport::Http {
             client: http_client()?,
@@ -99,7 +100,7 @@ impl Otlp {
         })
     }
 
-    /// Sends one request and returns its outcome; never fails otherwise.
+    /// Sends one request. Every failure is reported in the [`Reply`].
     pub async fn export(&mut self, request: ExportTraceServiceRequest) -> Reply {
         match &mut self.transport {
             Transport::Grpc(client) => {
@@ -111,8 +112,8 @@ impl Otlp {
                     };
                 }
                 match client.export(request).await {
-                    Ok(response) => taken(response.into_inner()),
-                    Err(status) => refused_by_grpc(&status),
+                    Ok(response) => reply_from_response(response.into_inner()),
+                    Err(status) => reply_from_grpc_status(&status),
                 }
             }
             Transport::Http { client, url } => {
@@ -121,7 +122,7 @@ impl Otlp {
                     post = post.header(TENANT_HEADER, tenant);
                 }
                 match post.body(request.encode_to_vec()).send().await {
-                    Ok(response) => refused_or_taken_by_http(response).await,
+                    Ok(response) => reply_from_http(response).await,
                     Err(error) => Reply::Broken(format!("{error:?}")),
                 }
             }
@@ -129,7 +130,7 @@ impl Otlp {
     }
 }
 
-fn taken(response: ExportTraceServiceResponse) -> Reply {
+fn reply_from_response(response: ExportTraceServiceResponse) -> Reply {
     match response.partial_success {
         Some(partial) if partial.rejected_spans > 0 => Reply::Partial {
             rejected: partial.rejected_spans,
@@ -139,7 +140,7 @@ fn taken(response: ExportTraceServiceResponse) -> Reply {
     }
 }
 
-fn refused_by_grpc(status: &tonic::Status) -> Reply {
+fn reply_from_grpc_status(status: &tonic::Status) -> Reply {
     use tonic::Code;
     let text = format!("{:?}: {}", status.code(), status.message());
     match status.code() {
@@ -150,12 +151,12 @@ fn refused_by_grpc(status: &tonic::Status) -> Reply {
         | Code::FailedPrecondition
         | Code::OutOfRange => Reply::Refused(text),
         Code::ResourceExhausted => Reply::Busy(text),
-        // Unavailable is both "busy" and "the connection broke in the middle".
+        // `Unavailable` can mean overload or a connection that broke during the request.
         _ => Reply::Broken(text),
     }
 }
 
-async fn refused_or_taken_by_http(response: reqwest::Response) -> Reply {
+async fn reply_from_http(response: reqwest::Response) -> Reply {
     let status = response.status();
     let body = match response.bytes().await {
         Ok(body) => body,
@@ -163,7 +164,7 @@ async fn refused_or_taken_by_http(response: reqwest::Response) -> Reply {
     };
     if status.is_success() {
         return match ExportTraceServiceResponse::decode(body) {
-            Ok(response) => taken(response),
+            Ok(response) => reply_from_response(response),
             Err(error) => Reply::Broken(format!("{status} with an unreadable body: {error}")),
         };
     }
@@ -175,7 +176,7 @@ async fn refused_or_taken_by_http(response: reqwest::Response) -> Reply {
     }
 }
 
-/// Asks Tempo's HTTP API.
+/// A client of Tempo's HTTP API.
 #[derive(Debug, Clone)]
 pub struct Tempo {
     client: reqwest::Client,
@@ -185,20 +186,20 @@ pub struct Tempo {
 
 /// A trace from `/api/v2/traces/{id}`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct TraceAnswer {
+pub struct TraceResponse {
     /// Empty when the trace is not known.
     pub resource_spans: Vec<ResourceSpans>,
-    /// Something could not be read, and why.
+    /// The reason why the response is partial, if it is.
     pub partial: Option<String>,
 }
 
-/// `/api/search`.
+/// The response of `/api/search`.
 #[derive(Debug, Clone, Deserialize)]
-pub struct SearchAnswer {
+pub struct SearchResponse {
     /// Newest first.
     #[serde(default)]
     pub traces: Vec<FoundTrace>,
-    /// Sums over the search, as sent.
+    /// The search's statistics, unparsed.
     #[serde(default)]
     pub metrics: Value,
     /// `PARTIAL` or absent.
@@ -206,11 +207,11 @@ pub struct SearchAnswer {
     pub status: Option<String>,
 }
 
-/// One trace of a [`SearchAnswer`].
+/// One trace of a [`SearchResponse`].
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FoundTrace {
-    /// Hex; Tempo leaves leading zeros away.
+    /// Hex; Tempo omits leading zeros.
     #[serde(rename = "traceID")]
     pub trace_id: String,
     /// Service of the root span, if it is known.
@@ -225,7 +226,7 @@ pub struct FoundTrace {
 }
 
 impl FoundTrace {
-    /// The id in full, 32 digits.
+    /// The id padded to 32 digits.
     pub fn full_id(&self) -> String {
         format!("{:0>32}", self.trace_id.to_lowercase())
     }
@@ -241,7 +242,7 @@ impl Tempo {
         })
     }
 
-    /// One GET; the caller judges the status.
+    /// Sends a GET and returns the response, whatever its status.
     pub async fn get(&self, path: &str, accept: &str) -> anyhow::Result<reqwest::Response> {
         let mut get = self.client.get(format!("{}{path}", self.url)).header(ACCEPT, accept);
         if let Some(tenant) = &self.tenant {
@@ -259,7 +260,7 @@ impl Tempo {
     /// `/api/traces/{id}` as protobuf; `None` for 404.
     pub async fn trace_v1(&self, id: [u8; 16]) -> anyhow::Result<Option<Vec<ResourceSpans>>> {
         let path = format!("/api/traces/{}", hex(&id));
-        let Some(body) = self.found(&path, "application/protobuf").await? else {
+        let Some(body) = self.get_if_found(&path, "application/protobuf").await? else {
             return Ok(None);
         };
         // tempopb.Trace is wire-equal to OTLP's TracesData.
@@ -273,49 +274,50 @@ impl Tempo {
     /// `/api/traces/{id}` as JSON (top key `batches`); `None` for 404.
     pub async fn trace_v1_json(&self, id: [u8; 16]) -> anyhow::Result<Option<Vec<ResourceSpans>>> {
         let path = format!("/api/traces/{}", hex(&id));
-        let Some(body) = self.found(&path, "application/json").await? else {
+        let Some(body) = self.get_if_found(&path, "application/json").await? else {
             return Ok(None);
         };
         let mut json: Value = serde_json::from_slice(&body).with_context(|| format!("GET {path} is not JSON"))?;
         Ok(Some(from_tempo_json(json["batches"].take())?))
     }
 
-    /// `/api/v2/traces/{id}` as protobuf; an unknown trace is an empty answer.
-    pub async fn trace(&self, id: [u8; 16]) -> anyhow::Result<TraceAnswer> {
+    /// `/api/v2/traces/{id}` as protobuf; the response is empty for an unknown trace.
+    pub async fn trace(&self, id: [u8; 16]) -> anyhow::Result<TraceResponse> {
         let path = format!("/api/v2/traces/{}", hex(&id));
-        let Some(body) = self.found(&path, "application/protobuf").await? else {
-            return Ok(TraceAnswer {
+        let Some(body) = self.get_if_found(&path, "application/protobuf").await? else {
+            return Ok(TraceResponse {
                 resource_spans: Vec::new(),
                 partial: None,
             });
         };
-        let answer = TraceByIdResponse::decode(body).with_context(|| format!("GET {path} is not an answer"))?;
-        let partial = (answer.status == PARTIAL).then_some(answer.message);
-        Ok(TraceAnswer {
-            resource_spans: answer.trace.unwrap_or_default().resource_spans,
+        let response =
+            TraceByIdResponse::decode(body).with_context(|| format!("GET {path} is not a TraceByIDResponse"))?;
+        let partial = (response.status == PARTIAL).then_some(response.message);
+        Ok(TraceResponse {
+            resource_spans: response.trace.unwrap_or_default().resource_spans,
             partial,
         })
     }
 
     /// `/api/v2/traces/{id}` as JSON.
-    pub async fn trace_json(&self, id: [u8; 16]) -> anyhow::Result<TraceAnswer> {
+    pub async fn trace_json(&self, id: [u8; 16]) -> anyhow::Result<TraceResponse> {
         let path = format!("/api/v2/traces/{}", hex(&id));
-        let Some(body) = self.found(&path, "application/json").await? else {
-            return Ok(TraceAnswer {
+        let Some(body) = self.get_if_found(&path, "application/json").await? else {
+            return Ok(TraceResponse {
                 resource_spans: Vec::new(),
                 partial: None,
             });
         };
         let mut json: Value = serde_json::from_slice(&body).with_context(|| format!("GET {path} is not JSON"))?;
         let partial = (json["status"] == "PARTIAL").then(|| json["message"].as_str().unwrap_or("").to_owned());
-        Ok(TraceAnswer {
+        Ok(TraceResponse {
             resource_spans: from_tempo_json(json["trace"]["resourceSpans"].take())?,
             partial,
         })
     }
 
     /// `/api/search` with a TraceQL query; further parameters as given.
-    pub async fn search(&self, query: &str, parameters: &[(&str, &str)]) -> anyhow::Result<SearchAnswer> {
+    pub async fn search(&self, query: &str, parameters: &[(&str, &str)]) -> anyhow::Result<SearchResponse> {
         self.json("/api/search", &[&[("q", query)], parameters].concat()).await
     }
 
@@ -329,13 +331,14 @@ impl Tempo {
         self.json(&format!("/api/v2/search/tag/{tag}/values"), &[]).await
     }
 
-    /// Whether everything that was sent is in blocks in the store. In this order: spans move from live to spooled.
+    /// Whether all spans are in blocks in the object store. Live spans are checked first, because they become spooled
+    /// blocks.
     pub async fn has_stored_all(&self) -> anyhow::Result<bool> {
         Ok(self.metric("vivace_live_spans").await? == Some(0.0)
             && self.metric("vivace_spooled_blocks").await? == Some(0.0))
     }
 
-    /// The value of one series of `/metrics`, found by how its line starts.
+    /// The value of the first line of `/metrics` that starts with `series`.
     pub async fn metric(&self, series: &str) -> anyhow::Result<Option<f64>> {
         let text = self
             .get("/metrics", "text/plain")
@@ -349,7 +352,7 @@ impl Tempo {
         Ok(line.and_then(|line| line.rsplit(' ').next()?.parse().ok()))
     }
 
-    /// GET with parameters, answered in JSON with 200.
+    /// Sends a GET with these parameters and parses the JSON response. Fails unless the status is 2xx.
     pub async fn json<T: serde::de::DeserializeOwned>(
         &self,
         path: &str,
@@ -362,10 +365,10 @@ impl Tempo {
         if !status.is_success() {
             bail!("GET {url}: {status}: {body}");
         }
-        serde_json::from_str(&body).with_context(|| format!("GET {url} answered {body}"))
+        serde_json::from_str(&body).with_context(|| format!("GET {url} returned {body}"))
     }
 
-    async fn found(&self, path: &str, accept: &str) -> anyhow::Result<Option<bytes::Bytes>> {
+    async fn get_if_found(&self, path: &str, accept: &str) -> anyhow::Result<Option<bytes::Bytes>> {
         let response = self.get(path, accept).await?;
         let status = response.status();
         if status == StatusCode::NOT_FOUND {
@@ -379,7 +382,7 @@ impl Tempo {
     }
 }
 
-/// Appends parameters, encoded.
+/// Appends the URL-encoded parameters to `path`.
 pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<String> {
     let mut url = reqwest::Url::parse("http://localhost")?.join(path)?;
     if !parameters.is_empty() {
@@ -390,8 +393,8 @@ pub fn with_query(path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<Str
         .map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path())))
 }
 
-/// A client that never goes through a proxy: all traffic is loopback. It trusts no certificate: reading those of the
-/// system takes longer than a request, and many clients are made for one each.
+/// An HTTP client for loopback traffic, without a proxy. It loads no root certificates: that takes longer than a
+/// request, and many clients send only one.
 pub fn http_client() -> reqwest::Result<reqwest::Client> {
     let builder = reqwest::Client::builder().no_proxy().tls_certs_only([]);
     builder.timeout(TIMEOUT).build()
@@ -402,7 +405,7 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Tempo's JSON differs from OTLP's: ids are base64 and enums are names. Turns it into OTLP's and reads that.
+/// Converts Tempo's JSON (base64 ids, enums as names) to OTLP's JSON and parses that.
 fn from_tempo_json(mut batches: Value) -> anyhow::Result<Vec<ResourceSpans>> {
     if batches.is_null() {
         return Ok(Vec::new());
@@ -466,7 +469,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_tempos_json() {
+    fn parses_tempo_json() {
         let json = serde_json::json!([{"resource": {"attributes": []}, "scopeSpans": [{"scope": {}, "spans": [{
             "traceId": "AAECAwQFBgcICQoLDA0ODw==", "spanId": "AQIDBAUGBwg=", "name": "GET /",
             "kind": "SPAN_KIND_SERVER", "startTimeUnixNano": "1700000000000000001", "endTimeUnixNano": "1700000000000000002",

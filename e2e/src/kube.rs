@@ -1,9 +1,9 @@
-//! A real Kubernetes for the operator, and a client for its API.
+//! A real Kubernetes for the operator's tests, and a client for its API.
 //!
-//! [`control::ControlPlane`] is etcd, kube-apiserver and the controllers as plain processes. Pods are run in one of two ways.
-//! [`kubelet::Kubelet`] starts our own binaries as processes: everything the operator speaks with is real, and no root,
-//! container runtime or image is needed. [`machine::Machine`] is a Kubernetes node as it is anywhere: kubelet, containerd,
-//! runc, CNI, kube-proxy and CoreDNS, in namespaces of their own; it needs root.
+//! [`control::ControlPlane`] runs etcd, kube-apiserver and the controllers as plain processes. Pods run in one of two
+//! ways. [`kubelet::Kubelet`] starts our binaries as processes, which needs no root, container runtime or image; every
+//! component that the operator talks to is still real. [`machine::Machine`] is a standard Kubernetes node (kubelet,
+//! containerd, runc, CNI, kube-proxy and CoreDNS) in Linux namespaces of its own, and needs root.
 
 pub mod control;
 pub mod kubelet;
@@ -26,28 +26,28 @@ use crate::skip::Unavailable;
 
 /// Environment variable: the `vivace-operator` binary to test.
 pub const OPERATOR_BIN: &str = "VIVACE_OPERATOR_BIN";
-/// How long one watch lasts.
-const WATCH_FOR: Duration = Duration::from_secs(3_600);
-const POLL_EVERY_MIN: Duration = Duration::from_millis(100);
-/// Reached after some seconds of waiting.
-const POLL_EVERY_MAX: Duration = Duration::from_millis(500);
+/// The client timeout of one watch request.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(3_600);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// The polling interval backs off to this within a few seconds.
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// The field manager of the tests, which act as a user with kubectl.
-const PERSON: &str = "person";
+const FIELD_MANAGER: &str = "person";
 
-/// The operator that [`OPERATOR_BIN`] names, or the youngest build.
+/// The operator binary that [`OPERATOR_BIN`] names, or the newest build.
 pub fn operator_bin() -> Result<PathBuf, Unavailable> {
     if let Some(named) = std::env::var_os(OPERATOR_BIN) {
         return Ok(PathBuf::from(named));
     }
     let builds = ["release", "debug"].map(|profile| target_dir().join(profile).join("vivace-operator"));
     let age = |path: &PathBuf| path.metadata().and_then(|meta| meta.modified()).ok();
-    let youngest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
-    youngest.ok_or_else(|| {
+    let newest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
+    newest.ok_or_else(|| {
         Unavailable("no vivace-operator binary; build one with `cargo build --bin vivace-operator`".to_owned())
     })
 }
 
-/// A client with one token.
+/// A Kubernetes API client that authenticates with a bearer token.
 #[derive(Debug, Clone)]
 pub struct Kube {
     http: reqwest::Client,
@@ -86,7 +86,7 @@ impl Kube {
         Ok(path)
     }
 
-    /// One request, as it is.
+    /// Sends one request and returns its status and body, whatever the status.
     pub async fn call(
         &self,
         method: Method,
@@ -101,32 +101,32 @@ impl Kube {
         if let Some(body) = body {
             request = request.header("content-type", content_type).body(body);
         }
-        let answer = request.send().await?;
-        let status = answer.status();
-        let text = answer.text().await?;
+        let response = request.send().await?;
+        let status = response.status();
+        let text = response.text().await?;
         Ok((status, serde_json::from_str(&text).unwrap_or(Value::String(text))))
     }
 
-    async fn done(&self, method: Method, path: &str, content_type: &str, body: Value) -> anyhow::Result<Value> {
-        let (status, answer) = self
+    async fn call_ok(&self, method: Method, path: &str, content_type: &str, body: Value) -> anyhow::Result<Value> {
+        let (status, response) = self
             .call(method.clone(), path, content_type, Some(body.to_string()))
             .await?;
         if !status.is_success() {
             bail!(
                 "{method} {path}: {status}: {}",
-                answer["message"].as_str().unwrap_or_default()
+                response["message"].as_str().unwrap_or_default()
             );
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// An object or a list; `None` where there is none.
+    /// Gets an object or a list; `None` for 404.
     pub async fn get(&self, path: &str) -> anyhow::Result<Option<Value>> {
-        let (status, answer) = self.call(Method::GET, path, "application/json", None).await?;
+        let (status, response) = self.call(Method::GET, path, "application/json", None).await?;
         match status {
             StatusCode::NOT_FOUND => Ok(None),
-            status if status.is_success() => Ok(Some(answer)),
-            status => bail!("GET {path}: {status}: {answer}"),
+            status if status.is_success() => Ok(Some(response)),
+            status => bail!("GET {path}: {status}: {response}"),
         }
     }
 
@@ -136,41 +136,44 @@ impl Kube {
         Ok(list["items"].as_array().cloned().unwrap_or_default())
     }
 
-    /// Applies as kubectl does with --server-side.
+    /// Server-side apply, like `kubectl apply --server-side`.
     pub async fn apply(&self, object: &Value) -> anyhow::Result<Value> {
-        let path = format!("{}?fieldManager={PERSON}&force=true", path_of(object)?);
-        self.done(Method::PATCH, &path, "application/apply-patch+yaml", object.clone())
+        let path = format!("{}?fieldManager={FIELD_MANAGER}&force=true", path_of(object)?);
+        self.call_ok(Method::PATCH, &path, "application/apply-patch+yaml", object.clone())
             .await
     }
 
-    /// Whether it would be taken: nothing is stored.
+    /// Validates an object by a server-side dry run.
     pub async fn dry_run(&self, object: &Value) -> anyhow::Result<Value> {
-        let path = format!("{}?fieldManager={PERSON}&force=true&dryRun=All", path_of(object)?);
-        self.done(Method::PATCH, &path, "application/apply-patch+yaml", object.clone())
+        let path = format!(
+            "{}?fieldManager={FIELD_MANAGER}&force=true&dryRun=All",
+            path_of(object)?
+        );
+        self.call_ok(Method::PATCH, &path, "application/apply-patch+yaml", object.clone())
             .await
     }
 
     pub async fn create(&self, path: &str, body: Value) -> anyhow::Result<Value> {
-        self.done(Method::POST, path, "application/json", body).await
+        self.call_ok(Method::POST, path, "application/json", body).await
     }
 
     pub async fn merge(&self, path: &str, patch: Value) -> anyhow::Result<Value> {
-        let path = format!("{path}?fieldManager={PERSON}");
-        self.done(Method::PATCH, &path, "application/merge-patch+json", patch)
+        let path = format!("{path}?fieldManager={FIELD_MANAGER}");
+        self.call_ok(Method::PATCH, &path, "application/merge-patch+json", patch)
             .await
     }
 
     pub async fn delete(&self, path: &str, options: Value) -> anyhow::Result<()> {
-        let (status, answer) = self
+        let (status, response) = self
             .call(Method::DELETE, path, "application/json", Some(options.to_string()))
             .await?;
         if !status.is_success() && status != StatusCode::NOT_FOUND {
-            bail!("DELETE {path}: {status}: {answer}");
+            bail!("DELETE {path}: {status}: {response}");
         }
         Ok(())
     }
 
-    /// A token of a service account, as a pod of it would have.
+    /// A ServiceAccount token like the default one of a pod.
     pub async fn token(&self, namespace: &str, account: &str) -> anyhow::Result<String> {
         self.token_for(namespace, account, &[]).await
     }
@@ -180,28 +183,28 @@ impl Kube {
         let path = format!("/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token");
         let spec = json!({"audiences": audiences, "expirationSeconds": 7200});
         let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-        let answer = self.create(&path, body).await?;
-        Ok(answer["status"]["token"]
+        let response = self.create(&path, body).await?;
+        Ok(response["status"]["token"]
             .as_str()
             .context("a token request without a token")?
             .to_owned())
     }
 
-    /// The states of one object, from the present one on, as they come.
-    pub async fn watch(&self, path: &str) -> anyhow::Result<Changes> {
+    /// Watches one object, starting with its current state.
+    pub async fn watch(&self, path: &str) -> anyhow::Result<Watch> {
         let (list, name) = path.rsplit_once('/').context("a path without a name")?;
         self.watch_list(&format!("{list}?fieldSelector=metadata.name%3D{name}"))
             .await
     }
 
     /// `list` is a path with a query.
-    async fn watch_list(&self, list: &str) -> anyhow::Result<Changes> {
+    async fn watch_list(&self, list: &str) -> anyhow::Result<Watch> {
         let url = format!("{}{list}&watch=1", self.url);
-        let request = self.http.get(url).bearer_auth(&self.token).timeout(WATCH_FOR);
-        let answer = request.send().await?.error_for_status()?;
-        Ok(Changes {
-            answer,
-            rest: Vec::new(),
+        let request = self.http.get(url).bearer_auth(&self.token).timeout(WATCH_TIMEOUT);
+        let response = request.send().await?.error_for_status()?;
+        Ok(Watch {
+            response,
+            buffer: Vec::new(),
         })
     }
 
@@ -213,7 +216,7 @@ impl Kube {
         mut holds: impl AsyncFnMut() -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
         let deadline = tokio::time::Instant::now() + within;
-        let mut pause = POLL_EVERY_MIN;
+        let mut pause = POLL_INTERVAL_MIN;
         loop {
             let held = holds().await;
             if matches!(held, Ok(true)) {
@@ -221,22 +224,22 @@ impl Kube {
             }
             if tokio::time::Instant::now() > deadline {
                 held.with_context(|| format!("waiting for {what}"))?;
-                bail!("no {what} within {within:?}");
+                bail!("timed out after {within:?} waiting for: {what}");
             }
             tokio::time::sleep(pause).await;
-            pause = POLL_EVERY_MAX.min(pause + pause / 4);
+            pause = POLL_INTERVAL_MAX.min(pause + pause / 4);
         }
     }
 }
 
 /// The event stream of a watch.
 #[derive(Debug)]
-pub struct Changes {
-    answer: reqwest::Response,
-    rest: Vec<u8>,
+pub struct Watch {
+    response: reqwest::Response,
+    buffer: Vec<u8>,
 }
 
-impl Changes {
+impl Watch {
     /// The next state; `None` when the server has ended the watch.
     pub async fn next(&mut self) -> anyhow::Result<Option<Value>> {
         Ok(self.next_event().await?.map(|mut event| event["object"].take()))
@@ -244,31 +247,31 @@ impl Changes {
 
     async fn next_event(&mut self) -> anyhow::Result<Option<Value>> {
         loop {
-            if let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
-                let line: Vec<u8> = self.rest.drain(..=end).collect();
+            if let Some(end) = self.buffer.iter().position(|byte| *byte == b'\n') {
+                let line: Vec<u8> = self.buffer.drain(..=end).collect();
                 return Ok(Some(serde_json::from_slice(&line)?));
             }
-            match self.answer.chunk().await? {
-                Some(chunk) => self.rest.extend_from_slice(&chunk),
+            match self.response.chunk().await? {
+                Some(chunk) => self.buffer.extend_from_slice(&chunk),
                 None => return Ok(None),
             }
         }
     }
 }
 
-/// The chart's folder.
+/// The directory of the Helm chart.
 pub fn charts() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../charts/vivace")
 }
 
-/// Status, reason and message of a condition; empty where there is none.
+/// Status, reason and message of a condition; empty strings if the condition is absent.
 pub fn condition(object: &Value, kind: &str) -> (String, String, String) {
     let of = |kind: &str| {
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         conditions.find(|condition| condition["type"] == kind).cloned()
     };
     let mut found = of(kind).unwrap_or_default();
-    // A text stands once, and other conditions lead to it.
+    // The operator writes a shared message once; the other conditions refer to it.
     let holder = found["message"]
         .as_str()
         .and_then(|text| of(text.strip_prefix("see condition ")?));
@@ -285,7 +288,7 @@ pub fn secret_text(secret: &Value, key: &str) -> Option<String> {
     String::from_utf8(base64::decode(encoded).ok()?).ok()
 }
 
-/// Path of an object, from its kind.
+/// The API path of an object, derived from its kind.
 pub fn path_of(object: &Value) -> anyhow::Result<String> {
     let text = |value: &Value| value.as_str().map(str::to_owned);
     let api_version = text(&object["apiVersion"]).context("an object without apiVersion")?;
@@ -309,7 +312,7 @@ pub fn path_of(object: &Value) -> anyhow::Result<String> {
         "PersistentVolume",
         "Node",
     ];
-    let space = if unscoped.contains(&kind.as_str()) {
+    let namespace_segment = if unscoped.contains(&kind.as_str()) {
         String::new()
     } else {
         format!(
@@ -317,7 +320,7 @@ pub fn path_of(object: &Value) -> anyhow::Result<String> {
             text(&object["metadata"]["namespace"]).unwrap_or_else(|| "default".to_owned())
         )
     };
-    Ok(format!("/{root}/{api_version}{space}/{plural}/{name}"))
+    Ok(format!("/{root}/{api_version}{namespace_segment}/{plural}/{name}"))
 }
 
 /// The documents of a YAML file.
@@ -341,12 +344,12 @@ pub fn documents(yaml: &str) -> anyhow::Result<Vec<Value>> {
 
 #[cfg(test)]
 mod tests {
-    //! Objects in, paths out; text in, documents out.
+    //! Tests of API paths and of YAML splitting.
 
     use super::*;
 
     #[test]
-    fn paths_follow_from_kinds() {
+    fn api_paths_are_derived_and_yaml_documents_are_split() {
         for (object, path) in [
             (
                 json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a", "namespace": "b"}}),

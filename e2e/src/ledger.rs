@@ -1,12 +1,12 @@
-//! The ledger of requests and their acknowledgements, against which reads are checked.
+//! The consistency checker: a ledger of write requests and their acknowledgements, against which reads are verified.
 //!
-//! Each request is entered before it is sent ([`Ledger::send`]) and settled when its answer is known. A reader notes
-//! the [`Floor`] before it starts: spans acknowledged by then must be in its answer, once and unaltered; spans sent and
-//! never answered may be there or not, but once seen must stay.
+//! Each request is recorded before it is sent ([`Ledger::send`]) and settled when its outcome is known. A reader takes
+//! a [`Floor`] before it starts. Spans acknowledged by then must be in its result exactly once and unaltered. Spans
+//! with an unknown outcome may be absent, but must stay once they have been read.
 //!
 //! The ledger holds ranges of sequence numbers, not spans: content comes from [`Workload`].
 //!
-//! The checker is only worth something if it fails when it should; the tests below feed it bad histories.
+//! The tests below feed the checker bad histories, to show that it detects each violation.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
@@ -18,57 +18,57 @@ use serde::Serialize;
 
 use crate::spans::{Comparison, FullSpan, SpanKey, Workload};
 
-/// How many examples of each fault [`Verdict`] prints.
+/// How many examples of each violation [`Verdict`] prints.
 const EXAMPLES: usize = 5;
 
-/// How a request ended.
+/// The outcome of a write request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
     /// Acknowledged in full.
     Ok,
-    /// Refused for good: nothing of it may ever appear.
+    /// Permanently refused: none of its spans may ever appear.
     FailDefinite,
-    /// No answer, or one that leaves it open: each span may appear once or not at all.
+    /// No response, or an inconclusive one: each span may appear once or not at all.
     Unknown,
 }
 
-/// Names an entry between sending and settling.
+/// A handle to a request that was sent and is not settled yet.
 #[derive(Debug)]
 #[must_use = "an entry that is never settled counts as unknown"]
 pub struct Sent(usize);
 
-/// A point in time, as the number of answers received by then.
+/// A logical timestamp: the number of requests settled so far.
 #[derive(Debug, Clone, Copy)]
 pub struct Floor(u64);
 
-/// One answer to be judged.
+/// The result of one read, to be verified.
 #[derive(Debug)]
-pub struct Reading<'a> {
+pub struct ReadResult<'a> {
     /// Taken before the read began.
     pub floor: Floor,
     /// The tenant that was queried.
     pub tenant: &'a str,
-    /// The traces that were asked for; `None` when all were.
+    /// The traces that were requested; `None` means all.
     pub traces: Option<HashSet<[u8; 16]>>,
     /// The spans that the query returned.
     pub spans: Vec<FullSpan>,
 }
 
-/// The book of one run.
+/// The ledger of one test run.
 #[derive(Debug)]
 pub struct Ledger {
     workload: Workload,
     tenants: BTreeMap<u16, String>,
-    book: Mutex<Book>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Book {
+struct State {
     requests: Vec<Request>,
     settled: u64,
-    /// Spans without an acknowledgement that were seen all the same: from then on they must stay.
-    surfaced: HashSet<SpanKey>,
+    /// Unacknowledged spans that a read has returned. Later reads must return them too.
+    observed_in_doubt: HashSet<SpanKey>,
     log: Option<std::fs::File>,
 }
 
@@ -78,106 +78,109 @@ struct Request {
     first: u64,
     count: u64,
     outcome: Outcome,
-    /// The order in which answers came; `None` while there is none.
+    /// The position in the order of settlement; `None` while unsettled.
     settled_at: Option<u64>,
 }
 
 /// The violations found, if any.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// Acknowledged spans that were looked for.
+    /// The number of acknowledged spans that the read had to return.
     pub required: usize,
-    /// Spans that came back.
+    /// The number of spans returned.
     pub found: usize,
-    /// Acknowledged, or seen before, and not there.
+    /// Missing although acknowledged or previously read.
     pub lost: Vec<SpanKey>,
-    /// There more than once.
+    /// Returned more than once.
     pub doubled: Vec<SpanKey>,
-    /// There, but not as sent.
+    /// Returned with different content, and the first part that differs.
     pub altered: Vec<(SpanKey, &'static str)>,
     /// Found although never sent, or found in the wrong trace.
     pub never_sent: Vec<SpanKey>,
-    /// There, though it was refused for good.
+    /// Returned although permanently refused.
     pub refused: Vec<SpanKey>,
-    /// There for a tenant that does not own it.
+    /// Returned to a tenant that does not own them.
     pub leaked: Vec<SpanKey>,
 }
 
 impl Ledger {
-    /// A book in which each client writes for one tenant.
+    /// A ledger in which each client writes for one tenant.
     pub fn new(workload: Workload, tenants: impl IntoIterator<Item = (u16, String)>) -> Self {
         Self {
             workload,
             tenants: tenants.into_iter().collect(),
-            book: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
     /// Also writes every settled entry to a file, one JSON object per line.
     pub fn logging_to(self, path: &Path) -> std::io::Result<Self> {
-        self.book().log = Some(std::fs::File::create(path)?);
+        self.state().log = Some(std::fs::File::create(path)?);
         Ok(self)
     }
 
-    /// The spans that this book is about.
+    /// The generator of this ledger's spans.
     pub fn workload(&self) -> Workload {
         self.workload
     }
 
-    /// Enters a request that is about to be sent. Spans may be entered again: that is a retry.
+    /// Records a request that is about to be sent. Recording the same spans again means a retry.
     pub fn send(&self, client: u16, first: u64, count: u64) -> Sent {
-        let mut book = self.book();
-        book.requests.push(Request {
+        let mut state = self.state();
+        state.requests.push(Request {
             client,
             first,
             count,
             outcome: Outcome::Unknown,
             settled_at: None,
         });
-        Sent(book.requests.len() - 1)
+        Sent(state.requests.len() - 1)
     }
 
-    /// Enters how it ended.
+    /// Records the outcome of a request.
     pub fn settle(&self, sent: Sent, outcome: Outcome) {
-        let mut book = self.book();
-        let now = book.settled;
-        book.settled += 1;
-        let Some(request) = book.requests.get_mut(sent.0) else {
+        let mut state = self.state();
+        let now = state.settled;
+        state.settled += 1;
+        let Some(request) = state.requests.get_mut(sent.0) else {
             return;
         };
         request.outcome = outcome;
         request.settled_at = Some(now);
         let line = serde_json::to_string(request).unwrap_or_default();
-        if let Some(log) = &mut book.log {
-            // The log is for people reading a failed run; the verdict does not need it.
+        if let Some(log) = &mut state.log {
+            // The log only helps to debug a failed run; the verdict does not depend on it.
             let _ = writeln!(log, "{line}");
         }
     }
 
     /// Marks the requests settled so far.
     pub fn floor(&self) -> Floor {
-        Floor(self.book().settled)
+        Floor(self.state().settled)
     }
 
     /// Spans in acknowledged requests, retries counted once.
     pub fn acknowledged(&self) -> usize {
-        self.count(Standing::Required)
+        self.count(Expectation::Required)
     }
 
-    /// Spans that were sent and never acknowledged, but not refused either: they may be stored.
-    pub fn open(&self) -> usize {
-        self.count(Standing::Possible)
+    /// The number of spans that were neither acknowledged nor refused, and so may be stored.
+    pub fn in_doubt(&self) -> usize {
+        self.count(Expectation::Possible)
     }
 
-    fn count(&self, wanted: Standing) -> usize {
-        let standing = self.standing(self.floor());
-        standing.values().filter(|standing| **standing == wanted).count()
+    fn count(&self, wanted: Expectation) -> usize {
+        let expectations = self.expectations(self.floor());
+        expectations
+            .values()
+            .filter(|expectation| **expectation == wanted)
+            .count()
     }
 
     /// Every trace that any request of this tenant's clients touched, in a stable order.
     pub fn traces_of(&self, tenant: &str) -> Vec<[u8; 16]> {
-        let book = self.book();
-        let requests = book
+        let state = self.state();
+        let requests = state
             .requests
             .iter()
             .filter(|r| self.tenants.get(&r.client).is_some_and(|t| t == tenant));
@@ -189,9 +192,9 @@ impl Ledger {
         ids
     }
 
-    /// Judges one answer.
-    pub fn verify(&self, reading: &Reading<'_>) -> Verdict {
-        let asked = |key: SpanKey| {
+    /// Verifies the result of one read.
+    pub fn verify(&self, reading: &ReadResult<'_>) -> Verdict {
+        let is_requested = |key: SpanKey| {
             self.tenants
                 .get(&key.client)
                 .is_some_and(|tenant| tenant == reading.tenant)
@@ -200,8 +203,8 @@ impl Ledger {
                     .as_ref()
                     .is_none_or(|traces| traces.contains(&self.workload.trace_id(key)))
         };
-        let standing = self.standing(reading.floor);
-        let sent_by_now = self.standing(Floor(u64::MAX));
+        let expectations = self.expectations(reading.floor);
+        let sent_by_now = self.expectations(Floor(u64::MAX));
         let mut times: HashMap<SpanKey, usize> = HashMap::new();
         let mut verdict = Verdict {
             found: reading.spans.len(),
@@ -217,12 +220,12 @@ impl Ledger {
             *seen += 1;
             match sent_by_now.get(&key) {
                 None => verdict.never_sent.push(key),
-                Some(Standing::Forbidden) => verdict.refused.push(key),
+                Some(Expectation::Forbidden) => verdict.refused.push(key),
                 Some(_) if self.tenants.get(&key.client).is_none_or(|t| t != reading.tenant) => {
                     verdict.leaked.push(key);
                 }
-                // The right span in the answer for a trace that was not asked for.
-                Some(_) if !asked(key) => verdict.never_sent.push(key),
+                // A valid span, but of a trace that was not requested.
+                Some(_) if !is_requested(key) => verdict.never_sent.push(key),
                 Some(_) if *seen == 2 => verdict.doubled.push(key),
                 Some(_) => {}
             }
@@ -233,9 +236,9 @@ impl Ledger {
             }
         }
 
-        let mut book = self.book();
-        for (key, standing) in &standing {
-            if *standing != Standing::Required || !asked(*key) {
+        let mut state = self.state();
+        for (key, expectation) in &expectations {
+            if *expectation != Expectation::Required || !is_requested(*key) {
                 continue;
             }
             verdict.required += 1;
@@ -243,60 +246,60 @@ impl Ledger {
                 verdict.lost.push(*key);
             }
         }
-        let vanished = book
-            .surfaced
+        let vanished = state
+            .observed_in_doubt
             .iter()
-            .filter(|key| asked(**key) && !times.contains_key(key))
+            .filter(|key| is_requested(**key) && !times.contains_key(key))
             .copied()
             .collect::<Vec<_>>();
         verdict.lost.extend(vanished);
-        let open = times
+        let in_doubt = times
             .keys()
-            .filter(|key| sent_by_now.get(key) == Some(&Standing::Possible))
+            .filter(|key| sent_by_now.get(key) == Some(&Expectation::Possible))
             .copied();
-        book.surfaced.extend(open);
+        state.observed_in_doubt.extend(in_doubt);
         verdict.lost.sort_unstable();
         verdict.lost.dedup();
         verdict
     }
 
     /// The outcome of each span: acknowledged takes precedence over unknown, and unknown over refused.
-    fn standing(&self, floor: Floor) -> HashMap<SpanKey, Standing> {
-        let mut standings = HashMap::new();
-        for request in &self.book().requests {
+    fn expectations(&self, floor: Floor) -> HashMap<SpanKey, Expectation> {
+        let mut expectations = HashMap::new();
+        for request in &self.state().requests {
             let known = request.settled_at.is_some_and(|at| at < floor.0);
-            let standing = match request.outcome {
-                Outcome::Ok if known => Standing::Required,
-                Outcome::FailDefinite if known => Standing::Forbidden,
-                Outcome::Ok | Outcome::FailDefinite | Outcome::Unknown => Standing::Possible,
+            let expectation = match request.outcome {
+                Outcome::Ok if known => Expectation::Required,
+                Outcome::FailDefinite if known => Expectation::Forbidden,
+                Outcome::Ok | Outcome::FailDefinite | Outcome::Unknown => Expectation::Possible,
             };
             for seq in request.first..request.first + request.count {
-                let entry = standings
+                let entry = expectations
                     .entry(SpanKey {
                         client: request.client,
                         seq,
                     })
-                    .or_insert(standing);
-                *entry = (*entry).max(standing);
+                    .or_insert(expectation);
+                *entry = (*entry).max(expectation);
             }
         }
-        standings
+        expectations
     }
 
-    fn book(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum Expectation {
     Forbidden,
     Possible,
     Required,
 }
 
 impl Verdict {
-    /// Nothing is wrong.
+    /// Whether no violation was found.
     pub fn is_clean(&self) -> bool {
         self.lost.is_empty()
             && self.doubled.is_empty()
@@ -306,7 +309,7 @@ impl Verdict {
             && self.leaked.is_empty()
     }
 
-    /// Adds the findings of another reading.
+    /// Adds the findings of another verdict.
     pub fn absorb(&mut self, other: Self) {
         self.required += other.required;
         self.found += other.found;
@@ -354,7 +357,7 @@ mod tests {
 
     const TENANT: &str = "a";
 
-    /// Client 1 writes for `a`, client 2 for `b`; client 1 has 0..20 acknowledged, 20..30 open, 30..40 refused.
+    /// Client 1 writes for `a`, client 2 for `b`. Client 1 has 0..20 acknowledged, 20..30 unknown, 30..40 refused.
     fn ledger() -> Ledger {
         let ledger = Ledger::new(
             Workload::new(5, 1_000_000_000),
@@ -378,7 +381,7 @@ mod tests {
     }
 
     fn verdict(ledger: &Ledger, spans: Vec<FullSpan>) -> Verdict {
-        ledger.verify(&Reading {
+        ledger.verify(&ReadResult {
             floor: ledger.floor(),
             tenant: TENANT,
             traces: None,
@@ -391,13 +394,13 @@ mod tests {
     }
 
     #[test]
-    fn a_faithful_store_is_clean() {
+    fn a_correct_history_is_clean() {
         let ledger = ledger();
         let found = verdict(&ledger, stored(&ledger, 20));
         assert!(found.is_clean(), "{found}");
         assert_eq!((found.required, found.found), (20, 20));
-        // Spans of unanswered requests may be present.
-        assert_eq!(ledger.open(), 10);
+        // Spans of requests with an unknown outcome may be present.
+        assert_eq!(ledger.in_doubt(), 10);
         assert!(verdict(&ledger, stored(&ledger, 30)).is_clean());
     }
 
@@ -431,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_span_nobody_sent_fails() {
+    fn a_span_that_was_never_sent_fails() {
         let ledger = ledger();
         let mut spans = stored(&ledger, 20);
         spans.push(ledger.workload().span(SpanKey { client: 1, seq: 999 }));
@@ -456,19 +459,19 @@ mod tests {
     }
 
     #[test]
-    fn an_open_span_that_vanishes_fails() {
+    fn an_unacknowledged_span_that_vanishes_fails() {
         let ledger = ledger();
         assert!(verdict(&ledger, stored(&ledger, 21)).is_clean());
         assert_eq!(verdict(&ledger, stored(&ledger, 20)).lost, one(20));
     }
 
     #[test]
-    fn a_read_is_held_to_its_floor_only() {
+    fn spans_acknowledged_after_a_read_began_are_not_required() {
         let ledger = ledger();
         let floor = ledger.floor();
         let sent = ledger.send(1, 40, 5);
         ledger.settle(sent, Outcome::Ok);
-        let reading = |spans| Reading {
+        let reading = |spans| ReadResult {
             floor,
             tenant: TENANT,
             traces: None,
@@ -482,11 +485,11 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_one_trace_is_held_to_that_trace() {
+    fn a_read_of_one_trace_must_return_exactly_its_spans() {
         let ledger = ledger();
         let workload = ledger.workload();
         let traces = Some(HashSet::from([workload.trace_id(SpanKey { client: 1, seq: 0 })]));
-        let reading = |spans| Reading {
+        let reading = |spans| ReadResult {
             floor: ledger.floor(),
             tenant: TENANT,
             traces: traces.clone(),

@@ -1,7 +1,7 @@
-//! Child processes: [`Process`] is any, [`Node`] is ours.
+//! Child processes of tests: [`Process`] is any program, [`Node`] is a Vivace node.
 //!
-//! Readiness is detected by an output line or an answer, never by a sleep. Its output goes to a log file and is kept in
-//! memory for the conditions. A child never outlives its handle.
+//! Readiness is detected by an output line or a response, never by a sleep. A child's output goes to a log file and is
+//! also kept in memory, where tests can wait for a line. A child never outlives its handle.
 
 use std::net::{SocketAddr, TcpListener};
 use std::ops::Range;
@@ -25,16 +25,16 @@ pub use crate::scratch::{Scratch, target_dir};
 /// Environment variable: the `vivace` binary to test; `none` skips every test that needs one.
 pub const VIVACE_BIN: &str = "VIVACE_BIN";
 
-/// How long a child of ours may take from start to ready on a busy machine.
-pub const START_WITHIN: Duration = Duration::from_secs(240);
-/// How long a child may take to leave after SIGTERM.
-pub const STOP_WITHIN: Duration = Duration::from_secs(30);
+/// How long a child may take to become ready on a busy machine.
+pub const START_TIMEOUT: Duration = Duration::from_secs(240);
+/// How long a child may take to exit after SIGTERM.
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Polling interval for a condition that cannot be waited on.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// How much of a log an error shows.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of log lines that an error includes.
 const TAIL_LINES: usize = 30;
 
-/// A running child; dropping it kills it.
+/// A running child process, killed on drop.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -50,7 +50,7 @@ struct Output {
 }
 
 impl Process {
-    /// Starts a program; both its outputs go to `<log_dir>/<name>.log`, appended if a former life wrote there.
+    /// Starts a program and appends its stdout and stderr to `<log_dir>/<name>.log`.
     pub async fn start(name: &str, command: std::process::Command, log_dir: &Path) -> anyhow::Result<Self> {
         let log = log_dir.join(format!("{name}.log"));
         let file = tokio::fs::OpenOptions::new()
@@ -72,12 +72,12 @@ impl Process {
             lines: Mutex::default(),
             count,
         });
-        // Both readers end by themselves when the child closes its outputs, at the latest when it dies.
+        // Both reader tasks end when the child closes its outputs, at the latest when it exits.
         if let Some(stdout) = child.stdout.take() {
-            tokio::spawn(follow(stdout, Arc::clone(&file), Arc::clone(&output)));
+            tokio::spawn(capture_output(stdout, Arc::clone(&file), Arc::clone(&output)));
         }
         if let Some(stderr) = child.stderr.take() {
-            tokio::spawn(follow(stderr, file, Arc::clone(&output)));
+            tokio::spawn(capture_output(stderr, file, Arc::clone(&output)));
         }
         Ok(Self {
             name: name.to_owned(),
@@ -91,25 +91,25 @@ impl Process {
     pub async fn line<T>(&mut self, within: Duration, mut pick: impl FnMut(&str) -> Option<T>) -> anyhow::Result<T> {
         let deadline = tokio::time::Instant::now() + within;
         let mut count = self.output.count.subscribe();
-        let mut looked_at = 0;
+        let mut scanned = 0;
         loop {
             // The value is marked seen before the lines are read, so that a line arriving in between wakes us again.
             let _ = count.borrow_and_update();
             {
                 let lines = self.output.lines();
-                if let Some(found) = lines.iter().skip(looked_at).find_map(|line| pick(line)) {
+                if let Some(found) = lines.iter().skip(scanned).find_map(|line| pick(line)) {
                     return Ok(found);
                 }
-                looked_at = lines.len();
+                scanned = lines.len();
             }
             tokio::select! {
                 _ = count.changed() => {}
                 status = self.child.wait() => {
                     let status = status?;
-                    // The process's last lines may still be on their way through the pipe.
-                    tokio::time::sleep(LOOK_EVERY).await;
-                    let last = self.output.lines().iter().skip(looked_at).find_map(|line| pick(line));
-                    return last.with_context(|| format!("{} ended with {status} first\n{}", self.name, self.tail()));
+                    // The process's last lines may still be in the pipe.
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                    let last = self.output.lines().iter().skip(scanned).find_map(|line| pick(line));
+                    return last.with_context(|| format!("{} exited with {status} before printing the awaited line\n{}", self.name, self.tail()));
                 }
                 () = tokio::time::sleep_until(deadline) => {
                     bail!("{} did not print the awaited line within {within:?}\n{}", self.name, self.tail())
@@ -118,18 +118,18 @@ impl Process {
         }
     }
 
-    /// Waits until something accepts connections there.
-    pub async fn accepting(&mut self, addr: SocketAddr, within: Duration) -> anyhow::Result<()> {
+    /// Waits until `addr` accepts connections.
+    pub async fn wait_for_port(&mut self, addr: SocketAddr, within: Duration) -> anyhow::Result<()> {
         self.until(within, &format!("accept connections on {addr}"), async || {
             tokio::net::TcpStream::connect(addr).await.is_ok()
         })
         .await
     }
 
-    /// Waits until a GET answers 2xx.
-    pub async fn answering(&mut self, url: &str, within: Duration) -> anyhow::Result<()> {
+    /// Waits until a GET of `url` returns 2xx.
+    pub async fn wait_for_http(&mut self, url: &str, within: Duration) -> anyhow::Result<()> {
         let client = http_client()?;
-        self.until(within, &format!("answer {url}"), async || {
+        self.until(within, &format!("respond at {url}"), async || {
             client
                 .get(url)
                 .timeout(Duration::from_secs(2))
@@ -140,7 +140,7 @@ impl Process {
         .await
     }
 
-    /// Waits until the condition holds; fails at once if the child ends.
+    /// Waits until the condition holds; fails at once if the child exits.
     pub async fn until(
         &mut self,
         within: Duration,
@@ -151,7 +151,7 @@ impl Process {
         while !holds().await {
             if let Some(status) = self.child.try_wait()? {
                 bail!(
-                    "{} ended with {status} instead of beginning to {what}\n{}",
+                    "{} exited with {status} before it could {what}\n{}",
                     self.name,
                     self.tail()
                 );
@@ -159,12 +159,12 @@ impl Process {
             if Instant::now() > deadline {
                 bail!("{} did not {what} within {within:?}\n{}", self.name, self.tail());
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub async fn kill(&mut self) -> anyhow::Result<()> {
         self.child
             .kill()
@@ -172,7 +172,7 @@ impl Process {
             .with_context(|| format!("cannot kill {}", self.name))
     }
 
-    /// SIGTERM, and waits until it has left by itself.
+    /// Sends SIGTERM and waits for the exit.
     pub async fn terminate(&mut self, within: Duration) -> anyhow::Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         match tokio::time::timeout(within, self.child.wait()).await {
@@ -180,27 +180,27 @@ impl Process {
             Err(_) => {
                 let tail = self.tail();
                 self.kill().await?;
-                bail!("{} was still there {within:?} after SIGTERM\n{tail}", self.name)
+                bail!("{} was still running {within:?} after SIGTERM\n{tail}", self.name)
             }
         }
     }
 
-    /// Waits until it ends by itself.
-    pub async fn ended(&mut self, within: Duration) -> anyhow::Result<ExitStatus> {
+    /// Waits until the child exits by itself.
+    pub async fn wait_for_exit(&mut self, within: Duration) -> anyhow::Result<ExitStatus> {
         match tokio::time::timeout(within, self.child.wait()).await {
             Ok(status) => Ok(status?),
-            Err(_) => bail!("{} did not end within {within:?}\n{}", self.name, self.tail()),
+            Err(_) => bail!("{} did not exit within {within:?}\n{}", self.name, self.tail()),
         }
     }
 
-    /// Sends a signal: `Signal::STOP` and `Signal::CONT` freeze and thaw it.
+    /// Sends a signal, such as `Signal::STOP` and `Signal::CONT` to freeze and resume the child.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = self
             .child
             .id()
             .and_then(|id| i32::try_from(id).ok())
             .and_then(Pid::from_raw);
-        let pid = pid.with_context(|| format!("{} has already ended", self.name))?;
+        let pid = pid.with_context(|| format!("{} has already exited", self.name))?;
         kill_process(pid, signal).with_context(|| format!("cannot signal {}", self.name))
     }
 
@@ -233,14 +233,18 @@ impl Output {
     }
 }
 
-async fn follow(pipe: impl AsyncRead + Unpin, file: Arc<tokio::sync::Mutex<tokio::fs::File>>, output: Arc<Output>) {
+async fn capture_output(
+    pipe: impl AsyncRead + Unpin,
+    file: Arc<tokio::sync::Mutex<tokio::fs::File>>,
+    output: Arc<Output>,
+) {
     let mut pipe = BufReader::new(pipe);
     let mut raw = Vec::new();
     while pipe.read_until(b'\n', &mut raw).await.is_ok_and(|read| read > 0) {
         let line = String::from_utf8_lossy(&raw).trim_end().to_owned();
         raw.clear();
         {
-            // A log that cannot be written only costs the person reading it.
+            // Write errors are ignored: the log file only helps debugging.
             let mut file = file.lock().await;
             let _ = file.write_all(line.as_bytes()).await;
             let _ = file.write_all(b"\n").await;
@@ -257,7 +261,7 @@ async fn follow(pipe: impl AsyncRead + Unpin, file: Arc<tokio::sync::Mutex<tokio
 pub struct NodeOptions {
     /// The binary, from [`vivace_bin`].
     pub bin: PathBuf,
-    /// Kept over restarts; that is the point.
+    /// The data directory, kept across restarts.
     pub data_dir: PathBuf,
     /// Directory for the log and the settings file.
     pub log_dir: PathBuf,
@@ -265,7 +269,7 @@ pub struct NodeOptions {
     pub settings: serde_json::Value,
 }
 
-/// A single node of ours, ready to serve.
+/// A running Vivace node and its listen addresses.
 #[derive(Debug)]
 pub struct Node {
     /// The process, to be killed or frozen.
@@ -283,11 +287,11 @@ impl Node {
     pub async fn start(options: &NodeOptions) -> anyhow::Result<Self> {
         let mut node = Self::launch(options).await?;
         let ready = format!("{}/ready", node.http_url());
-        node.process.answering(&ready, START_WITHIN).await?;
+        node.process.wait_for_http(&ready, START_TIMEOUT).await?;
         Ok(node)
     }
 
-    /// Starts it and waits for its addresses only.
+    /// Starts the node and waits only until it has printed its addresses.
     pub async fn launch(options: &NodeOptions) -> anyhow::Result<Self> {
         let mut command = std::process::Command::new(&options.bin);
         command.arg("standalone").arg("--data-dir").arg(&options.data_dir);
@@ -298,14 +302,14 @@ impl Node {
         let config = options.log_dir.join("vivace.yaml");
         tokio::fs::write(&config, serde_json::to_vec_pretty(&options.settings)?).await?;
         command.arg("--config").arg(&config);
-        Self::announced(Process::start("vivace", command, &options.log_dir).await?).await
+        Self::from_process(Process::start("vivace", command, &options.log_dir).await?).await
     }
 
     /// Wraps a process as a node, once it has printed its addresses.
-    pub async fn announced(mut process: Process) -> anyhow::Result<Self> {
-        let otlp_grpc = process.line(START_WITHIN, |line| listening(line, "otlp-grpc")).await?;
-        let otlp_http = process.line(START_WITHIN, |line| listening(line, "otlp-http")).await?;
-        let http = process.line(START_WITHIN, |line| listening(line, "http")).await?;
+    pub async fn from_process(mut process: Process) -> anyhow::Result<Self> {
+        let otlp_grpc = process.line(START_TIMEOUT, |line| listening(line, "otlp-grpc")).await?;
+        let otlp_http = process.line(START_TIMEOUT, |line| listening(line, "otlp-http")).await?;
+        let http = process.line(START_TIMEOUT, |line| listening(line, "http")).await?;
         Ok(Self {
             process,
             otlp_grpc,
@@ -314,27 +318,27 @@ impl Node {
         })
     }
 
-    /// Base of Tempo's API.
+    /// The base URL of Tempo's API.
     pub fn http_url(&self) -> String {
         format!("http://{}", self.http)
     }
 
-    /// Base of OTLP/HTTP.
+    /// The base URL of OTLP/HTTP.
     pub fn otlp_http_url(&self) -> String {
         format!("http://{}", self.otlp_http)
     }
 
-    /// Base of OTLP/gRPC.
+    /// The base URL of OTLP/gRPC.
     pub fn otlp_grpc_url(&self) -> String {
         format!("http://{}", self.otlp_grpc)
     }
 
-    /// Stops it in order, and fails if it left badly or had panicked.
+    /// Shuts the node down gracefully. Fails if it exits with an error or has panicked.
     pub async fn stop(mut self) -> anyhow::Result<()> {
-        let status = self.process.terminate(STOP_WITHIN).await?;
+        let status = self.process.terminate(STOP_TIMEOUT).await?;
         self.assert_no_panic()?;
         if !status.success() {
-            bail!("vivace left with {status} after SIGTERM\n{}", self.process.tail());
+            bail!("vivace exited with {status} after SIGTERM\n{}", self.process.tail());
         }
         Ok(())
     }
@@ -348,16 +352,16 @@ impl Node {
     }
 }
 
-/// For programs that cannot bind port 0 and report the result.
+/// A free loopback address, for programs that cannot bind port 0 and report the result.
 ///
-/// Below the ports that the kernel hands out for port 0 and outgoing connections, so that none of those takes it before
-/// the program does; never twice in one process, and processes begin at different places.
+/// The port is below the kernel's ephemeral range, so that no other socket gets it before the program binds it. A
+/// process never returns the same port twice, and different processes start at different offsets.
 pub fn free_addr() -> anyhow::Result<SocketAddr> {
     const PORTS: Range<u32> = 10_000..32_768;
-    static HANDED_OUT: AtomicU32 = AtomicU32::new(0);
+    static ALLOCATED: AtomicU32 = AtomicU32::new(0);
     let begin = std::process::id().wrapping_mul(61);
     for _ in PORTS {
-        let next = begin.wrapping_add(HANDED_OUT.fetch_add(1, Ordering::Relaxed));
+        let next = begin.wrapping_add(ALLOCATED.fetch_add(1, Ordering::Relaxed));
         let port = u16::try_from(PORTS.start + next % (PORTS.end - PORTS.start))?;
         if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
             return Ok(listener.local_addr()?);
@@ -366,7 +370,7 @@ pub fn free_addr() -> anyhow::Result<SocketAddr> {
     anyhow::bail!("no port is free below {}", PORTS.end)
 }
 
-/// Reads `listening <name> <addr>`.
+/// Parses a line `listening <name> <addr>`.
 pub fn listening(line: &str, name: &str) -> Option<SocketAddr> {
     let mut words = line.split_whitespace();
     (words.next() == Some("listening") && words.next() == Some(name))
@@ -374,11 +378,10 @@ pub fn listening(line: &str, name: &str) -> Option<SocketAddr> {
         .flatten()
 }
 
-/// Finds the binary to test: the one that [`VIVACE_BIN`] names, else the youngest of the workspace's own builds.
+/// Finds the binary to test: the one that [`VIVACE_BIN`] names, else the workspace's newest build.
 ///
 /// # Panics
-/// When `VIVACE_BIN` names a file that is not there: a user who asks for a certain binary must not get a green run
-/// without it.
+/// If `VIVACE_BIN` names a missing file: a run must not pass without the binary that the user requested.
 pub fn vivace_bin() -> Result<PathBuf, Unavailable> {
     if let Some(named) = std::env::var_os(VIVACE_BIN) {
         if named == "none" {
@@ -387,7 +390,7 @@ pub fn vivace_bin() -> Result<PathBuf, Unavailable> {
         let named = PathBuf::from(named);
         assert!(
             named.is_file(),
-            "{VIVACE_BIN} names {}, which is not there",
+            "{VIVACE_BIN} names {}, which does not exist",
             named.display()
         );
         return Ok(named);
@@ -395,8 +398,8 @@ pub fn vivace_bin() -> Result<PathBuf, Unavailable> {
     let target = target_dir();
     let builds = ["release", "debug"].map(|profile| target.join(profile).join("vivace"));
     let age = |path: &PathBuf| path.metadata().and_then(|meta| meta.modified()).ok();
-    let youngest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
-    youngest.ok_or_else(|| {
+    let newest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
+    newest.ok_or_else(|| {
         Unavailable(format!(
             "no vivace binary; build one with `cargo build --bin vivace` or set {VIVACE_BIN}"
         ))
@@ -422,17 +425,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_line_is_found_whenever_it_came() {
+    async fn lines_printed_before_the_wait_are_found() {
         let scratch = Scratch::new("process-line").unwrap();
         let script = shell("echo first; echo 'listening http 127.0.0.1:9'; exec sleep 60");
         let mut process = Process::start("child", script, scratch.path()).await.unwrap();
         let addr = process
-            .line(START_WITHIN, |line| listening(line, "http"))
+            .line(START_TIMEOUT, |line| listening(line, "http"))
             .await
             .unwrap();
         assert_eq!(addr.port(), 9);
         process
-            .line(START_WITHIN, |line| (line == "first").then_some(()))
+            .line(START_TIMEOUT, |line| (line == "first").then_some(()))
             .await
             .unwrap();
         process.kill().await.unwrap();
@@ -440,13 +443,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_child_that_dies_is_an_error_with_its_last_words() {
+    async fn an_early_exit_is_reported_with_status_and_output() {
         let scratch = Scratch::new("process-dies").unwrap();
         let mut process = Process::start("child", shell("echo no such disk; exit 3"), scratch.path())
             .await
             .unwrap();
         let error = process
-            .line(START_WITHIN, |line| listening(line, "http"))
+            .line(START_TIMEOUT, |line| listening(line, "http"))
             .await
             .unwrap_err()
             .to_string();
@@ -454,17 +457,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn terminate_lets_it_leave_by_itself() {
+    async fn terminate_allows_a_graceful_exit() {
         let scratch = Scratch::new("process-term").unwrap();
         let script = shell("trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.05; done");
         let mut process = Process::start("child", script, scratch.path()).await.unwrap();
         process
-            .line(START_WITHIN, |line| (line == "up").then_some(()))
+            .line(START_TIMEOUT, |line| (line == "up").then_some(()))
             .await
             .unwrap();
-        assert!(process.terminate(STOP_WITHIN).await.unwrap().success());
+        assert!(process.terminate(STOP_TIMEOUT).await.unwrap().success());
         process
-            .line(START_WITHIN, |line| (line == "bye").then_some(()))
+            .line(START_TIMEOUT, |line| (line == "bye").then_some(()))
             .await
             .unwrap();
     }

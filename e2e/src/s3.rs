@@ -1,11 +1,11 @@
-//! An S3-compatible object store in this process, with fault injection.
+//! An in-process S3-compatible object store with fault injection.
 //!
-//! [`S3Server::start`] binds a loopback port and serves [`Memory`] through s3s (SigV4, XML, chunked uploads are its
-//! work). [`Toxics`] stands in front and breaks requests by rule; [`Traffic`] counts them. The same server is a binary,
-//! `s3-server`, for suites that run it in a cluster.
+//! [`S3Server::start`] binds a loopback port and serves [`Memory`] through s3s, which handles SigV4, XML and chunked
+//! uploads. [`Toxics`] injects faults into requests by rule, and [`Traffic`] counts the requests. The binary
+//! `s3-server` is the same server, for tests that run it in a cluster.
 //!
-//! Always holds: an operation without an injected fault (toxic) behaves as S3 documents; [`Traffic`] has noted a
-//! request before its answer's first byte leaves.
+//! Invariants: an operation without an injected fault (toxic) behaves as S3 documents, and [`Traffic`] records a
+//! request before the first byte of its response is sent.
 
 mod keys;
 mod memory;
@@ -34,31 +34,31 @@ use tokio::task::{JoinHandle, JoinSet};
 use keys::Keys;
 pub use memory::{Conditions, Memory, Rules, StoredObject};
 pub use toxics::{Availability, Rule, Toxic, Toxics};
-pub use traffic::{Counts, Op, Seen, Traffic};
+pub use traffic::{Counts, LoggedRequest, Op, Traffic};
 
 /// The default credentials.
 pub const ACCESS_KEY: &str = "vivace-access-key";
 /// See [`ACCESS_KEY`].
 pub const SECRET_KEY: &str = "vivace-secret-key";
-/// S3 clients insist on one; the server takes any.
+/// S3 clients require a region; the server accepts any.
 pub const REGION: &str = "us-east-1";
 
-/// Bodies under a bandwidth toxic leave in pieces of this size, so that a slow body is slow from its first byte on.
+/// Under a bandwidth toxic, bodies are sent in chunks of this size, so that they are slow from the first byte.
 const SLOW_PIECE_BYTES: usize = 16 << 10;
 
-/// Long enough for a socket on loopback to take the written bytes.
-const BREAK_OFF_AFTER: Duration = Duration::from_millis(20);
+/// The delay before a truncated response is aborted: long enough for a loopback socket to take the written bytes.
+const ABORT_DELAY: Duration = Duration::from_millis(20);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 type Body = UnsyncBoxBody<Bytes, BoxError>;
 
-/// Which cloud's words the server understands.
+/// The API that the server implements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// Amazon's, signed.
+    /// Amazon S3, with signed requests.
     S3,
-    /// Google's XML API, which is Amazon's with other headers and generations instead of ETags; no authentication.
-    /// Unlike fake-gcs-server, which does not take plain XML PUTs, it needs no translator.
+    /// Google's XML API without authentication: S3 with other headers, and generations instead of ETags. Unlike
+    /// fake-gcs-server, which rejects plain XML PUTs, this needs no translating proxy.
     Gcs,
 }
 
@@ -68,12 +68,12 @@ pub struct S3Options {
     pub listen: SocketAddr,
     /// Buckets that exist from the start.
     pub buckets: Vec<String>,
-    /// The key pair that is let in, until [`S3Server::change_keys`].
+    /// The accepted key pair, until [`S3Server::change_keys`].
     pub access_key: String,
     pub secret_key: String,
     /// S3's limits.
     pub rules: Rules,
-    /// For the toxics' draws.
+    /// Seed for the toxics' random decisions.
     pub seed: u64,
     pub dialect: Dialect,
 }
@@ -116,14 +116,14 @@ impl S3Server {
         if options.dialect == Dialect::S3 {
             builder.set_auth(keys.clone());
         }
-        let front = Front {
+        let frontend = Frontend {
             dialect: options.dialect,
             service: builder.build(),
             toxics: Toxics::new(options.seed),
             traffic: Traffic::default(),
         };
-        let (toxics, traffic) = (front.toxics.clone(), front.traffic.clone());
-        let acceptor = tokio::spawn(accept(addr, listener, front));
+        let (toxics, traffic) = (frontend.toxics.clone(), frontend.traffic.clone());
+        let acceptor = tokio::spawn(accept(addr, listener, frontend));
         Ok(Self {
             addr,
             options,
@@ -154,17 +154,17 @@ impl S3Server {
         self.options.dialect
     }
 
-    /// The content, past HTTP and toxics.
+    /// Direct access to the objects, bypassing HTTP and toxics.
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// The handle to break and heal it.
+    /// The handle for injecting and removing faults.
     pub fn toxics(&self) -> &Toxics {
         &self.toxics
     }
 
-    /// Lets in this key pair instead of the former one, whose requests are answered 403 from now on.
+    /// Replaces the accepted key pair. Requests with the old one get 403 from now on.
     pub fn change_keys(&self, access_key: &str, secret_key: &str) {
         self.keys.replace(access_key, secret_key);
     }
@@ -174,14 +174,14 @@ impl S3Server {
         &self.traffic
     }
 
-    /// Waits until the socket is open, or closed, as [`Toxics::set_availability`] asked.
+    /// Waits until the socket is open (`wanted`) or closed, after [`Toxics::set_availability`].
     pub async fn reachable(&self, wanted: bool) {
         while tokio::net::TcpStream::connect(self.addr).await.is_ok() != wanted {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
-    /// A client with the keys of the start for the first bucket.
+    /// A client builder for the first bucket, with the initial keys.
     pub fn client(&self) -> AmazonS3Builder {
         client_builder(
             &self.endpoint(),
@@ -212,13 +212,13 @@ pub fn client_builder(endpoint: &str, bucket: &str, access_key: &str, secret_key
         .with_copy_if_not_exists(S3CopyIfNotExists::Multipart)
 }
 
-/// The plain client of [`S3Server::client`].
+/// Builds a client from [`S3Server::client`].
 pub fn build(builder: AmazonS3Builder) -> AmazonS3 {
     builder.build().expect("the settings are complete")
 }
 
 #[derive(Debug, Clone)]
-struct Front {
+struct Frontend {
     dialect: Dialect,
     service: S3Service,
     toxics: Toxics,
@@ -226,8 +226,8 @@ struct Front {
 }
 
 /// Owns the listener and the connections; follows [`Availability`].
-async fn accept(addr: SocketAddr, listener: TcpListener, front: Front) {
-    let mut availability = front.toxics.watch();
+async fn accept(addr: SocketAddr, listener: TcpListener, frontend: Frontend) {
+    let mut availability = frontend.toxics.watch();
     let mut listener = Some(listener);
     let mut connections = JoinSet::new();
     loop {
@@ -239,7 +239,7 @@ async fn accept(addr: SocketAddr, listener: TcpListener, front: Front) {
             listener = TcpListener::bind(addr).await.ok();
         }
         let Some(open) = &listener else {
-            // Either closed on purpose, or the port is not free yet: look again soon.
+            // The socket is closed on purpose, or the port is not free yet: retry soon.
             tokio::select! {
                 changed = availability.changed() => if changed.is_err() { return },
                 () = tokio::time::sleep(Duration::from_millis(20)) => {}
@@ -251,11 +251,11 @@ async fn accept(addr: SocketAddr, listener: TcpListener, front: Front) {
             accepted = open.accept() => {
                 let Ok((stream, _)) = accepted else { continue };
                 let _ = stream.set_nodelay(true);
-                let front = front.clone();
+                let frontend = frontend.clone();
                 connections.spawn(async move {
-                    let service = service_fn(move |request| serve(front.clone(), request));
+                    let service = service_fn(move |request| serve(frontend.clone(), request));
                     let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-                    // An error here is the client's going away, or a toxic closing the connection.
+                    // An error means that the client disconnected or a toxic closed the connection.
                     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
@@ -264,9 +264,9 @@ async fn accept(addr: SocketAddr, listener: TcpListener, front: Front) {
     }
 }
 
-/// Carries one request through its fate. An error closes the connection without an answer.
-async fn serve(front: Front, mut request: Request<Incoming>) -> Result<Response<Body>, BoxError> {
-    if front.dialect == Dialect::Gcs {
+/// Serves one request with its injected faults. An error closes the connection without a response.
+async fn serve(frontend: Frontend, mut request: Request<Incoming>) -> Result<Response<Body>, BoxError> {
+    if frontend.dialect == Dialect::Gcs {
         from_google(&mut request);
     }
     let (op, key) = traffic::classify(request.method(), request.uri(), request.headers());
@@ -276,9 +276,9 @@ async fn serve(front: Front, mut request: Request<Incoming>) -> Result<Response<
         .and_then(|value| value.to_str().ok())
         .map(str::to_owned);
     let bytes_in = body_bytes(request.headers());
-    let note = |status: Option<u16>, bytes_out: u64| {
-        front.traffic.note(
-            Seen {
+    let record = |status: Option<u16>, bytes_out: u64| {
+        frontend.traffic.record(
+            LoggedRequest {
                 op,
                 key: key.clone(),
                 range: range.clone(),
@@ -289,59 +289,61 @@ async fn serve(front: Front, mut request: Request<Incoming>) -> Result<Response<
         );
     };
 
-    if front.toxics.availability() == Availability::Unavailable {
-        note(Some(503), 0);
-        return Ok(refusal(503, "ServiceUnavailable"));
+    if frontend.toxics.availability() == Availability::Unavailable {
+        record(Some(503), 0);
+        return Ok(error_response(503, "ServiceUnavailable"));
     }
-    let fate = front.toxics.decide(op, &key);
-    tokio::time::sleep(fate.delay).await;
-    if fate.drop_request {
-        note(None, 0);
+    let faults = frontend.toxics.decide(op, &key);
+    tokio::time::sleep(faults.delay).await;
+    if faults.drop_request {
+        record(None, 0);
         return Err("closed by a toxic before the request was read".into());
     }
-    if let Some((status, code)) = &fate.fail {
-        note(Some(*status), 0);
-        return Ok(refusal(*status, code));
+    if let Some((status, code)) = &faults.fail {
+        record(Some(*status), 0);
+        return Ok(error_response(*status, code));
     }
-    if let Some(bytes_per_s) = fate.bytes_per_s {
+    if let Some(bytes_per_s) = faults.bytes_per_s {
         tokio::time::sleep(time_for(bytes_in, bytes_per_s)).await;
     }
-    if fate.stale_by > 0 {
-        request.extensions_mut().insert(memory::StaleBy(fate.stale_by));
+    if faults.stale_by > 0 {
+        request.extensions_mut().insert(memory::StaleBy(faults.stale_by));
     }
 
     let request = request.map(s3s::Body::from);
-    let response = front
+    let response = frontend
         .service
         .call(request)
         .await
         .map_err(|error| -> BoxError { error.into() })?;
     let (head, body) = response.into_parts();
-    if fate.drop_reply {
-        note(None, 0);
-        return Err("closed by a toxic after the request was carried out".into());
+    if faults.drop_reply {
+        record(None, 0);
+        return Err("closed by a toxic after the request was executed".into());
     }
     // A HEAD announces a length without having a body.
     let bytes_out = if op == Op::Head { 0 } else { body_bytes(&head.headers) };
-    note(Some(head.status.as_u16()), bytes_out);
+    record(Some(head.status.as_u16()), bytes_out);
 
     let is_object = op == Op::Get && head.status.is_success();
-    if is_object && (fate.flip.is_some() || fate.keep_percent.is_some()) {
+    if is_object && (faults.flip.is_some() || faults.keep_percent.is_some()) {
         let mut data = BodyExt::collect(body).await?.to_bytes().to_vec();
-        if let Some(draw) = fate.flip
+        if let Some(draw) = faults.flip
             && !data.is_empty()
         {
             let bit = draw % (data.len() as u64 * 8);
             data[(bit / 8) as usize] ^= 1 << (bit % 8);
         }
-        let cut = fate.keep_percent.map(|percent| data.len() * usize::from(percent) / 100);
+        let cut = faults
+            .keep_percent
+            .map(|percent| data.len() * usize::from(percent) / 100);
         data.truncate(cut.unwrap_or(data.len()));
         return Ok(Response::from_parts(
             head,
-            paced(data.into(), fate.bytes_per_s, cut.is_some()),
+            paced(data.into(), faults.bytes_per_s, cut.is_some()),
         ));
     }
-    if let Some(bytes_per_s) = fate.bytes_per_s {
+    if let Some(bytes_per_s) = faults.bytes_per_s {
         let data = BodyExt::collect(body).await?.to_bytes();
         return Ok(Response::from_parts(head, paced(data, Some(bytes_per_s), false)));
     }
@@ -363,7 +365,7 @@ fn from_google<B>(request: &mut Request<B>) {
 }
 
 /// A rate-limited body that can end with an error instead of completing.
-fn paced(data: Bytes, bytes_per_s: Option<u64>, break_off: bool) -> Body {
+fn paced(data: Bytes, bytes_per_s: Option<u64>, abort: bool) -> Body {
     let piece = if bytes_per_s.is_some() {
         SLOW_PIECE_BYTES
     } else {
@@ -379,17 +381,17 @@ fn paced(data: Bytes, bytes_per_s: Option<u64>, break_off: bool) -> Body {
         }
         Ok::<_, BoxError>(Frame::data(piece))
     });
-    let end = futures::stream::iter(break_off.then_some(())).then(async |()| {
+    let end = futures::stream::iter(abort.then_some(())).then(async |()| {
         // Without a pause the connection would be closed before the bytes already written are sent.
-        tokio::time::sleep(BREAK_OFF_AFTER).await;
+        tokio::time::sleep(ABORT_DELAY).await;
         Err(BoxError::from("cut by a toxic"))
     });
     StreamBody::new(frames.chain(end)).boxed_unsync()
 }
 
-fn refusal(status: u16, code: &str) -> Response<Body> {
+fn error_response(status: u16, code: &str) -> Response<Body> {
     let text = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>{code}</Code><Message>asked for by a toxic</Message></Error>"
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<Error><Code>{code}</Code><Message>injected by a toxic</Message></Error>"
     );
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
     let body = Full::new(Bytes::from(text))

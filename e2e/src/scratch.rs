@@ -1,4 +1,4 @@
-//! Folders of tests, below cargo's.
+//! Temporary directories of tests, under cargo's target directory.
 
 use std::path::{Path, PathBuf};
 
@@ -11,14 +11,14 @@ pub fn target_dir() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace.join("target"), |dir| workspace.join(dir))
 }
 
-/// A folder of one test's own, emptied at its start and kept if the test fails.
+/// A test's own directory: emptied at the start, removed on drop, and kept if the test fails.
 #[derive(Debug)]
 pub struct Scratch {
     path: PathBuf,
 }
 
 impl Scratch {
-    /// Makes it under the target folder, so that `cargo clean` takes it too.
+    /// Creates the directory under the target directory, so that `cargo clean` removes it too.
     pub fn new(test: &str) -> anyhow::Result<Self> {
         let path = target_dir().join("e2e").join(format!("{test}-{}", std::process::id()));
         if path.is_dir() {
@@ -28,12 +28,11 @@ impl Scratch {
         Ok(Self { path })
     }
 
-    /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A folder in it, made if need be.
+    /// A subdirectory, created if missing.
     pub fn dir(&self, name: &str) -> anyhow::Result<PathBuf> {
         let dir = self.path.join(name);
         std::fs::create_dir_all(&dir)?;
@@ -44,7 +43,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("what the test left behind is in {}", self.path.display());
+            eprintln!("the failed test's files are in {}", self.path.display());
         } else {
             let _ = std::fs::remove_dir_all(&self.path);
         }

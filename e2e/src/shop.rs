@@ -1,7 +1,7 @@
-//! A small shop whose faults are known, for tests of the user interface: `frontend` calls `checkout`, which asks
+//! Sample traces of a small shop with known faults, for tests of the web UI. `frontend` calls `checkout`, which calls
 //! `pricing`, `inventory`, `orders` and `payment`; `mailer` links to the order.
 //!
-//! Every 20th order waits for a slow INSERT, every 25th card is declined. All else takes its usual time.
+//! Every 20th order waits for a slow INSERT, and every 25th card is declined. All other spans take their usual time.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -11,10 +11,10 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 
 pub use crate::spans::text;
 
-/// Orders in the shop.
+/// The number of orders.
 pub const ORDERS: u64 = 200;
-/// Between two orders.
-const EVERY_MS: u64 = 6_000;
+/// The interval between two orders.
+const ORDER_INTERVAL_MS: u64 = 6_000;
 const SLOW_EVERY: u64 = 20;
 const DECLINED_EVERY: u64 = 25;
 
@@ -28,7 +28,7 @@ pub fn is_declined(order: u64) -> bool {
     order % DECLINED_EVERY == DECLINED_EVERY - 1
 }
 
-/// The trace of an order.
+/// The trace id of an order.
 pub fn trace_id(order: u64) -> [u8; 16] {
     (0x5170_0000_0000_0000_0000_0000_0000_0000_u128 + u128::from(order + 1)).to_be_bytes()
 }
@@ -52,7 +52,7 @@ pub fn of_service(service: &str, spans: Vec<Span>) -> ResourceSpans {
     }
 }
 
-/// Makes the spans of one trace: numbers are span ids, times are microseconds after its start.
+/// Builds the spans of one trace from span numbers and from times in microseconds after its start.
 struct Trace {
     id: [u8; 16],
     start_ns: u64,
@@ -74,10 +74,10 @@ impl Trace {
     }
 }
 
-/// All of it, the newest order a few seconds before `now_ns`.
+/// The traces of all orders; the newest starts a few seconds before `now_ns`.
 pub fn shop(now_ns: u64) -> ExportTraceServiceRequest {
     let resource_spans = (0..ORDERS).flat_map(|order| {
-        let start_ns = now_ns - (ORDERS - order) * EVERY_MS * 1_000_000;
+        let start_ns = now_ns - (ORDERS - order) * ORDER_INTERVAL_MS * 1_000_000;
         let id = trace_id(order);
         of_order(order, &Trace { id, start_ns })
     });
@@ -88,7 +88,7 @@ pub fn shop(now_ns: u64) -> ExportTraceServiceRequest {
 
 fn of_order(order: u64, trace: &Trace) -> Vec<ResourceSpans> {
     use SpanKind::{Client, Consumer, Internal, Producer, Server};
-    // No two orders take quite the same time.
+    // Jitter varies the durations of orders.
     let jitter = order * 7 % 11 * 300;
     let insert = if is_slow(order) { 1_200_000 } else { 10_000 } + jitter;
     let (ordered, paid) = (50_000 + insert, 60_000 + insert + 40_000);

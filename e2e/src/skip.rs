@@ -1,7 +1,7 @@
-//! Saying loudly that a test did not run: a suite that silently skips is worse than one that fails.
+//! Reporting of skipped tests, so that no test is skipped silently.
 //!
-//! The line goes to the process's stderr itself, past the test harness's capture, and to the file named by
-//! [`SKIPPED_LIST`], which `.ci/run` prints at its end.
+//! The line goes directly to stderr, bypassing the test harness's capture, and to the file named by [`SKIPPED_LIST`],
+//! which `.ci/run` prints at its end.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -9,7 +9,7 @@ use std::io::Write as _;
 /// Environment variable: where to append one line per skipped test.
 pub const SKIPPED_LIST: &str = "VIVACE_SKIPPED_LIST";
 
-/// Something that a test needs is not to be had on this machine, and why.
+/// The reason why a test's prerequisite is unavailable on this machine.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Unavailable(pub String);

@@ -1,14 +1,15 @@
-//! Spans that need no storage to be checked: each is a pure function of (seed, client, sequence number).
+//! Deterministic test spans: each is a pure function of (seed, client, sequence number), so no copy is needed to check
+//! it.
 //!
-//! A span id *is* its (client, sequence number), scrambled by an invertible function of the seed. So a span read back
-//! from the store says which span it claims to be, and [`Workload::span`] gives its expected contents; the checker
-//! keeps one bit per span instead of its content (see [`crate::ledger`]).
+//! A span id is its (client, sequence number), scrambled by an invertible function of the seed. So the id of a returned
+//! span identifies it, and [`Workload::span`] gives its expected contents. The checker keeps one bit per span instead
+//! of its content (see [`crate::ledger`]).
 //!
-//! Every 16th group of spans belongs to a trace that all clients share, so that traces merge across requests and, where
-//! clients write for different tenants, so that isolation is tested with equal trace ids.
+//! Every 16th group of spans belongs to a trace that all clients share. This tests the merging of traces across
+//! requests and, where clients write for different tenants, isolation with equal trace ids.
 //!
-//! Not here: order of attributes. A store may reorder keys, so [`Workload::compare`] sorts them; everything else must
-//! come back as it was.
+//! The order of attributes is not checked: a store may reorder keys, so [`Workload::compare`] sorts them. Everything
+//! else must be returned unchanged.
 
 use std::collections::BTreeMap;
 
@@ -25,19 +26,19 @@ use prost::Message as _;
 pub const TRACE_SPANS: u64 = 8;
 /// In each run of this many consecutive traces of a client, the last is shared by all clients.
 const SHARED_EVERY: u64 = 16;
-/// Resources (service and pod) that a client takes turns with.
+/// The number of resources (service and pod) that each client cycles through.
 const RESOURCES: u64 = 3;
 
-/// One span's name in the checker.
+/// The identity of a span in the checker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpanKey {
-    /// Which writer; at most 16 bits are used.
+    /// The writer's number; at most 16 bits are used.
     pub client: u16,
-    /// The writer's own count; at most 48 bits are used.
+    /// The writer's sequence number; at most 48 bits are used.
     pub seq: u64,
 }
 
-/// All spans of one run.
+/// The generator of all spans of one run.
 #[derive(Debug, Clone, Copy)]
 pub struct Workload {
     seed: u64,
@@ -55,16 +56,15 @@ pub struct FullSpan {
     pub resource_schema_url: String,
     /// Schema url of the scope.
     pub scope_schema_url: String,
-    /// The span itself.
     pub span: Span,
 }
 
 /// The result of comparing a returned span with the expected one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Comparison {
-    /// As it was sent.
+    /// The span is as it was sent.
     Same(SpanKey),
-    /// Sent, but not like this; names the first differing part.
+    /// The span differs from the one sent; names the first differing part.
     Altered(SpanKey, &'static str),
 }
 
@@ -111,7 +111,7 @@ impl Workload {
     /// Never zero for sequence numbers under 2^48 − 1.
     pub fn span_id(&self, key: SpanKey) -> [u8; 8] {
         let plain = u64::from(key.client) << 48 | (key.seq & 0xffff_ffff_ffff);
-        // Zero is no valid span id; the one key that would give it is swapped with the one that gives the scrambled zero.
+        // Zero is not a valid span id, so the key that scrambles to zero takes the id of the unused key `u64::MAX`.
         let scrambled = scramble(plain, self.seed);
         (if scrambled == 0 {
             scramble(u64::MAX, self.seed)
@@ -121,7 +121,7 @@ impl Workload {
         .to_be_bytes()
     }
 
-    /// Reads the key back out of a span id of any origin; a foreign id gives a key that was never sent.
+    /// Recovers the key from a span id. A foreign id gives a key that was never sent.
     pub fn key_of(&self, span_id: [u8; 8]) -> SpanKey {
         let plain = unscramble(u64::from_be_bytes(span_id), self.seed);
         SpanKey {
@@ -130,7 +130,7 @@ impl Workload {
         }
     }
 
-    /// The whole span that this key names.
+    /// Generates the span with this key.
     pub fn span(&self, key: SpanKey) -> FullSpan {
         let draw = Draw(mix(mix(self.seed, u64::from(key.client)), key.seq));
         let at = key.seq % TRACE_SPANS;
@@ -138,7 +138,7 @@ impl Workload {
         let duration = draw.under(2, 200_000_000);
         let parent = match at {
             0 => Vec::new(),
-            // Every other span hangs on the trace's first, the rest on the span before: both wide and deep.
+            // Even spans are children of the root and odd spans of their predecessor, so traces are both wide and deep.
             _ if at.is_multiple_of(2) => self
                 .span_id(SpanKey {
                     seq: key.seq - at,
@@ -268,7 +268,7 @@ impl Workload {
     }
 }
 
-/// Takes a reply apart into spans with their surroundings.
+/// Flattens a response into spans, each with its resource and scope.
 pub fn flatten(resource_spans: Vec<ResourceSpans>) -> Vec<FullSpan> {
     let mut flat = Vec::new();
     for by_resource in resource_spans {
@@ -287,7 +287,7 @@ pub fn flatten(resource_spans: Vec<ResourceSpans>) -> Vec<FullSpan> {
     flat
 }
 
-/// 64 bits over everything, attributes sorted by key.
+/// A 64-bit hash of the span, its resource and scope, with attributes sorted by key.
 pub fn content_hash(full: &FullSpan) -> u64 {
     let full = canonical(full);
     let mut bytes = Vec::new();
@@ -487,7 +487,7 @@ fn value(text: &str) -> AnyValue {
     }
 }
 
-/// Numbers drawn from one span's hash, each under its own label so that adding one moves no other.
+/// Random numbers derived from one span's hash. Each has its own label, so that adding one changes no other.
 #[derive(Debug, Clone, Copy)]
 struct Draw(u64);
 
@@ -536,7 +536,7 @@ mod tests {
     };
 
     #[test]
-    fn ids_say_who_they_are() {
+    fn span_ids_decode_to_their_keys() {
         for client in [0, 1, 77, u16::MAX - 1] {
             for seq in [0, 1, 1_000_003, (1 << 48) - 2] {
                 let key = SpanKey { client, seq };
@@ -581,7 +581,7 @@ mod tests {
     }
 
     #[test]
-    fn attribute_order_is_free_and_nothing_else() {
+    fn comparison_ignores_only_attribute_order() {
         let key = SpanKey { client: 1, seq: 5 };
         let mut full = W.span(key);
         full.span.attributes.reverse();

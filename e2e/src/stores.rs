@@ -1,7 +1,7 @@
 //! Third-party object stores, started on loopback, with the settings to reach them.
 //!
-//! Each start gives a [`Store`]: a process with one empty bucket. Its [`Settings`] point either a client of our own
-//! ([`Settings::client`]) or a node ([`Settings::for_node`]) at it.
+//! [`start`] returns a [`Store`]: a process with one empty bucket. Its [`Settings`] configure either a test's client
+//! ([`Settings::client`]) or a node ([`Settings::for_node`]).
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -20,13 +20,13 @@ use serde_json::{Value, json};
 
 use crate::base64;
 use crate::client::http_client;
-use crate::google::Interpreter;
-use crate::process::{Process, START_WITHIN, free_addr};
+use crate::gcs_proxy::GcsProxy;
+use crate::process::{Process, START_TIMEOUT, free_addr};
 use crate::s3::{ACCESS_KEY, Dialect, REGION, S3Server, SECRET_KEY, client_builder};
 use crate::skip::Unavailable;
 use crate::tools::Tool;
 
-/// The bucket or container of every store here. Some of them refuse names under three characters.
+/// The bucket or container of every store. Some stores refuse names under three characters.
 pub const BUCKET: &str = "traces";
 
 /// Azurite's only account, as documented by its authors.
@@ -34,16 +34,16 @@ const AZURE_ACCOUNT: &str = "devstoreaccount1";
 const AZURE_KEY: &str = "Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==";
 
 /// Node.js programs are slow to start on a busy machine.
-const STORE_WITHIN: Duration = Duration::from_secs(240);
+const STORE_START_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// How to reach a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Settings {
-    /// Anything that speaks S3, path style, over plain HTTP.
+    /// An S3-compatible store, with path-style requests over plain HTTP.
     S3 {
         /// `http://HOST:PORT`.
         endpoint: String,
-        /// Exists already.
+        /// An existing bucket.
         bucket: String,
         /// Access key id.
         access_key: String,
@@ -52,25 +52,24 @@ pub enum Settings {
     },
     /// Azure Blob Storage or a compatible store.
     Azure {
-        /// Base with the account in its path.
+        /// The base URL, with the account in its path.
         endpoint: String,
-        /// Account.
         account: String,
-        /// Base64.
+        /// The account's shared key, in base64.
         key: String,
-        /// Exists already.
+        /// An existing container.
         container: String,
     },
     /// Google Cloud Storage or a compatible store, without authentication.
     Gcs {
         /// `http://HOST:PORT`.
         endpoint: String,
-        /// Exists already.
+        /// An existing bucket.
         bucket: String,
     },
 }
 
-/// A running store; dropping it ends the process.
+/// A running store; its process is killed on drop.
 #[derive(Debug)]
 pub struct Store {
     /// The display name.
@@ -78,10 +77,10 @@ pub struct Store {
     /// How to reach its bucket.
     pub settings: Settings,
     _process: Process,
-    _interpreter: Option<Interpreter>,
+    _proxy: Option<GcsProxy>,
 }
 
-/// The stores that [`start`] knows.
+/// The stores that [`start`] supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// S3 on a disk.
@@ -90,12 +89,12 @@ pub enum Kind {
     Moto,
     /// Azure in memory.
     Azurite,
-    /// fake-gcs-server, behind a translator for the parts of the XML API that it lacks.
+    /// fake-gcs-server, behind a proxy for the parts of the XML API that it lacks.
     FakeGcs,
 }
 
 impl Kind {
-    /// The program it is.
+    /// The program that implements this store.
     pub fn tool(self) -> Tool {
         match self {
             Self::Minio => Tool::Minio,
@@ -109,7 +108,7 @@ impl Kind {
 /// Starts a store with an empty bucket; its files and its log go to `scratch`.
 ///
 /// # Errors
-/// [`Unavailable`] when the program is not installed. One that is installed and does not start is an error.
+/// The outer error, [`Unavailable`], if the program is not installed; the inner error if it fails to start.
 pub async fn start(kind: Kind, scratch: &Path) -> Result<anyhow::Result<Store>, Unavailable> {
     let program = kind.tool().obtain()?;
     let started = match kind {
@@ -144,7 +143,7 @@ async fn minio(program: &Path, scratch: &Path) -> anyhow::Result<Store> {
         .env("MINIO_CALLHOME_ENABLE", "off");
     let mut process = Process::start("minio", command, scratch).await?;
     process
-        .answering(&format!("http://{addr}/minio/health/ready"), STORE_WITHIN)
+        .wait_for_http(&format!("http://{addr}/minio/health/ready"), STORE_START_TIMEOUT)
         .await?;
     s3_store("minio", addr, process).await
 }
@@ -154,15 +153,15 @@ async fn moto(python: &Path, scratch: &Path) -> anyhow::Result<Store> {
     let mut command = Command::new(python);
     command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &addr.port().to_string()]);
     let mut process = Process::start("moto", command, scratch).await?;
-    process.accepting(addr, STORE_WITHIN).await?;
+    process.wait_for_port(addr, STORE_START_TIMEOUT).await?;
     s3_store("moto", addr, process).await
 }
 
 async fn s3_store(name: &'static str, addr: SocketAddr, mut process: Process) -> anyhow::Result<Store> {
     let endpoint = format!("http://{addr}");
-    // MinIO says that it is ready some moments before it takes writes.
+    // MinIO reports readiness shortly before it accepts writes.
     process
-        .until(STORE_WITHIN, "create a bucket", async || {
+        .until(STORE_START_TIMEOUT, "create a bucket", async || {
             create_bucket(&endpoint, ACCESS_KEY, SECRET_KEY).await.is_ok()
         })
         .await?;
@@ -176,15 +175,15 @@ async fn s3_store(name: &'static str, addr: SocketAddr, mut process: Process) ->
         name,
         settings,
         _process: process,
-        _interpreter: None,
+        _proxy: None,
     })
 }
 
-/// Makes [`BUCKET`] where S3 is spoken.
+/// Creates [`BUCKET`] in an S3-compatible store.
 pub async fn create_bucket(endpoint: &str, access_key: &str, secret_key: &str) -> anyhow::Result<()> {
     let client = client_builder(endpoint, BUCKET, access_key, secret_key).build()?;
     let path = object_store::path::Path::default();
-    let url = client.signed_url(http::Method::PUT, &path, START_WITHIN).await?;
+    let url = client.signed_url(http::Method::PUT, &path, START_TIMEOUT).await?;
     let created = http_client()?.put(url).header("content-length", "0").send().await?;
     ensure!(
         created.status().is_success(),
@@ -208,7 +207,7 @@ async fn azurite(script: &Path, scratch: &Path) -> anyhow::Result<Store> {
         .args(["--blobHost", "127.0.0.1", "--blobPort", &addr.port().to_string()])
         .current_dir(scratch);
     let mut process = Process::start("azurite", command, scratch).await?;
-    process.accepting(addr, STORE_WITHIN).await?;
+    process.wait_for_port(addr, STORE_START_TIMEOUT).await?;
     let endpoint = format!("http://{addr}/{AZURE_ACCOUNT}");
     create_container(&endpoint).await?;
     let settings = Settings::Azure {
@@ -221,20 +220,20 @@ async fn azurite(script: &Path, scratch: &Path) -> anyhow::Result<Store> {
         name: "azurite",
         settings,
         _process: process,
-        _interpreter: None,
+        _proxy: None,
     })
 }
 
 async fn fake_gcs(program: &Path, scratch: &Path) -> anyhow::Result<Store> {
     let addr = free_addr()?;
     let mut command = Command::new(program);
-    // The XML API answers on its public host alone.
+    // The XML API is served only on the public host.
     command
         .args(["-scheme", "http", "-backend", "memory", "-host", "127.0.0.1"])
         .args(["-port", &addr.port().to_string(), "-public-host", &addr.to_string()])
         .current_dir(scratch);
     let mut process = Process::start("fake-gcs-server", command, scratch).await?;
-    process.accepting(addr, STORE_WITHIN).await?;
+    process.wait_for_port(addr, STORE_START_TIMEOUT).await?;
     let created = http_client()?
         .post(format!("http://{addr}/storage/v1/b"))
         .header("content-type", "application/json")
@@ -246,15 +245,15 @@ async fn fake_gcs(program: &Path, scratch: &Path) -> anyhow::Result<Store> {
         "creating the bucket: {}",
         created.status()
     );
-    let interpreter = Interpreter::start(addr).await?;
+    let proxy = GcsProxy::start(addr).await?;
     Ok(Store {
         name: "fake-gcs-server",
         settings: Settings::Gcs {
-            endpoint: format!("http://{}", interpreter.addr),
+            endpoint: format!("http://{}", proxy.addr),
             bucket: BUCKET.to_owned(),
         },
         _process: process,
-        _interpreter: Some(interpreter),
+        _proxy: Some(proxy),
     })
 }
 
@@ -285,7 +284,7 @@ async fn create_container(endpoint: &str) -> anyhow::Result<()> {
 }
 
 impl Settings {
-    /// The settings for the server in this process.
+    /// The settings for the in-process server.
     pub fn of(server: &S3Server) -> Self {
         if server.dialect() == Dialect::Gcs {
             return Self::Gcs {
@@ -301,7 +300,7 @@ impl Settings {
         }
     }
 
-    /// A client of our own.
+    /// An object_store client for the bucket.
     pub fn client(&self) -> anyhow::Result<Arc<dyn ObjectStore>> {
         Ok(match self {
             Self::S3 {
@@ -334,7 +333,7 @@ impl Settings {
         })
     }
 
-    /// The `storage` section of a node's settings; keys are written to files in `secrets`, as a node wants them.
+    /// The `storage` section of a node's settings. A node reads keys from files, which are written to `secrets`.
     pub fn for_node(&self, secrets: &Path) -> anyhow::Result<Value> {
         std::fs::create_dir_all(secrets)?;
         Ok(match self {
@@ -371,7 +370,7 @@ impl Settings {
     }
 }
 
-/// A service account that names the endpoint and asks for no token.
+/// A service account file that names the endpoint and disables OAuth.
 fn service_account(endpoint: &str) -> String {
     json!({
         "gcs_base_url": endpoint,

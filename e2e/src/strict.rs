@@ -1,9 +1,8 @@
-//! Reads answers of the query API as strictly as the strictest known clients, and panics at anything that would stop
-//! them.
+//! Validates query API responses as the strictest known clients do, and panics on anything that would break them.
 //!
-//! Grafana's Tempo data source refuses a JSON answer for one field that it does not know, and takes a trace's resources, scopes
-//! and statuses without asking whether they are there. Tests ask a node through [`send`], so that no answer goes around it.
-//! The tests of the server crate include this file; it knows nothing of our crates.
+//! Grafana's Tempo data source rejects a JSON response with an unknown field, and dereferences a trace's resources,
+//! scopes and statuses without checking that they are present. Tests query nodes through [`send`], so that every
+//! response is validated. The server crate's tests include this file, so it must not depend on our crates.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -12,10 +11,10 @@ use prost::Message as _;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use serde_json::Value;
 
-/// The type that a client expects at one place of a JSON body.
+/// The type that a client expects at one position in a JSON body.
 enum Shape {
     Text,
-    /// An integer as a number or, with 64 bits, as text.
+    /// An integer as a JSON number or, for 64 bits, as a string.
     Integer,
     Number,
     Bool,
@@ -23,13 +22,13 @@ enum Shape {
     Any,
     List(&'static Shape),
     MapOf(&'static Shape),
-    /// An object with these fields and no others. Each may be absent, unless it is [`Shape::Needed`].
+    /// An object with these fields and no others. Each may be absent, unless it is [`Shape::Required`].
     Fields(&'static [(&'static str, Shape)]),
-    /// A message that clients take without asking whether it is there.
-    Needed(&'static Shape),
+    /// A field that clients dereference without checking that it is present.
+    Required(&'static Shape),
 }
 
-use Shape::{Any, Bool, Fields, Integer, List, MapOf, Needed, Number, Text};
+use Shape::{Any, Bool, Fields, Integer, List, MapOf, Number, Required, Text};
 
 const ANY_VALUE: Shape = Fields(&[
     ("stringValue", Text),
@@ -41,12 +40,12 @@ const ANY_VALUE: Shape = Fields(&[
     ("bytesValue", Text),
 ]);
 const ATTRIBUTES: Shape = List(&Fields(&[("key", Text), ("value", Any)]));
-/// Attributes and labels that become columns: those of lists stop the data source, and so does an absent value.
+/// Attributes and labels that become table columns. An array value or an absent value breaks the data source.
 const LABELS: Shape = List(&Fields(&[
     ("key", Text),
     (
         "value",
-        Needed(&Fields(&[
+        Required(&Fields(&[
             ("stringValue", Text),
             ("boolValue", Bool),
             ("intValue", Integer),
@@ -167,10 +166,13 @@ const OTLP_SPAN: Shape = Fields(&[
     ("droppedEventsCount", Integer),
     ("links", List(&LINK)),
     ("droppedLinksCount", Integer),
-    ("status", Needed(&Fields(&[("code", Text), ("message", Text)]))),
+    ("status", Required(&Fields(&[("code", Text), ("message", Text)]))),
 ]);
 // A data source shows no span of a resource without attributes.
-const RESOURCE: Shape = Fields(&[("attributes", Needed(&ATTRIBUTES)), ("droppedAttributesCount", Integer)]);
+const RESOURCE: Shape = Fields(&[
+    ("attributes", Required(&ATTRIBUTES)),
+    ("droppedAttributesCount", Integer),
+]);
 const SCOPE: Shape = Fields(&[
     ("name", Text),
     ("version", Text),
@@ -178,24 +180,24 @@ const SCOPE: Shape = Fields(&[
     ("droppedAttributesCount", Integer),
 ]);
 const SCOPE_SPANS: Shape = Fields(&[
-    ("scope", Needed(&SCOPE)),
+    ("scope", Required(&SCOPE)),
     ("spans", List(&OTLP_SPAN)),
     ("schemaUrl", Text),
 ]);
 const RESOURCE_SPANS: Shape = Fields(&[
-    ("resource", Needed(&RESOURCE)),
+    ("resource", Required(&RESOURCE)),
     ("scopeSpans", List(&SCOPE_SPANS)),
     ("schemaUrl", Text),
 ]);
 const TRACE_V1: Shape = Fields(&[("batches", List(&RESOURCE_SPANS))]);
 const TRACE_V2: Shape = Fields(&[
-    ("trace", Needed(&Fields(&[("resourceSpans", List(&RESOURCE_SPANS))]))),
+    ("trace", Required(&Fields(&[("resourceSpans", List(&RESOURCE_SPANS))]))),
     ("metrics", Fields(&[("inspectedBytes", Integer)])),
     ("status", Text),
     ("message", Text),
 ]);
 
-/// The expected shape of the answer at a path; `None` for pages that are not Tempo's messages.
+/// The expected shape of the response at a path; `None` for endpoints that do not return Tempo's messages.
 fn shape_of(path: &str) -> Option<&'static Shape> {
     let path = path.get(path.find("/api/")?..)?;
     let is_values = path.ends_with("/values");
@@ -214,31 +216,33 @@ fn shape_of(path: &str) -> Option<&'static Shape> {
     })
 }
 
-/// Sends a request and reads the whole answer, which the strictest clients must understand.
+/// Sends a request, reads the whole response and validates it.
 ///
 /// # Panics
-/// When one of them would not.
+/// If a strict client could not read the response.
 pub async fn send(request: reqwest::RequestBuilder) -> reqwest::Result<reqwest::Response> {
     let (client, request) = request.build_split();
     let request = request?;
     let path = request.url().path().to_owned();
     let wants_all_fields = request.headers().contains_key("x-vivace-fields");
-    let answer = client.execute(request).await?;
-    let (status, headers) = (answer.status(), answer.headers().clone());
-    let body = answer.bytes().await?;
-    let form = headers.get(CONTENT_TYPE).and_then(|form| form.to_str().ok());
+    let response = client.execute(request).await?;
+    let (status, headers) = (response.status(), response.headers().clone());
+    let body = response.bytes().await?;
+    let content_type = headers
+        .get(CONTENT_TYPE)
+        .and_then(|content_type| content_type.to_str().ok());
     let is_plain = !headers.contains_key(CONTENT_ENCODING) && !wants_all_fields;
     if status.is_success() && is_plain {
-        let found = faults(&path, form.unwrap_or_default(), &body);
+        let found = faults(&path, content_type.unwrap_or_default(), &body);
         assert!(
             found.is_empty(),
-            "Grafana's data source cannot read the answer of {path}:\n{found}"
+            "Grafana's data source cannot read the response of {path}:\n{found}"
         );
     }
-    let mut answer = http::Response::new(body);
-    *answer.status_mut() = status;
-    *answer.headers_mut() = headers;
-    Ok(answer.into())
+    let mut response = http::Response::new(body);
+    *response.status_mut() = status;
+    *response.headers_mut() = headers;
+    Ok(response.into())
 }
 
 /// As [`send`], for a plain GET.
@@ -263,7 +267,7 @@ pub fn faults(path: &str, content_type: &str, body: &[u8]) -> String {
             })
             .map_err(|error| error.to_string()),
         "application/protobuf" if path.contains("/api/v2/traces/") => TraceByIdResponse::decode(body)
-            .map(|answer| match answer.trace {
+            .map(|response| match response.trace {
                 Some(trace) => trace.check(&mut found),
                 None => found.push_str("trace: absent\n"),
             })
@@ -284,8 +288,8 @@ fn line(found: &mut String, text: std::fmt::Arguments<'_>) {
 }
 
 fn check(shape: &Shape, value: &Value, at: &str, found: &mut String) {
-    let is_right = match (shape, value) {
-        (Needed(inner), _) => return check(inner, value, at, found),
+    let is_valid = match (shape, value) {
+        (Required(inner), _) => return check(inner, value, at, found),
         (Any, _) => return check(&ANY_VALUE, value, at, found),
         (List(inner), Value::Array(items)) => {
             for (number, item) in items.iter().enumerate() {
@@ -307,7 +311,7 @@ fn check(shape: &Shape, value: &Value, at: &str, found: &mut String) {
                 }
             }
             for (name, shape) in *fields {
-                if matches!(shape, Needed(_)) && !members.contains_key(*name) {
+                if matches!(shape, Required(_)) && !members.contains_key(*name) {
                     line(found, format_args!("{at}.{name}: absent"));
                 }
             }
@@ -320,12 +324,13 @@ fn check(shape: &Shape, value: &Value, at: &str, found: &mut String) {
         (Number, Value::String(text)) => matches!(text.as_str(), "NaN" | "Infinity" | "-Infinity"),
         _ => false,
     };
-    if !is_right {
+    if !is_valid {
         line(found, format_args!("{at}: of another type: {value}"));
     }
 }
 
-/// Values of one attribute share a column, whose type is that of the first of them. Numbers of both kinds are one type.
+/// The values of one attribute share a column, whose type is that of the first value. Integers and doubles count as one
+/// type.
 fn check_columns<'a>(traces: &'a Value, columns: &mut BTreeMap<&'a str, &'a str>, found: &mut String) {
     match traces {
         Value::Array(items) => items.iter().for_each(|item| check_columns(item, columns, found)),
@@ -349,7 +354,7 @@ fn check_columns<'a>(traces: &'a Value, columns: &mut BTreeMap<&'a str, &'a str>
     }
 }
 
-/// `tempopb.TraceByIDResponse`, as far as it is looked at.
+/// The checked fields of `tempopb.TraceByIDResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct TraceByIdResponse {
     #[prost(message, optional, tag = "1")]
@@ -390,7 +395,7 @@ struct Span {
     status: Option<Present>,
 }
 
-/// A message of which only its presence counts.
+/// A message that is checked only for presence.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Present {}
 
@@ -424,17 +429,17 @@ impl Trace {
 mod tests {
     use super::*;
 
-    fn said(path: &str, body: &str) -> String {
+    fn json_faults(path: &str, body: &str) -> String {
         faults(path, "application/json", body.as_bytes())
     }
 
     #[test]
-    fn what_clients_do_not_know_is_a_fault() {
-        let whole = r#"{"traces":[{"traceID":"1","durationMs":3,"spanSets":[{"matched":1,"spans":[{"spanID":"a","attributes":[
+    fn unknown_fields_and_wrong_types_are_reported() {
+        let valid = r#"{"traces":[{"traceID":"1","durationMs":3,"spanSets":[{"matched":1,"spans":[{"spanID":"a","attributes":[
             {"key":"k","value":{"intValue":"7"}},{"key":"n","value":{"boolValue":true}},{"key":"k","value":{"doubleValue":0.5}}]}]}],
             "serviceStats":{"shop":{"spanCount":1}}}],"metrics":{"inspectedBytes":"100"}}"#;
         for (path, body, fault) in [
-            ("/api/search", whole, ""),
+            ("/api/search", valid, ""),
             ("/tempo/api/search", "{}", ""),
             (
                 "/api/search",
@@ -472,13 +477,13 @@ mod tests {
             ),
             ("/status", "nothing to check", ""),
         ] {
-            assert_eq!(said(path, body), fault, "{path} {body}");
+            assert_eq!(json_faults(path, body), fault, "{path} {body}");
         }
-        assert!(said("/api/search", "{").contains("EOF"));
+        assert!(json_faults("/api/search", "{").contains("EOF"));
     }
 
     #[test]
-    fn what_clients_take_for_granted_must_be_there() {
+    fn missing_required_messages_are_reported() {
         let span = |status| Span { status };
         let of = |resource, scope, status| Trace {
             resource_spans: vec![OfResource {
@@ -492,18 +497,22 @@ mod tests {
         let named = || Resource {
             attributes: vec![Present {}],
         };
-        let there = || Some(Present {});
-        for (trace, is_right) in [
-            (of(Some(named()), there(), there()), true),
-            (of(None, there(), there()), false),
-            (of(Some(Resource::default()), there(), there()), false),
-            (of(Some(named()), None, there()), false),
-            (of(Some(named()), there(), None), false),
+        let present = || Some(Present {});
+        for (trace, is_valid) in [
+            (of(Some(named()), present(), present()), true),
+            (of(None, present(), present()), false),
+            (of(Some(Resource::default()), present(), present()), false),
+            (of(Some(named()), None, present()), false),
+            (of(Some(named()), present(), None), false),
         ] {
             let v1 = faults("/api/traces/1", "application/protobuf", &trace.encode_to_vec());
-            let answer = TraceByIdResponse { trace: Some(trace) };
-            let v2 = faults("/api/v2/traces/1", "application/protobuf", &answer.encode_to_vec());
-            assert_eq!((v1.is_empty(), v2.is_empty()), (is_right, is_right), "{answer:?}: {v1}");
+            let response = TraceByIdResponse { trace: Some(trace) };
+            let v2 = faults("/api/v2/traces/1", "application/protobuf", &response.encode_to_vec());
+            assert_eq!(
+                (v1.is_empty(), v2.is_empty()),
+                (is_valid, is_valid),
+                "{response:?}: {v1}"
+            );
         }
         assert!(!faults("/api/v2/traces/1", "application/protobuf", b"").is_empty());
     }

@@ -1,12 +1,12 @@
-//! Real programs to test against, at pinned versions, installed once into a cache outside the repository.
+//! Third-party programs for the tests, at pinned versions, installed once into a cache outside the repository.
 //!
 //! The cache is `$XDG_CACHE_HOME/vivace` (or `~/.cache/vivace`), one folder per tool and version, complete when it
 //! holds [`COMPLETE`]. Installing takes minutes of both cores, so a test never starts it by itself: it uses an
 //! installed tool and is skipped otherwise. `cargo run --bin tools` installs everything, as `.ci/run` does; with
 //! [`INSTALL`]`=1` in the environment a test installs missing tools.
 //!
-//! Only package registries are used, through their ordinary clients. A tool that one of them does not have is
-//! [`Unavailable`], not an error. Programs written in Go are built by the module `go`.
+//! Only package registries are used, through their ordinary clients. A tool that its registry lacks is [`Unavailable`],
+//! not an error. The module `go` builds the programs written in Go.
 
 mod go;
 
@@ -26,7 +26,8 @@ pub const COMPLETE: &str = "complete";
 /// Longer than the slowest installation on two busy cores.
 const INSTALL_SECONDS_MAX: &str = "1500";
 
-/// Packages of Debian that a node needs, and libraries of theirs that may not be installed. They are unpacked, not installed.
+/// Debian packages that a Kubernetes node needs, with libraries that the host may lack. They are unpacked, not
+/// installed.
 const NODE_PACKAGES: &[&str] = &[
     "runc",
     "containernetworking-plugins",
@@ -38,52 +39,45 @@ const NODE_PACKAGES: &[&str] = &[
     "libseccomp2",
 ];
 
-/// A real program.
+/// A third-party program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Tool {
-    /// OpenTelemetry Collector with the OTLP receiver, batch processor, both OTLP exporters, the debug exporter and the extension
-    /// that shows tokens.
+    /// OpenTelemetry Collector with the OTLP receiver, batch processor, both OTLP exporters, the debug exporter and the
+    /// bearer token extension.
     Collector,
     /// The Collector project's load generator.
     Telemetrygen,
     /// Azure Blob Storage in memory; the path is its script, to be run by `node`.
     Azurite,
-    /// Many services of AWS in memory, S3 among them; the path is a Python that has it as `moto.server`.
+    /// An in-memory mock of AWS, including S3; the path is a Python interpreter that has the module `moto.server`.
     Moto,
-    /// A Python with pyarrow and duckdb.
+    /// A Python interpreter with pyarrow and duckdb.
     Readers,
     /// MinIO's server: S3 on a disk.
     Minio,
-    /// Google's storage in memory, in its JSON API and a part of the XML one.
+    /// An in-memory Google Cloud Storage, with the JSON API and part of the XML API.
     FakeGcs,
-    /// Kubernetes' store.
     Etcd,
-    /// Kubernetes' API.
     KubeApiserver,
-    /// Kubernetes' own controllers: StatefulSets, garbage, endpoints.
+    /// kube-controller-manager: StatefulSets, garbage collection, endpoints.
     KubeControllers,
-    /// Renders the chart.
     Helm,
-    /// The Kubernetes scheduler.
     KubeScheduler,
-    /// Runs pods.
     Kubelet,
-    /// Makes Services lead somewhere.
     KubeProxy,
-    /// Runs containers; its shim and its client lie beside it.
+    /// The container runtime; its shim and `ctr` are in the same directory.
     Containerd,
-    /// Gives names to Services and pods.
     CoreDns,
     /// runc, the CNI plugins and nft, as Debian packages them, unpacked; the path is runc's.
     NodePrograms,
-    /// Prometheus as Debian packages it, which knows remote write 1.0 alone.
+    /// Debian's Prometheus, which supports only remote write 1.0.
     PackagedPrometheus,
     /// Prometheus without service discovery.
     Prometheus,
 }
 
 impl Tool {
-    /// All of them, the quick ones first.
+    /// All tools, those that install quickly first.
     pub const ALL: [Self; 19] = [
         Self::PackagedPrometheus,
         Self::Readers,
@@ -131,8 +125,8 @@ impl Tool {
         }
     }
 
-    /// The pinned version, which is also the cache key. These install with the toolchains named in the README; a newer
-    /// one is a change to be tried, not a string to be bumped.
+    /// The pinned version, which is also the cache key. These versions install with the toolchains named in the README;
+    /// try a newer version before pinning it.
     pub fn version(self) -> &'static str {
         match self {
             // The number after the plus counts changes to the list of components.
@@ -154,7 +148,7 @@ impl Tool {
         }
         if std::env::var_os(INSTALL).is_none_or(|value| value != "1") {
             return Err(Unavailable(format!(
-                "{} {} is not installed; `cargo run --bin tools` does it",
+                "{} {} is not installed; `cargo run --bin tools` installs it",
                 self.name(),
                 self.version()
             )));
@@ -162,7 +156,8 @@ impl Tool {
         self.install()
     }
 
-    /// Whether it is compiled here, which takes minutes, and less for many at once ([`Tool::build_together`]).
+    /// Whether the tool is compiled locally. That takes minutes, and less for several at once
+    /// ([`Tool::build_together`]).
     pub fn is_built_here(self) -> bool {
         go::is_program(self)
     }
@@ -184,7 +179,7 @@ impl Tool {
         go::install(&missing)
     }
 
-    /// Installs it if it is not there, one process at a time, and gives the program to start.
+    /// Installs the tool under a file lock unless it is cached, and returns the path of its program.
     pub fn install(self) -> Result<PathBuf, Unavailable> {
         let dir = self.dir()?;
         let what = format!("{} {}", self.name(), self.version());
@@ -233,8 +228,8 @@ impl Tool {
             Self::PackagedPrometheus => install_debian(dir, &["prometheus"])?,
             Self::Azurite => {
                 let package = format!("azurite@{}", self.version());
-                // Azurite asks for a newer node than Debian's, and runs on it all the same; its optional native parts
-                // do not concern the blob service.
+                // Azurite declares a newer Node.js than Debian's but runs on it. The blob service needs none of its
+                // optional native modules.
                 run(
                     dir,
                     "npm",
@@ -255,7 +250,7 @@ impl Tool {
         }
         let program = dir.join(self.program());
         if !program.exists() {
-            bail!("the installation ended well but there is no {}", program.display());
+            bail!("the installation succeeded but {} is missing", program.display());
         }
         fs::write(dir.join(COMPLETE), self.version())?;
         Ok(())
@@ -275,8 +270,8 @@ pub fn cache_root() -> Result<PathBuf, Unavailable> {
         .join("vivace"))
 }
 
-/// Unpacks packages without installing them. Needs apt's lists, which a fresh machine does not have yet; bringing them takes
-/// root.
+/// Unpacks Debian packages without installing them. On a fresh machine this first updates apt's package lists, which
+/// needs root.
 fn install_debian(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {
     let mut arguments = vec!["download", "-q"];
     arguments.extend_from_slice(packages);
@@ -300,7 +295,7 @@ fn install_python(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {
     run(dir, &dir.join("venv/bin/python").to_string_lossy(), &arguments)
 }
 
-/// Runs one installer politely, with its output in `install.log`.
+/// Runs one installer at low priority and with a timeout; its output goes to `install.log`.
 fn run(dir: &Path, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let log = File::options()
         .create(true)
@@ -313,9 +308,9 @@ fn run(dir: &Path, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
         .env("GOBIN", dir.join("bin"))
         .env("CGO_ENABLED", "0")
         .env("GOFLAGS", "-buildvcs=false")
-        // A module that wants a newer Go is reported, not answered by fetching a toolchain.
+        // A module that needs a newer Go fails instead of downloading a toolchain.
         .env("GOTOOLCHAIN", "local")
-        // A compiler that collects its garbage seldom takes a fifth less time.
+        // Less frequent garbage collection cuts the compile time by a fifth.
         .env("GOGC", "400")
         .env("GOMEMLIMIT", "1536MiB")
         .stdin(std::process::Stdio::null())

@@ -1,8 +1,8 @@
-//! A Kubernetes on this machine with the operator and one TracingCluster in it, for a person to look at; Ctrl-C ends
-//! it. `e2e/cluster up` builds its prerequisites and starts it.
+//! Runs a local Kubernetes cluster with the operator and one TracingCluster, for manual use, until Ctrl-C. `e2e/cluster
+//! up` builds its prerequisites and starts it.
 //!
-//! With root it is a whole one: kubelet, containerd, images of our own builds. Without, the API server and its
-//! controllers are real and pods are processes; the reason for the fallback is printed.
+//! As root, pods are containers: kubelet and containerd run images of our builds. Otherwise only the API server and its
+//! controllers are real, pods are plain processes, and the reason for this fallback is printed.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -24,23 +24,22 @@ async fn main() -> anyhow::Result<()> {
     let scratch = Scratch::new("cluster")?;
     let (node, operator) = (vivace_bin()?, operator_bin()?);
     match unavailable() {
-        None => whole(&scratch, &node, &operator).await,
+        None => run_with_containers(&scratch, &node, &operator).await,
         Some(reason) => {
             println!("no containers: {reason}. Pods are processes instead.");
-            processes(&scratch, node, &operator).await
+            run_with_processes(&scratch, node, &operator).await
         }
     }
 }
 
-/// With containers.
-async fn whole(scratch: &Scratch, node: &Path, operator: &Path) -> anyhow::Result<()> {
+async fn run_with_containers(scratch: &Scratch, node: &Path, operator: &Path) -> anyhow::Result<()> {
     let machine = Machine::start(scratch).await?;
     for (name, program) in [("vivace", node), ("vivace-operator", operator)] {
         let name = format!("docker.io/library/{name}:{VERSION}");
         machine.import(&Image::of(&name, program)?).await?;
     }
-    machine.control.install_whole().await?;
-    ready(&machine.kube).await?;
+    machine.control.install_unchanged().await?;
+    create_cluster(&machine.kube).await?;
     let address = async |service: &str| -> anyhow::Result<String> {
         let path = format!("/api/v1/namespaces/default/services/{service}");
         let found = machine.kube.get(&path).await?.unwrap_or_default();
@@ -52,18 +51,17 @@ async fn whole(scratch: &Scratch, node: &Path, operator: &Path) -> anyhow::Resul
         "export KUBECONFIG={}",
         machine.dir().join("administrator.kubeconfig").display()
     );
-    until_told().await?;
+    wait_for_signal().await?;
     machine.stop().await
 }
 
-/// Without.
-async fn processes(scratch: &Scratch, node: std::path::PathBuf, operator: &Path) -> anyhow::Result<()> {
+async fn run_with_processes(scratch: &Scratch, node: std::path::PathBuf, operator: &Path) -> anyhow::Result<()> {
     let control = ControlPlane::start(scratch.path()).await?;
     let kube = control.kube.clone();
     let _kubelet = Kubelet::start(kube.clone(), scratch.dir("kubelet")?, node).await?;
     control.install().await?;
-    let (mut operator, _) = control.operate(operator, "operator", scratch.path()).await?;
-    ready(&kube).await?;
+    let (mut operator, _) = control.start_operator(operator, "operator", scratch.path()).await?;
+    create_cluster(&kube).await?;
     let pod = kube
         .get("/api/v1/namespaces/default/pods/main-node-0")
         .await?
@@ -74,13 +72,13 @@ async fn processes(scratch: &Scratch, node: std::path::PathBuf, operator: &Path)
         "export KUBECONFIG={}",
         scratch.path().join("administrator.kubeconfig").display()
     );
-    until_told().await?;
+    wait_for_signal().await?;
     operator.terminate(Duration::from_secs(10)).await?;
     control.stop().await
 }
 
-/// Makes a cluster of one node and waits for it.
-async fn ready(kube: &Kube) -> anyhow::Result<Value> {
+/// Creates a single-node TracingCluster and waits until it is ready.
+async fn create_cluster(kube: &Kube) -> anyhow::Result<Value> {
     let began = Instant::now();
     let cluster = json!({
         "apiVersion": "tracing.vivace.dev/v1alpha1",
@@ -99,8 +97,8 @@ async fn ready(kube: &Kube) -> anyhow::Result<Value> {
     Ok(kube.get(&path).await?.unwrap_or_default())
 }
 
-async fn until_told() -> anyhow::Result<()> {
-    println!("Ctrl-C ends it");
+async fn wait_for_signal() -> anyhow::Result<()> {
+    println!("Ctrl-C stops the cluster");
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         interrupted = tokio::signal::ctrl_c() => interrupted?,

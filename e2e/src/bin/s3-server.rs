@@ -1,18 +1,18 @@
-//! The S3 server of the end-to-end suite as a process, with its toxics behind a small HTTP control endpoint.
+//! The S3 server of the end-to-end suite as a program, with an HTTP control endpoint for its injected faults (toxics).
 //!
 //! Prints `listening s3 ADDR` and `listening control ADDR` once both are bound, then serves until killed. The control
 //! endpoint has no authentication: it is a test tool.
 //!
-//! | request | does |
+//! | request | effect |
 //! |---|---|
 //! | `GET /ready` | 200 |
-//! | `GET /toxics` | rules in force, each with how often it struck |
+//! | `GET /toxics` | lists the active rules, each with its hit count (`struck`) |
 //! | `PUT /toxics` | replaces the rules by the JSON array sent |
-//! | `DELETE /toxics` | heals everything |
+//! | `DELETE /toxics` | removes all faults |
 //! | `PUT /availability` | `"up"`, `"unavailable"` or `"refusing"` |
 //! | `GET /traffic` | requests and bytes by operation |
-//! | `DELETE /traffic` | starts counting anew |
-//! | `GET /objects?prefix=P` | keys and sizes, past HTTP and toxics |
+//! | `DELETE /traffic` | resets the counters |
+//! | `GET /objects?prefix=P` | lists keys and sizes, bypassing the S3 API and toxics |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ use serde::Deserialize;
 use vivace_e2e::s3::{ACCESS_KEY, Availability, Dialect, Op, Rule, Rules, S3Options, S3Server, SECRET_KEY};
 
 #[derive(Debug, Parser)]
-#[command(about = "An S3-compatible store in memory that can be told to misbehave")]
+#[command(about = "An in-memory S3-compatible store with fault injection")]
 struct Args {
     /// Listen address of the S3 API.
     #[arg(long, default_value = "127.0.0.1:0")]
@@ -45,10 +45,10 @@ struct Args {
     /// Serve Google's XML API instead of S3, without authentication.
     #[arg(long)]
     gcs: bool,
-    /// For the toxics' draws.
+    /// Seed for the toxics' random decisions.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Most keys in one LIST page.
+    /// Maximum number of keys in one LIST page.
     #[arg(long, default_value_t = 1_000)]
     list_page_max: usize,
     /// A JSON array of rules to start with.
@@ -108,7 +108,7 @@ async fn rules(State(server): Server) -> Json<Vec<serde_json::Value>> {
     Json(
         rules
             .into_iter()
-            .map(|(rule, struck)| serde_json::json!({"rule": rule, "struck": struck}))
+            .map(|(rule, hits)| serde_json::json!({"rule": rule, "struck": hits}))
             .collect(),
     )
 }

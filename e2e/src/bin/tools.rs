@@ -1,6 +1,6 @@
 //! Installs every tool of the end-to-end suite into the cache, or only those named, and reports the results.
 //!
-//! A tool that cannot be had is reported and does not fail the run: its tests are skipped, loudly.
+//! An unavailable tool is reported and does not fail the run. Its tests are skipped with a `SKIPPED:` line.
 
 use std::thread;
 use std::time::Instant;
@@ -14,13 +14,13 @@ fn main() -> anyhow::Result<()> {
     let tools = Tool::ALL.into_iter().filter(is_wanted);
     let (built, packaged): (Vec<Tool>, Vec<Tool>) = tools.partition(|tool| tool.is_built_here());
     thread::scope(|scope| {
-        // One waits for the network, the other for processors.
+        // Downloads are network-bound and builds are CPU-bound, so they run in parallel.
         scope.spawn(|| packaged.iter().for_each(|tool| install(*tool)));
         let started = Instant::now();
         let outcome = Tool::build_together(&built);
         println!("built together in {} s", started.elapsed().as_secs());
         if let Err(error) = outcome {
-            println!("not all of them: {error:#}; trying each by itself");
+            println!("the joint build failed: {error:#}; building each tool separately");
         }
         built.iter().for_each(|tool| install(*tool));
     });

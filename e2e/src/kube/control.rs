@@ -1,4 +1,5 @@
-//! etcd, kube-apiserver and the controllers as plain processes, and the operator as one where there are no images.
+//! A Kubernetes control plane (etcd, kube-apiserver, controllers) as plain processes. It can also run the operator as a
+//! process, for tests without images.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -14,26 +15,26 @@ use crate::tools::Tool;
 
 /// The administrator's token.
 const ADMINISTRATOR: &str = "administrator-of-the-tests";
-/// How long each part may take to start on a busy machine.
-const START_WITHIN: Duration = Duration::from_secs(240);
+/// How long each component may take to start on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(240);
 
-/// The control plane; dropping it ends it.
+/// The control plane; its processes are killed on drop.
 #[derive(Debug)]
 pub struct ControlPlane {
-    /// As an administrator.
+    /// A client with administrator rights.
     pub kube: Kube,
-    /// CA of the API server, for the kubeconfigs of others.
+    /// The API server's CA file, for other kubeconfigs.
     pub ca: PathBuf,
     processes: Vec<Process>,
 }
 
 /// The kind of workload that the control plane serves.
 #[derive(Debug, Clone, Copy)]
-enum For {
-    /// Processes on this loopback; pods are bound by their runner.
-    Here,
-    /// Pods with addresses of their own, which meet it under this one; it has a scheduler.
-    Pods(Ipv4Addr),
+enum PodRuntime {
+    /// Pods are processes on loopback, bound by the emulated kubelet.
+    Processes,
+    /// Pods are containers that reach the API server at this address. A real scheduler binds them.
+    Containers(Ipv4Addr),
 }
 
 /// Static tokens, each with its user and group.
@@ -45,17 +46,17 @@ pub(super) const TOKENS: [(&str, &str, &str); 4] = [
 ];
 
 impl ControlPlane {
-    /// Starts one for pods that are processes; its files are in `dir`.
+    /// Starts a control plane for pods that are processes, with its files in `dir`.
     pub async fn start(dir: &Path) -> anyhow::Result<Self> {
-        Self::start_for(dir, For::Here).await
+        Self::start_for(dir, PodRuntime::Processes).await
     }
 
-    /// Starts one for a real node, whose pods meet it under this address of the machine.
+    /// Starts a control plane for a real node, whose pods reach it at this host address.
     pub async fn start_for_pods(dir: &Path, address: Ipv4Addr) -> anyhow::Result<Self> {
-        Self::start_for(dir, For::Pods(address)).await
+        Self::start_for(dir, PodRuntime::Containers(address)).await
     }
 
-    async fn start_for(dir: &Path, whom: For) -> anyhow::Result<Self> {
+    async fn start_for(dir: &Path, runtime: PodRuntime) -> anyhow::Result<Self> {
         let [etcd, apiserver, controllers] = [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers].map(Tool::obtain);
         let (etcd, apiserver, controllers) = (etcd?, apiserver?, controllers?);
         let token = ADMINISTRATOR;
@@ -76,7 +77,7 @@ impl ControlPlane {
             .arg(format!("--initial-cluster=default=http://{peer}"))
             .arg("--unsafe-no-fsync");
         let mut etcd = Process::start("etcd", command, dir).await?;
-        etcd.accepting(client, START_WITHIN).await?;
+        etcd.wait_for_port(client, START_TIMEOUT).await?;
 
         let certificates = dir.join("apiserver");
         let mut command = Command::new(apiserver);
@@ -96,12 +97,12 @@ impl ControlPlane {
             .arg("--service-account-issuer=https://kubernetes.default.svc")
             .arg("--service-cluster-ip-range=10.96.0.0/16")
             .arg("--authorization-mode=Node,RBAC");
-        match whom {
-            For::Here => command
+        match runtime {
+            PodRuntime::Processes => command
                 .args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"])
-                // A loopback address cannot stand behind the Service "kubernetes".
+                // A loopback address cannot be an endpoint of the Service "kubernetes".
                 .arg("--endpoint-reconciler-type=none"),
-            For::Pods(address) => {
+            PodRuntime::Containers(address) => {
                 kubelet_client::make(dir)?;
                 let file = |name: &str| dir.join(name).display().to_string();
                 command
@@ -114,16 +115,16 @@ impl ControlPlane {
             }
         };
         let mut apiserver = Process::start("kube-apiserver", command, dir).await?;
-        apiserver.accepting(secure, START_WITHIN).await?;
+        apiserver.wait_for_port(secure, START_TIMEOUT).await?;
         let ca = certificates.join("apiserver.crt");
-        // The certificate it makes for itself is for the address it advertises.
-        let url = match whom {
-            For::Here => format!("https://{secure}"),
-            For::Pods(address) => format!("https://{address}:{}", secure.port()),
+        // The API server's self-signed certificate is for its advertised address.
+        let url = match runtime {
+            PodRuntime::Processes => format!("https://{secure}"),
+            PodRuntime::Containers(address) => format!("https://{address}:{}", secure.port()),
         };
         let kube = Kube::new(&url, token, &ca)?;
         apiserver
-            .until(START_WITHIN, "be ready", async || {
+            .until(START_TIMEOUT, "be ready", async || {
                 kube.call(Method::GET, "/readyz", "application/json", None)
                     .await
                     .is_ok_and(|(status, _)| status.is_success())
@@ -147,17 +148,17 @@ impl ControlPlane {
             .args(["--kube-api-qps=200", "--kube-api-burst=400"])
             .arg("--horizontal-pod-autoscaler-sync-period=2s")
             .arg("--secure-port=0");
-        match whom {
+        match runtime {
             // No kubelet reports the node's health, which must not cause evictions.
-            For::Here => {
+            PodRuntime::Processes => {
                 command.arg("--controllers=*,-node-lifecycle-controller,-cloud-node-lifecycle-controller");
             }
-            For::Pods(_) => {
+            PodRuntime::Containers(_) => {
                 command.arg("--use-service-account-credentials=true");
             }
         }
         let controllers = Process::start("kube-controller-manager", command, dir).await?;
-        kube.until(START_WITHIN, "the default account", async || {
+        kube.until(START_TIMEOUT, "the default ServiceAccount", async || {
             Ok(kube
                 .get("/api/v1/namespaces/default/serviceaccounts/default")
                 .await?
@@ -165,26 +166,26 @@ impl ControlPlane {
         })
         .await?;
         let mut processes = vec![controllers, apiserver, etcd];
-        if let For::Pods(_) = whom {
+        if let PodRuntime::Containers(_) = runtime {
             processes.insert(0, scheduler(&kube, dir, &ca).await?);
         }
         Ok(Self { kube, ca, processes })
     }
 
-    /// Applies the single-file install as it is and waits for its definitions.
-    pub async fn install_whole(&self) -> anyhow::Result<()> {
+    /// Applies `install.yaml` unchanged and waits for its CRDs.
+    pub async fn install_unchanged(&self) -> anyhow::Result<()> {
         for object in documents(&std::fs::read_to_string(charts().join("install.yaml"))?)? {
             self.kube.apply(&object).await?;
         }
-        self.defined().await
+        self.wait_for_crds().await
     }
 
-    /// Waits until the API server serves our kinds.
-    pub async fn defined(&self) -> anyhow::Result<()> {
+    /// Waits until our CRDs are established.
+    pub async fn wait_for_crds(&self) -> anyhow::Result<()> {
         for name in ["tracingclusters", "tracingtenants"] {
             let path = format!("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}.tracing.vivace.dev");
             self.kube
-                .until(START_WITHIN, "an established definition", async || {
+                .until(START_TIMEOUT, "an established CRD", async || {
                     let found = self.kube.get(&path).await?.unwrap_or_default();
                     Ok(condition(&found, "Established").0 == "True")
                 })
@@ -193,22 +194,24 @@ impl ControlPlane {
         Ok(())
     }
 
-    /// Installs without pods: where there are no images the operator runs as a process.
+    /// Applies `install.yaml` and scales its Deployment to zero, for tests that run the operator as a process.
     pub async fn install(&self) -> anyhow::Result<()> {
-        self.install_whole().await?;
+        self.install_unchanged().await?;
         let deployment = "/apis/apps/v1/namespaces/tracing-system/deployments/vivace-operator";
         self.kube.merge(deployment, json!({"spec": {"replicas": 0}})).await?;
         Ok(())
     }
 
-    /// Starts an operator with the rights of the chart's account and waits until it leads; gives its own address too.
-    pub async fn operate(&self, bin: &Path, name: &str, dir: &Path) -> anyhow::Result<(Process, String)> {
-        self.operate_as(["tracing-system", "vivace-operator"], "", bin, name, dir)
+    /// Starts an operator with the chart's ServiceAccount and waits until it is the leader. Returns the process and its
+    /// URL.
+    pub async fn start_operator(&self, bin: &Path, name: &str, dir: &Path) -> anyhow::Result<(Process, String)> {
+        self.start_operator_as(["tracing-system", "vivace-operator"], "", bin, name, dir)
             .await
     }
 
-    /// Runs the operator with another account (namespace and name), for these namespaces alone.
-    pub async fn operate_as(
+    /// Starts an operator with the given ServiceAccount (namespace and name). It watches the `watched` namespaces, or
+    /// all if that is empty.
+    pub async fn start_operator_as(
         &self,
         [namespace, account]: [&str; 2],
         watched: &str,
@@ -229,17 +232,17 @@ impl ControlPlane {
         }
         let mut operator = Process::start(name, command, dir).await?;
         let address = operator
-            .line(START_WITHIN, |line| {
+            .line(START_TIMEOUT, |line| {
                 line.strip_prefix("listening http ").map(str::to_owned)
             })
             .await?;
         operator
-            .line(START_WITHIN, |line| (line == "leading").then_some(()))
+            .line(START_TIMEOUT, |line| (line == "leading").then_some(()))
             .await?;
         Ok((operator, format!("http://{address}")))
     }
 
-    /// Ends it, the users of each part first.
+    /// Kills the components, each before those it depends on.
     pub async fn stop(mut self) -> anyhow::Result<()> {
         for process in &mut self.processes {
             process.kill().await?;

@@ -1,9 +1,9 @@
-//! One Kubernetes node without containers: a pod of ours is a process of ours, with an address of its own.
+//! An emulated Kubernetes node that runs each of our pods as a plain process with its own loopback address.
 //!
-//! Emulates scheduler and kubelet, as far as the operator can see it: binds pods, gives them an address of 127.0.0.0/8,
-//! hands them their ConfigMap and Secret as files that follow changes, probes readiness, reports status, and ends them
-//! in order when they are deleted. A claim is a folder that outlives its pod. There are no names: a pod keeps its
-//! address for life, and stands in texts by it.
+//! It emulates the scheduler and kubelet as far as the operator can observe them. It binds pods, assigns addresses from
+//! 127.0.0.0/8, keeps their ConfigMap and Secret files current, probes readiness, reports status, and terminates
+//! deleted pods gracefully. A PersistentVolumeClaim is a directory that outlives its pod. There is no DNS: each pod
+//! name has a fixed address, which replaces its host name in arguments, environment and ConfigMaps.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,16 +22,16 @@ use crate::process::Process;
 
 /// Name of the one node.
 const NODE: &str = "here";
-const SYNC_EVERY: Duration = Duration::from_millis(150);
-/// A ready pod has its files renewed and is probed less often.
-const SYNC_READY_EVERY: Duration = Duration::from_secs(1);
-/// Between the end of a container and its next beginning.
+const SYNC_INTERVAL: Duration = Duration::from_millis(150);
+/// A ready pod is probed, and has its files refreshed, less often.
+const SYNC_READY_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before an exited container is restarted.
 const BACK_OFF: Duration = Duration::from_secs(2);
-/// A node that waits for its peers has bound its port but does not answer yet.
-const PROBE_WITHIN: Duration = Duration::from_secs(1);
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+/// A node that waits for its peers has bound its port but does not respond yet.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The node, until it is dropped.
+/// The emulated node; it stops on drop.
 #[derive(Debug)]
 pub struct Kubelet {
     stop: Arc<AtomicBool>,
@@ -56,30 +56,34 @@ struct Running {
     is_ready: Option<bool>,
     probed_at: tokio::time::Instant,
     since: String,
-    ended: Option<Ended>,
+    termination: Option<Termination>,
     /// The container's last termination state.
-    former: Value,
+    last_state: Value,
     /// Restarts so far.
     restarts: u32,
 }
 
-/// How a container ended.
+/// How a container terminated.
 #[derive(Debug)]
-struct Ended {
-    is_well: bool,
-    words: String,
+struct Termination {
+    is_success: bool,
+    message: String,
     at: tokio::time::Instant,
 }
 
-impl Ended {
+impl Termination {
     fn state(&self) -> Value {
-        let (code, reason) = if self.is_well { (0, "Completed") } else { (1, "Error") };
-        json!({"terminated": {"exitCode": code, "message": self.words, "reason": reason}})
+        let (code, reason) = if self.is_success {
+            (0, "Completed")
+        } else {
+            (1, "Error")
+        };
+        json!({"terminated": {"exitCode": code, "message": self.message, "reason": reason}})
     }
 }
 
 impl Kubelet {
-    /// Runs pods whose container is called "node" with this binary.
+    /// Registers the node and starts running pods with the binary `bin`.
     pub async fn start(kube: Kube, dir: PathBuf, bin: PathBuf) -> anyhow::Result<Self> {
         let node = json!({
             "apiVersion": "v1",
@@ -87,16 +91,16 @@ impl Kubelet {
             "metadata": {"name": NODE, "labels": {"kubernetes.io/hostname": NODE, "topology.kubernetes.io/zone": "a"}},
         });
         kube.apply(&node).await?;
-        // Tests run beside each other, and pods have the same ports everywhere.
-        static MADE: AtomicU32 = AtomicU32::new(0);
+        // Tests run concurrently and all pods use the same ports, so each kubelet gets its own address range.
+        static INSTANCES: AtomicU32 = AtomicU32::new(0);
         let stop = Arc::new(AtomicBool::new(false));
-        let mut kubelet = Loop {
-            wanted: Reflector::start(kube.clone(), "/api/v1/pods", ""),
+        let mut kubelet = SyncLoop {
+            api_pods: Reflector::start(kube.clone(), "/api/v1/pods", ""),
             kube,
             dir,
             bin,
             pods: BTreeMap::new(),
-            net: 16 + (7 * std::process::id() + MADE.fetch_add(1, Ordering::Relaxed)) % 200,
+            net: 16 + (7 * std::process::id() + INSTANCES.fetch_add(1, Ordering::Relaxed)) % 200,
             addresses: BTreeMap::new(),
         };
         let stopped = stop.clone();
@@ -105,37 +109,37 @@ impl Kubelet {
                 if let Err(error) = kubelet.sync().await {
                     eprintln!("kubelet: {error:#}");
                 }
-                tokio::time::sleep(SYNC_EVERY).await;
+                tokio::time::sleep(SYNC_INTERVAL).await;
             }
         });
         Ok(Self { stop, task })
     }
 }
 
-struct Loop {
+struct SyncLoop {
     kube: Kube,
     /// The pods of all namespaces.
-    wanted: Reflector,
+    api_pods: Reflector,
     dir: PathBuf,
     bin: PathBuf,
     pods: BTreeMap<String, Running>,
-    /// Second number of its pods' addresses.
+    /// The second octet of the pods' addresses.
     net: u32,
-    /// By namespace and pod.
+    /// Pod addresses by namespace and pod name.
     addresses: BTreeMap<(String, String), String>,
 }
 
-impl Loop {
+impl SyncLoop {
     async fn sync(&mut self) -> anyhow::Result<()> {
-        let found = self.wanted.objects();
-        // Pods that were deleted by force end before their successors take their addresses.
+        let found = self.api_pods.objects();
+        // Force-deleted pods are killed before their successors reuse their addresses.
         self.pods
             .retain(|_, running| found.iter().any(|pod| pod["metadata"]["uid"] == running.uid));
         for pod in &found {
             let (name, namespace) = (text(&pod["metadata"]["name"]), text(&pod["metadata"]["namespace"]));
             let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
             if !pod["metadata"]["deletionTimestamp"].is_null() {
-                self.end(&path, pod).await?;
+                self.terminate_pod(&path, pod).await?;
             } else if pod["spec"]["nodeName"].is_null() && self.is_cordoned().await? {
                 // The pod stays pending, as with a real scheduler.
             } else if pod["spec"]["nodeName"].is_null() {
@@ -145,8 +149,8 @@ impl Loop {
                 });
                 // The pod may be terminating by now.
                 let _ = self.kube.create(&format!("{path}/binding"), binding).await;
-            } else if self.is_due(&path) && self.files(&namespace, pod).await? {
-                self.keep(&path, pod).await?;
+            } else if self.is_due(&path) && self.write_files(&namespace, pod).await? {
+                self.sync_pod(&path, pod).await?;
             }
         }
         Ok(())
@@ -159,10 +163,11 @@ impl Loop {
 
     fn is_due(&self, path: &str) -> bool {
         let running = self.pods.get(path);
-        running.is_none_or(|running| running.is_ready != Some(true) || running.probed_at.elapsed() >= SYNC_READY_EVERY)
+        running
+            .is_none_or(|running| running.is_ready != Some(true) || running.probed_at.elapsed() >= SYNC_READY_INTERVAL)
     }
 
-    fn place(&self, namespace: &str, pod: &Value) -> PathBuf {
+    fn pod_dir(&self, namespace: &str, pod: &Value) -> PathBuf {
         self.dir
             .join("pods")
             .join(namespace)
@@ -170,13 +175,13 @@ impl Loop {
     }
 
     /// Writes the pod's mounted files; returns whether all their sources exist.
-    async fn files(&mut self, namespace: &str, pod: &Value) -> anyhow::Result<bool> {
+    async fn write_files(&mut self, namespace: &str, pod: &Value) -> anyhow::Result<bool> {
         if self.volume(namespace, pod).await?.is_none() {
             return Ok(false);
         }
-        let place = self.place(namespace, pod);
+        let pod_dir = self.pod_dir(namespace, pod);
         for volume in pod["spec"]["volumes"].as_array().into_iter().flatten() {
-            let target = place.join(text(&volume["name"]));
+            let target = pod_dir.join(text(&volume["name"]));
             let (kind, name, is_secret) = if volume["configMap"].is_object() {
                 ("configmaps", text(&volume["configMap"]["name"]), false)
             } else if volume["secret"].is_object() {
@@ -200,7 +205,7 @@ impl Loop {
                 let bytes = if is_secret {
                     base64::decode(value.as_str().unwrap_or_default()).context("a Secret that is not base64")?
                 } else {
-                    let text = self.here(namespace, pod, value.as_str().unwrap_or_default());
+                    let text = self.localize(namespace, pod, value.as_str().unwrap_or_default());
                     text.into_bytes()
                 };
                 write(&target.join(key), &bytes)?;
@@ -209,7 +214,7 @@ impl Loop {
         Ok(true)
     }
 
-    /// The folder that stands for the pod's claim, if it has one by now: another claim is another folder.
+    /// The pod's data directory; `None` while its claim does not exist. A claim with a new UID gets an empty directory.
     async fn volume(&self, namespace: &str, pod: &Value) -> anyhow::Result<Option<PathBuf>> {
         let name = text(&pod["metadata"]["name"]);
         let folder = self.dir.join("claims").join(namespace).join(format!("data-{name}"));
@@ -233,33 +238,34 @@ impl Loop {
         Ok(Some(folder))
     }
 
-    /// Paths, names and addresses of a container, as they are on this machine.
-    fn here(&mut self, namespace: &str, pod: &Value, text_of: &str) -> String {
-        let place = self.place(namespace, pod);
+    /// Rewrites the container paths, host names and listen addresses in `original` to their equivalents on this
+    /// machine.
+    fn localize(&mut self, namespace: &str, pod: &Value, original: &str) -> String {
+        let pod_dir = self.pod_dir(namespace, pod);
         let name = text(&pod["metadata"]["name"]);
         let claim = self.dir.join("claims").join(namespace).join(format!("data-{name}"));
         let ip = self.address(namespace, &name);
-        let text_of = text_of
+        let original = original
             .replace("/var/lib/vivace", &claim.display().to_string())
-            .replace("/etc/vivace/", &format!("{}/", place.display()))
+            .replace("/etc/vivace/", &format!("{}/", pod_dir.display()))
             .replace("0.0.0.0", &ip)
             .replace("[::]", &ip);
-        let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '.';
-        let words = text_of.split_inclusive(|letter| !is_of_name(letter));
-        let mut here = String::new();
+        let is_hostname_char = |letter: char| letter.is_ascii_alphanumeric() || letter == '-' || letter == '.';
+        let words = original.split_inclusive(|letter| !is_hostname_char(letter));
+        let mut localized = String::new();
         for word in words {
-            let (host, end) = word.split_at(word.trim_end_matches(|letter| !is_of_name(letter)).len());
+            let (host, end) = word.split_at(word.trim_end_matches(|letter| !is_hostname_char(letter)).len());
             match host
                 .strip_suffix(&format!(".{namespace}.svc"))
                 .and_then(|host| host.split_once('.'))
             {
-                // The name in certificates, which no pod has.
-                Some((pod, _)) if pod != "peers" => here.push_str(&self.address(namespace, pod)),
-                _ => here.push_str(host),
+                // `peers` is the name in the peer certificates, not a pod.
+                Some((pod, _)) if pod != "peers" => localized.push_str(&self.address(namespace, pod)),
+                _ => localized.push_str(host),
             }
-            here.push_str(end);
+            localized.push_str(end);
         }
-        here
+        localized
     }
 
     fn address(&mut self, namespace: &str, pod: &str) -> String {
@@ -269,7 +275,7 @@ impl Loop {
         self.addresses.entry(key).or_insert_with(address).clone()
     }
 
-    /// A container's environment, as far as it is made of values and the pod's own name.
+    /// A container's environment. Only literal values and the `metadata.name` field reference are supported.
     fn environment(&mut self, namespace: &str, pod: &Value, container: &Value) -> Vec<(String, String)> {
         let mut variables: Vec<(String, String)> = Vec::new();
         for variable in container["env"].as_array().into_iter().flatten() {
@@ -280,13 +286,13 @@ impl Loop {
             for (name, known) in &variables {
                 value = value.replace(&format!("$({name})"), known);
             }
-            let value = self.here(namespace, pod, &value);
+            let value = self.localize(namespace, pod, &value);
             variables.push((text(&variable["name"]), value));
         }
         variables
     }
 
-    async fn keep(&mut self, path: &str, pod: &Value) -> anyhow::Result<()> {
+    async fn sync_pod(&mut self, path: &str, pod: &Value) -> anyhow::Result<()> {
         let namespace = text(&pod["metadata"]["namespace"]);
         let uid = text(&pod["metadata"]["uid"]);
         if self.pods.get(path).is_none_or(|running| running.uid != uid) {
@@ -294,7 +300,7 @@ impl Loop {
             let environment = self.environment(&namespace, pod, container);
             let arguments = container["args"].as_array().into_iter().flatten();
             let arguments: Vec<String> = arguments
-                .map(|argument| self.here(&namespace, pod, &text(argument)))
+                .map(|argument| self.localize(&namespace, pod, &text(argument)))
                 .collect();
             let name = text(&pod["metadata"]["name"]);
             std::fs::create_dir_all(self.dir.join("claims").join(&namespace).join(format!("data-{name}")))?;
@@ -314,46 +320,49 @@ impl Loop {
                 is_ready: None,
                 probed_at: tokio::time::Instant::now(),
                 since: now(),
-                ended: None,
-                former: json!({}),
+                termination: None,
+                last_state: json!({}),
                 restarts: 0,
             };
             self.pods.insert(path.to_owned(), running);
         }
-        let running = self.pods.get_mut(path).context("it was put there above")?;
+        let running = self.pods.get_mut(path).context("the pod was inserted above")?;
         if let Some(process) = &mut running.process
-            && let Ok(status) = process.ended(Duration::from_millis(1)).await
+            && let Ok(status) = process.wait_for_exit(Duration::from_millis(1)).await
         {
             let last: Vec<String> = process.lines().into_iter().rev().take(5).collect();
-            running.ended = Some(Ended {
-                is_well: status.success(),
-                words: format!("{status}: {}", last.into_iter().rev().collect::<Vec<_>>().join("\n")),
+            running.termination = Some(Termination {
+                is_success: status.success(),
+                message: format!("{status}: {}", last.into_iter().rev().collect::<Vec<_>>().join("\n")),
                 at: tokio::time::Instant::now(),
             });
             running.process = None;
             running.is_ready = None;
         }
         // A failed process is restarted; a successful one only under restartPolicy Always.
-        let wants_again = |ended: &Ended| {
-            let is_work = pod["spec"]["restartPolicy"] != "Always";
-            !(is_work && ended.is_well) && ended.at.elapsed() > BACK_OFF
+        let should_restart = |termination: &Termination| {
+            let runs_to_completion = pod["spec"]["restartPolicy"] != "Always";
+            !(runs_to_completion && termination.is_success) && termination.at.elapsed() > BACK_OFF
         };
-        if running.ended.as_ref().is_some_and(wants_again) {
+        if running.termination.as_ref().is_some_and(should_restart) {
             let mut command = Command::new(&self.bin);
             command.args(&running.arguments).envs(running.environment.clone());
             running.process = Some(Process::start(&running.name, command, &self.dir.join("logs")).await?);
             running.restarts += 1;
-            running.former = running.ended.take().map_or(json!({}), |ended| ended.state());
+            running.last_state = running
+                .termination
+                .take()
+                .map_or(json!({}), |termination| termination.state());
             running.is_ready = None;
         }
         let is_encrypted = pod["spec"]["containers"][0]["readinessProbe"]["httpGet"]["scheme"] == "HTTPS";
         let scheme = if is_encrypted { "https" } else { "http" };
         let probe = format!("{scheme}://{}:3200/ready", running.ip);
-        let asked = probing_client()?.get(&probe).send();
+        let request = probing_client()?.get(&probe).send();
         let is_ready = running.process.is_some()
-            && tokio::time::timeout(PROBE_WITHIN, asked)
+            && tokio::time::timeout(PROBE_TIMEOUT, request)
                 .await
-                .is_ok_and(|answer| answer.is_ok_and(|answer| answer.status().is_success()));
+                .is_ok_and(|response| response.is_ok_and(|response| response.status().is_success()));
         running.probed_at = tokio::time::Instant::now();
         if running.is_ready == Some(is_ready) {
             return Ok(());
@@ -363,13 +372,13 @@ impl Loop {
         }
         running.is_ready = Some(is_ready);
         let condition = |kind: &str, holds: bool| json!({"type": kind, "status": if holds { "True" } else { "False" }, "lastTransitionTime": running.since});
-        let state = match &running.ended {
+        let state = match &running.termination {
             None => json!({"running": {"startedAt": running.since}}),
-            Some(ended) => ended.state(),
+            Some(termination) => termination.state(),
         };
-        let is_work = pod["spec"]["restartPolicy"] != "Always";
-        let phase = match &running.ended {
-            Some(ended) if is_work && ended.is_well => "Succeeded",
+        let runs_to_completion = pod["spec"]["restartPolicy"] != "Always";
+        let phase = match &running.termination {
+            Some(termination) if runs_to_completion && termination.is_success => "Succeeded",
             _ => "Running",
         };
         let status = json!({"status": {
@@ -382,18 +391,18 @@ impl Loop {
             "containerStatuses": [{
                 "name": "node", "image": pod["spec"]["containers"][0]["image"], "imageID": "", "ready": is_ready,
                 "restartCount": running.restarts, "started": true, "state": state,
-                "lastState": running.former,
+                "lastState": running.last_state,
             }],
         }});
         self.kube.merge(&format!("{path}/status"), status).await?;
         Ok(())
     }
 
-    async fn end(&mut self, path: &str, pod: &Value) -> anyhow::Result<()> {
+    async fn terminate_pod(&mut self, path: &str, pod: &Value) -> anyhow::Result<()> {
         if let Some(mut running) = self.pods.remove(path)
             && let Some(process) = &mut running.process
         {
-            process.terminate(STOP_WITHIN).await?;
+            process.terminate(STOP_TIMEOUT).await?;
         }
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": pod["metadata"]["uid"]}});
         // The pod may have been deleted or replaced by now.
@@ -402,7 +411,7 @@ impl Loop {
     }
 }
 
-/// Accepts every certificate, as a kubelet does: none is for a pod's address.
+/// Accepts every certificate, as a kubelet does, because no certificate names a pod's address.
 fn probing_client() -> reqwest::Result<reqwest::Client> {
     let builder = reqwest::Client::builder().no_proxy();
     builder.tls_danger_accept_invalid_certs(true).build()
@@ -417,15 +426,15 @@ fn now() -> String {
     jiff::Timestamp::from_second(now.as_second()).unwrap_or(now).to_string()
 }
 
-/// Writes a file whole, and only if it is another one; others may not read it, as a node wants of secrets.
+/// Replaces a file atomically if its content differs. The file is not world-readable, which a node requires of secrets.
 fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     if std::fs::read(path).is_ok_and(|found| found == bytes) {
         return Ok(());
     }
-    let fresh = path.with_extension("fresh");
-    std::fs::write(&fresh, bytes)?;
-    std::fs::set_permissions(&fresh, std::fs::Permissions::from_mode(0o440))?;
-    std::fs::rename(&fresh, path)?;
+    let temporary = path.with_extension("fresh");
+    std::fs::write(&temporary, bytes)?;
+    std::fs::set_permissions(&temporary, std::fs::Permissions::from_mode(0o440))?;
+    std::fs::rename(&temporary, path)?;
     Ok(())
 }

@@ -9,7 +9,7 @@ pub(super) const CA: &str = "kubelet-clients.crt";
 pub(super) const CERTIFICATE: &str = "apiserver-kubelet-client.crt";
 pub(super) const KEY: &str = "apiserver-kubelet-client.key";
 
-/// Makes these files in `dir`.
+/// Generates the CA certificate, the client certificate and its key in `dir`.
 pub(super) fn make(dir: &Path) -> anyhow::Result<()> {
     let mut authority = CertificateParams::new(Vec::new())?;
     authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -1,9 +1,9 @@
-//! A Kubernetes node as it is anywhere: kubelet, containerd with runc, CNI's bridge, kube-proxy and CoreDNS.
+//! A standard Kubernetes node: kubelet, containerd with runc, the CNI bridge plugin, kube-proxy and CoreDNS.
 //!
-//! All of it lives in network, mount and process namespaces of its own, joined to this machine by one pair of interfaces.
-//! **Always holds:** when the namespaces' first process ends, everything in them ends with it, containers, mounts and
-//! firewall rules included; the only thing that has to be cleared away is a folder of cgroups. One at a time per machine,
-//! and never on a machine that is a Kubernetes node itself.
+//! The node runs in its own network, mount and PID namespaces, connected to the host by a veth pair. Invariant: when
+//! the namespaces' init process exits, everything in them is destroyed, including containers, mounts and firewall
+//! rules; only the pods' cgroups need cleaning up. A host runs at most one such node at a time, and none if it is a
+//! Kubernetes node itself.
 //!
 //! ```text
 //!  10.177.255.1 ── 10.177.255.2 (the node) ── bridge ── 10.177.0.0/24 (pods)
@@ -21,7 +21,7 @@ use serde_json::json;
 use vivace_image::Image;
 
 use super::control::{ControlPlane, TOKENS};
-use super::volumes::Folders;
+use super::volumes::Provisioner;
 use super::{Kube, condition, kubelet_client};
 use crate::process::{Process, Scratch};
 use crate::skip::Unavailable;
@@ -29,16 +29,16 @@ use crate::tools::{Tool, cache_root};
 
 /// The node's name in Kubernetes.
 pub const NODE: &str = "here";
-/// This machine, as pods see it.
-pub const MACHINE: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 1);
-const INSIDE: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 2);
+/// The host's address, as seen from pods.
+pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 1);
+const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 2);
 const PODS: &str = "10.177.0.0/24";
 const SERVICES: &str = "10.96.0.0/16";
 const INTERFACE: &str = "vivace-node";
 const PAUSE: &str = "vivace.local/pause:1";
-const START_WITHIN: Duration = Duration::from_secs(240);
-/// How long another run on this machine may take.
-const TURN_WITHIN: Duration = Duration::from_secs(900);
+const START_TIMEOUT: Duration = Duration::from_secs(240);
+/// How long to wait for another test run to release the host's node.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The programs that a full node and its control plane need.
 const TOOLS: [Tool; 9] = [
@@ -53,7 +53,7 @@ const TOOLS: [Tool; 9] = [
     Tool::NodePrograms,
 ];
 
-/// Why this machine cannot be a Kubernetes node.
+/// The reason why this host cannot run a Kubernetes node, if any.
 pub fn unavailable() -> Option<Unavailable> {
     let why = |text: &str| Some(Unavailable(text.to_owned()));
     if !rustix::process::geteuid().is_root() {
@@ -67,19 +67,19 @@ pub fn unavailable() -> Option<Unavailable> {
         .output()
         .is_ok_and(|output| output.status.success());
     if !can_unshare {
-        return why("namespaces cannot be made here");
+        return why("namespaces cannot be created on this machine");
     }
     if !Command::new("rustc")
         .arg("--version")
         .output()
         .is_ok_and(|output| output.status.success())
     {
-        return why("no rustc, which makes the pause image's program");
+        return why("rustc is missing; it builds the pause image");
     }
     TOOLS.into_iter().find_map(|tool| tool.obtain().err())
 }
 
-/// Folders of cgroups that kubelets keep their pods in.
+/// The `kubepods` cgroup directories, in which a kubelet puts its pods.
 fn cgroups() -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
     let hierarchies = std::fs::read_dir(root).into_iter().flatten().flatten();
@@ -90,25 +90,25 @@ fn cgroups() -> Vec<PathBuf> {
         .collect()
 }
 
-/// The node and its control plane; dropping it ends everything.
+/// The node and its control plane; all their processes are killed on drop.
 #[derive(Debug)]
 pub struct Machine {
     pub control: ControlPlane,
     pub kube: Kube,
-    /// The namespaces' first process, as seen from here.
-    first: u32,
-    /// In the order in which they end.
+    /// The host's PID of the namespaces' init process.
+    init_pid: u32,
+    /// In start order; the first holds the namespaces.
     processes: Vec<Process>,
     dir: PathBuf,
-    _folders: Folders,
+    _provisioner: Provisioner,
     /// Held as long as the addresses are in use.
     _lock: File,
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // The namespaces end with their holder, the first of these, and everything in them; their files cannot be
-        // removed while in use. A process that has been waited for has no id any more.
+        // Killing the first process destroys the namespaces and everything in them; their files cannot be removed while
+        // in use. A process that was already reaped has no id.
         for process in &mut self.processes {
             if let Ok(Some(id)) = process.id().map(i32::try_from).transpose()
                 && let Some(pid) = rustix::process::Pid::from_raw(id)
@@ -121,14 +121,14 @@ impl Drop for Machine {
 }
 
 impl Machine {
-    /// Starts it and waits until the node is ready; its files are in `scratch`.
+    /// Starts the node, with its files in `scratch`, and waits until it is ready.
     pub async fn start(scratch: &Scratch) -> anyhow::Result<Self> {
         let dir = scratch.dir("machine")?;
         let lock = File::create(cache_root()?.join("machine.lock"))?;
-        let deadline = tokio::time::Instant::now() + TURN_WITHIN;
+        let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
         while lock.try_lock().is_err() {
             if tokio::time::Instant::now() > deadline {
-                bail!("another run has the machine's one Kubernetes node, and has it for {TURN_WITHIN:?} by now");
+                bail!("another run has held this machine's Kubernetes node for {LOCK_TIMEOUT:?}");
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -136,28 +136,28 @@ impl Machine {
         if !cgroups().is_empty() {
             bail!("this machine runs the pods of another Kubernetes");
         }
-        let (holder, first) = namespaces(&dir).await?;
-        join(first).context("cannot join the namespaces to this machine")?;
-        let control = ControlPlane::start_for_pods(&dir, MACHINE).await?;
+        let (holder, init_pid) = namespaces(&dir).await?;
+        connect_to_host(init_pid).context("cannot connect the namespaces to the host")?;
+        let control = ControlPlane::start_for_pods(&dir, HOST_ADDRESS).await?;
         let kube = control.kube.clone();
-        let folders = Folders::start(kube.clone(), scratch.dir("volumes")?, NODE).await?;
+        let provisioner = Provisioner::start(kube.clone(), scratch.dir("volumes")?, NODE).await?;
         let mut machine = Self {
             kube,
             control,
-            first,
+            init_pid,
             processes: vec![holder],
             dir,
-            _folders: folders,
+            _provisioner: provisioner,
             _lock: lock,
         };
         machine.containerd().await?;
         machine.import(&pause(&machine.dir)?).await?;
         machine.kubelet().await?;
         machine.proxy().await?;
-        machine.names().await?;
+        machine.coredns().await?;
         machine
             .kube
-            .until(START_WITHIN, "a node that is ready", async || {
+            .until(START_TIMEOUT, "a node that is ready", async || {
                 let node = machine.kube.get(&format!("/api/v1/nodes/{NODE}")).await?;
                 Ok(node.is_some_and(|node| condition(&node, "Ready").0 == "True"))
             })
@@ -165,13 +165,13 @@ impl Machine {
         Ok(machine)
     }
 
-    /// A command that will run in the namespaces, with the programs a node needs on its path.
-    fn inside(&self, program: &Path) -> anyhow::Result<Command> {
+    /// A command that runs in the namespaces, with the node's programs on its `PATH`.
+    fn command_in_namespaces(&self, program: &Path) -> anyhow::Result<Command> {
         let programs = Tool::NodePrograms.obtain()?;
         let root = programs
             .ancestors()
             .nth(3)
-            .context("the programs lie three folders deep")?;
+            .context("runc is not three levels below its tool directory")?;
         let containerd = Tool::Containerd.obtain()?;
         let path = [
             root.join("usr/sbin"),
@@ -183,10 +183,10 @@ impl Machine {
         ];
         let mut command = Command::new("nsenter");
         command
-            .args(["-t", &self.first.to_string(), "-n", "-m", "-p", "--"])
+            .args(["-t", &self.init_pid.to_string(), "-n", "-m", "-p", "--"])
             .arg(program)
             .env("PATH", std::env::join_paths(path)?)
-            // A machine without these packages lacks their libraries too; of one that has them either will do.
+            // The unpacked packages bring their libraries, which the host may lack.
             .env("LD_LIBRARY_PATH", root.join("usr/lib/x86_64-linux-gnu"));
         Ok(command)
     }
@@ -234,12 +234,12 @@ impl Machine {
         );
         let file = self.dir.join("containerd.toml");
         std::fs::write(&file, config)?;
-        let mut command = self.inside(&Tool::Containerd.obtain()?)?;
+        let mut command = self.command_in_namespaces(&Tool::Containerd.obtain()?)?;
         command.arg("--config").arg(&file);
         let mut containerd = Process::start("containerd", command, &self.dir).await?;
         let socket = self.socket();
         containerd
-            .until(START_WITHIN, "listen", async || {
+            .until(START_TIMEOUT, "listen", async || {
                 tokio::net::UnixStream::connect(&socket).await.is_ok()
             })
             .await?;
@@ -247,12 +247,12 @@ impl Machine {
         Ok(())
     }
 
-    /// Puts an image where kubelet finds it.
+    /// Imports an image into containerd.
     pub async fn import(&self, image: &Image) -> anyhow::Result<()> {
         let file = self.dir.join("image.tar");
         image.write(&file)?;
         let containerd = Tool::Containerd.obtain()?;
-        let mut command = self.inside(&containerd.with_file_name("ctr"))?;
+        let mut command = self.command_in_namespaces(&containerd.with_file_name("ctr"))?;
         command
             .arg("--address")
             .arg(self.socket())
@@ -286,24 +286,24 @@ impl Machine {
             },
             "authorization": {"mode": "Webhook"},
             "clusterDomain": "cluster.local",
-            "clusterDNS": [INSIDE],
+            "clusterDNS": [NODE_ADDRESS],
             "resolvConf": "/etc/resolv.conf",
             "evictionHard": {"memory.available": "50Mi", "nodefs.available": "1%", "imagefs.available": "1%"},
             "imageGCHighThresholdPercent": 100,
             "volumePluginDir": self.dir.join("volume-plugins"),
             "podLogsDir": self.dir.join("pod-logs"),
-            // Secrets and ConfigMaps are watched; this sets how soon a pod's files follow them.
+            // Secrets and ConfigMaps are watched; this sets how soon their changes reach a pod's files.
             "syncFrequency": "5s",
         });
         let file = self.dir.join("kubelet.json");
         std::fs::write(&file, config.to_string())?;
         let kubeconfig = self.kubeconfig("kubelet", 3)?;
-        let mut command = self.inside(&Tool::Kubelet.obtain()?)?;
+        let mut command = self.command_in_namespaces(&Tool::Kubelet.obtain()?)?;
         command
             .arg(format!("--config={}", file.display()))
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
             .arg(format!("--hostname-override={NODE}"))
-            .arg(format!("--node-ip={INSIDE}"))
+            .arg(format!("--node-ip={NODE_ADDRESS}"))
             .arg(format!("--root-dir={}", self.dir.join("kubelet").display()))
             .arg(format!("--cert-dir={}", self.dir.join("kubelet-pki").display()))
             .arg("--node-labels=topology.kubernetes.io/zone=a");
@@ -326,42 +326,42 @@ impl Machine {
         });
         let file = self.dir.join("kube-proxy.json");
         std::fs::write(&file, config.to_string())?;
-        let mut command = self.inside(&Tool::KubeProxy.obtain()?)?;
+        let mut command = self.command_in_namespaces(&Tool::KubeProxy.obtain()?)?;
         command.arg(format!("--config={}", file.display()));
         let proxy = Process::start("kube-proxy", command, &self.dir).await?;
         self.processes.push(proxy);
         Ok(())
     }
 
-    async fn names(&mut self) -> anyhow::Result<()> {
+    async fn coredns(&mut self) -> anyhow::Result<()> {
         let kubeconfig = self.kubeconfig("coredns", 0)?;
         let config = format!(
-            ".:53 {{\n  bind {INSIDE}\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}\n    ttl 1\n  }}\n}}\n",
+            ".:53 {{\n  bind {NODE_ADDRESS}\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}\n    ttl 1\n  }}\n}}\n",
             kubeconfig.display()
         );
         let file = self.dir.join("Corefile");
         std::fs::write(&file, config)?;
-        let mut command = self.inside(&Tool::CoreDns.obtain()?)?;
+        let mut command = self.command_in_namespaces(&Tool::CoreDns.obtain()?)?;
         command.arg("-conf").arg(&file);
-        let names = Process::start("coredns", command, &self.dir).await?;
-        self.processes.push(names);
+        let coredns = Process::start("coredns", command, &self.dir).await?;
+        self.processes.push(coredns);
         Ok(())
     }
 
     /// A container's logs, including those from before restarts.
     pub fn logs(&self, namespace: &str, pod: &str) -> String {
-        let begins = format!("{namespace}_{pod}");
+        let prefix = format!("{namespace}_{pod}");
         let mut text = String::new();
-        let mut folders = vec![self.dir.join("pod-logs")];
-        while let Some(folder) = folders.pop() {
+        let mut dirs = vec![self.dir.join("pod-logs")];
+        while let Some(folder) = dirs.pop() {
             for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
                 let path = entry.path();
-                let is_its = path.display().to_string().contains(&begins);
-                if path.is_dir() && (is_its || path.parent().is_some_and(|parent| parent.ends_with("pod-logs"))) {
-                    if is_its {
-                        folders.push(path);
+                let is_of_pod = path.display().to_string().contains(&prefix);
+                if path.is_dir() && (is_of_pod || path.parent().is_some_and(|parent| parent.ends_with("pod-logs"))) {
+                    if is_of_pod {
+                        dirs.push(path);
                     }
-                } else if is_its {
+                } else if is_of_pod {
                     text.push_str(&std::fs::read_to_string(path).unwrap_or_default());
                 }
             }
@@ -369,7 +369,7 @@ impl Machine {
         text
     }
 
-    /// Ends it, and waits until its cgroups are gone.
+    /// Kills the node's processes in reverse start order. The drop that follows removes the cgroups.
     pub async fn stop(mut self) -> anyhow::Result<()> {
         for process in self.processes.iter_mut().rev() {
             process.kill().await?;
@@ -378,9 +378,9 @@ impl Machine {
     }
 }
 
-/// Makes the namespaces; gives the process that holds them and the first one in them.
+/// Creates the namespaces. Returns the process that holds them and the PID of their init process.
 async fn namespaces(dir: &Path) -> anyhow::Result<(Process, u32)> {
-    // The namespaces end with this process, however it ends.
+    // The holder, and with it the namespaces, is killed when the test process exits for any reason.
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--fork"]);
     // Files that these programs write outside their given folders go to tmpfs.
@@ -388,15 +388,20 @@ async fn namespaces(dir: &Path) -> anyhow::Result<(Process, u32)> {
                   mkdir -p $dir && mount -t tmpfs tmpfs $dir || exit 1; done; echo made; exec sleep infinity";
     command.args(["--kill-child=KILL", "--mount-proc", "sh", "-c", script]);
     let mut holder = Process::start("namespaces", command, dir).await?;
-    holder.line(START_WITHIN, |line| (line == "made").then_some(())).await?;
-    let id = holder.id().context("it ended at once")?;
+    holder
+        .line(START_TIMEOUT, |line| (line == "made").then_some(()))
+        .await?;
+    let id = holder.id().context("the namespace holder exited at once")?;
     let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
-    let first = children.split_whitespace().next().context("it has no child")?;
-    Ok((holder, first.parse()?))
+    let init_pid = children
+        .split_whitespace()
+        .next()
+        .context("the namespace holder has no child")?;
+    Ok((holder, init_pid.parse()?))
 }
 
-/// Joins the namespaces to this machine: an interface here and one there, and routes.
-fn join(first: u32) -> anyhow::Result<()> {
+/// Connects the namespaces to the host with a veth pair and routes.
+fn connect_to_host(init_pid: u32) -> anyhow::Result<()> {
     let run = |words: String| -> anyhow::Result<()> {
         let mut words = words.split_whitespace();
         let output = Command::new(words.next().unwrap_or_default()).args(words).output()?;
@@ -405,29 +410,29 @@ fn join(first: u32) -> anyhow::Result<()> {
         }
         Ok(())
     };
-    // An interface that a killed run has left goes away with its other end, which takes a moment.
+    // A killed run may have left the interface behind: the kernel takes a moment to remove it with its peer.
     let _ = run(format!("ip link del {INTERFACE}"));
     run(format!(
-        "ip link add {INTERFACE} type veth peer name outside netns {first}"
+        "ip link add {INTERFACE} type veth peer name outside netns {init_pid}"
     ))?;
-    run(format!("ip addr add {MACHINE}/30 dev {INTERFACE}"))?;
+    run(format!("ip addr add {HOST_ADDRESS}/30 dev {INTERFACE}"))?;
     run(format!("ip link set {INTERFACE} up"))?;
     for words in [
-        format!("ip addr add {INSIDE}/30 dev outside"),
+        format!("ip addr add {NODE_ADDRESS}/30 dev outside"),
         "ip link set outside up".to_owned(),
         "ip link set lo up".to_owned(),
-        format!("ip route add default via {MACHINE}"),
+        format!("ip route add default via {HOST_ADDRESS}"),
         "sysctl -q -w net.ipv4.ip_forward=1".to_owned(),
     ] {
-        run(format!("nsenter -t {first} -n -m -p -- {words}"))?;
+        run(format!("nsenter -t {init_pid} -n -m -p -- {words}"))?;
     }
     for range in [PODS, SERVICES] {
-        run(format!("ip route replace {range} via {INSIDE}"))?;
+        run(format!("ip route replace {range} via {NODE_ADDRESS}"))?;
     }
     Ok(())
 }
 
-/// The image of pods' first container: a program that waits.
+/// Builds the pause image for pod sandboxes: a program that sleeps forever.
 fn pause(dir: &Path) -> anyhow::Result<Image> {
     let (source, program) = (dir.join("pause.rs"), dir.join("pause"));
     std::fs::write(
@@ -454,7 +459,7 @@ fn pause(dir: &Path) -> anyhow::Result<Image> {
     Image::of(PAUSE, &program)
 }
 
-/// Takes the cgroups of pods away that a run has left; those that hold a process stay while it lives.
+/// Removes the pod cgroups left by a run. A cgroup that still has a process stays.
 fn clear_cgroups() {
     fn clear(folder: &Path) {
         for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {

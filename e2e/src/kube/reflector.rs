@@ -1,5 +1,5 @@
-//! A local copy of a list of objects, kept current by a watch. Polling the list instead costs the API server more processor
-//! time than everything that is under test.
+//! A local cache of a list of Kubernetes objects, kept current by a watch. Polling the list instead costs the API
+//! server more CPU time than everything under test uses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Objects by namespace and name.
 type Objects = BTreeMap<String, Arc<Value>>;
 
-/// Follows the list until it is dropped. It is empty until the API server has answered once.
+/// Watches the list until dropped. The cache is empty until the API server's first response.
 #[derive(Debug)]
 pub(super) struct Reflector {
     objects: watch::Receiver<Objects>,

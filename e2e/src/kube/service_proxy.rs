@@ -1,11 +1,12 @@
-//! A stand-in for kube-proxy for pods that are processes: an address that leads to one of a Service's ready pods.
+//! A stand-in for kube-proxy when pods are processes: a TCP proxy that distributes connections over a Service's ready
+//! pods.
 
 use tokio::net::{TcpListener, TcpStream};
 
 use super::reflector::Reflector;
 use super::{Kube, condition};
 
-/// An address in front of pods, until it is dropped.
+/// A running proxy; it stops on drop.
 #[derive(Debug)]
 pub struct ServiceProxy {
     pub url: String,
@@ -19,13 +20,13 @@ impl Drop for ServiceProxy {
 }
 
 impl ServiceProxy {
-    /// In front of this port of the pods that a label selector selects.
+    /// Starts a proxy to `port` of the pods that match the label selector.
     pub async fn open(kube: Kube, selector: &str, port: u16) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}", listener.local_addr()?);
         let pods = Reflector::start(kube, "/api/v1/namespaces/default/pods", selector);
         let task = tokio::spawn(async move {
-            for turn in 0.. {
+            for connection in 0.. {
                 let Ok((mut client, _)) = listener.accept().await else {
                     continue;
                 };
@@ -33,8 +34,8 @@ impl ServiceProxy {
                 ready.retain(|pod| {
                     pod["metadata"]["deletionTimestamp"].is_null() && condition(pod, "Ready").0 == "True"
                 });
-                let pod = ready.get(turn % ready.len().max(1));
-                // Without pods the connection ends, as a Service refuses it.
+                let pod = ready.get(connection % ready.len().max(1));
+                // Without a ready pod the connection is closed, as a Service would refuse it.
                 let Some(ip) = pod.and_then(|pod| pod["status"]["podIP"].as_str().map(str::to_owned)) else {
                     continue;
                 };

@@ -1,7 +1,7 @@
-//! Volumes for claims, as a storage driver would make them: a folder per claim.
+//! A volume provisioner that backs each PersistentVolumeClaim with a local directory.
 //!
-//! Owns [`Folders`], a task that answers pending claims with a local PersistentVolume that is bound to this one node, grows
-//! volumes whose claims ask for more, and takes a folder away with its claim.
+//! [`Provisioner`] creates a local PersistentVolume on the only node for each pending claim, expands volumes whose
+//! claims request more, and removes the directory when its claim is deleted.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,24 +11,24 @@ use serde_json::{Value, json};
 
 use super::Kube;
 
-/// Name of the class, which is the default one.
+/// The name of the StorageClass, which is the default class.
 pub const CLASS: &str = "folders";
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The driver, until it is dropped.
+/// A running provisioner; it stops on drop.
 #[derive(Debug)]
-pub struct Folders {
+pub struct Provisioner {
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Drop for Folders {
+impl Drop for Provisioner {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-impl Folders {
-    /// Folders are made in `dir`, for the Kubernetes node of this name.
+impl Provisioner {
+    /// Starts provisioning directories in `dir` for the Kubernetes node `node`.
     pub async fn start(kube: Kube, dir: PathBuf, node: &'static str) -> anyhow::Result<Self> {
         let class = json!({
             "apiVersion": "storage.k8s.io/v1",
@@ -40,17 +40,17 @@ impl Folders {
         kube.apply(&class).await?;
         let task = tokio::spawn(async move {
             loop {
-                if let Err(error) = look(&kube, &dir, node).await {
+                if let Err(error) = reconcile(&kube, &dir, node).await {
                     eprintln!("volumes: {error:#}");
                 }
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         });
         Ok(Self { task })
     }
 }
 
-async fn look(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<()> {
+async fn reconcile(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<()> {
     let claims = kube.items("/api/v1/persistentvolumeclaims").await?;
     let volumes = kube.items("/api/v1/persistentvolumes").await?;
     let known: BTreeSet<&str> = volumes
@@ -65,26 +65,26 @@ async fn look(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<
             kube.apply(&volume(&name, &dir.join(&name).display().to_string(), claim, node))
                 .await?;
         }
-        let (asked, has) = (
+        let (requested, capacity) = (
             &claim["spec"]["resources"]["requests"]["storage"],
             &claim["status"]["capacity"]["storage"],
         );
-        if claim["status"]["phase"] == "Bound" && asked != has && known.contains(name.as_str()) {
+        if claim["status"]["phase"] == "Bound" && requested != capacity && known.contains(name.as_str()) {
             // A folder has no size of its own, so expansion only updates the reported capacity.
-            let grown = json!({"spec": {"capacity": {"storage": asked}}});
+            let grown = json!({"spec": {"capacity": {"storage": requested}}});
             kube.merge(&format!("/api/v1/persistentvolumes/{name}"), grown).await?;
-            let (space, claim) = (&claim["metadata"]["namespace"], &claim["metadata"]["name"]);
+            let (namespace, claim) = (&claim["metadata"]["namespace"], &claim["metadata"]["name"]);
             let path = format!(
                 "/api/v1/namespaces/{}/persistentvolumeclaims/{}/status",
-                space.as_str().unwrap_or_default(),
+                namespace.as_str().unwrap_or_default(),
                 claim.as_str().unwrap_or_default()
             );
-            let grown = json!({"status": {"capacity": {"storage": asked}}});
+            let grown = json!({"status": {"capacity": {"storage": requested}}});
             kube.merge(&path, grown).await?;
         }
     }
-    let gone = volumes.iter().filter(|volume| volume["status"]["phase"] == "Released");
-    for volume in gone {
+    let released = volumes.iter().filter(|volume| volume["status"]["phase"] == "Released");
+    for volume in released {
         let name = volume["metadata"]["name"].as_str().unwrap_or_default();
         kube.delete(&format!("/api/v1/persistentvolumes/{name}"), json!({}))
             .await?;

@@ -1,4 +1,4 @@
-//! The one key pair that the S3 server lets in. It can be replaced while clients hold the old one, as keys are in clouds.
+//! The key pair that the S3 server accepts. It can be rotated while clients still hold the old one.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 

@@ -1,16 +1,16 @@
-//! The bucket behind the S3 server: objects in memory, with the conditional writes that the product leans on.
+//! The S3 server's storage: objects in memory, with the conditional writes that the product relies on.
 //!
-//! Owns every object, upload and tombstone under one lock, so `If-None-Match: *` and `If-Match` are atomic here: of two
-//! racing writers exactly one wins. Requests that S3 refuses are refused too (a part under 5 MiB that is not the last,
-//! parts out of order, a wrong checksum), because a client that gets away with it here would fail in a real bucket.
+//! One lock covers all objects, uploads and history, so `If-None-Match: *` and `If-Match` are atomic: exactly one of
+//! two racing writers wins. Requests that S3 refuses are refused too (a part under 5 MiB that is not the last, parts
+//! out of order, a wrong checksum), because such a client would fail on a real bucket.
 //!
 //! Not here: faults (see [`super::toxics`]), versioning, ACLs, encryption, server-side copy across buckets' policies.
 
+mod checksums;
 mod conditions;
 mod listing;
 mod multipart;
 mod objects;
-mod sums;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -23,14 +23,14 @@ use s3s::{S3ErrorCode, S3Response, S3Result, s3_error};
 
 use multipart::Upload;
 
-/// How many mutations a stale LIST can look back; more is clamped.
+/// The maximum staleness of a LIST, in mutations; larger values are clamped.
 const HISTORY_MAX: usize = 100_000;
 
-/// Request extension: this LIST answers as the bucket stood so many mutations ago.
+/// Request extension: this LIST returns the bucket's state of that many mutations ago.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct StaleBy(pub(super) u64);
 
-/// Request extension: write only if the object has this generation, 0 meaning that there is none. Google's compare-and-swap.
+/// Request extension for Google's compare-and-swap: write only if the object has this generation; 0 means absent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct IfGeneration(pub(super) u64);
 
@@ -44,27 +44,27 @@ pub struct Memory {
     rules: Rules,
 }
 
-/// The limits of S3 that a test may want to move.
+/// The limits and behaviours of S3 that a test can change.
 #[derive(Debug, Clone, Copy)]
 pub struct Rules {
-    /// Most keys in one LIST page whatever the client asks for (S3: 1,000). Smaller ones exercise pagination.
+    /// Maximum keys in one LIST page, whatever the client requests (S3: 1,000). Small values exercise pagination.
     pub list_page_max: usize,
-    /// Smallest part that is not the last (S3: 5 MiB).
+    /// Minimum size of every part but the last (S3: 5 MiB).
     pub part_bytes_min: usize,
     /// How a conditional PUT is handled (S3: honoured).
     pub conditions: Conditions,
-    /// Whether clients may list. Without that permission, S3 answers 403 for a missing object.
+    /// Whether clients may list. Without that permission, S3 returns 403 for a missing object.
     pub may_list: bool,
 }
 
-/// How a store takes `If-Match` and `If-None-Match` of writes.
+/// How the store handles `If-Match` and `If-None-Match` on writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conditions {
-    /// As documented.
+    /// Conditions are enforced as S3 documents.
     Honoured,
     /// Conditions are ignored, as by older stores.
     Ignored,
-    /// 501, without writing.
+    /// A conditional write gets 501 and has no effect.
     Refused,
 }
 
@@ -79,16 +79,14 @@ impl Default for Rules {
     }
 }
 
-/// One object as a test sees it when it looks past HTTP.
+/// One stored object, for direct inspection by tests.
 #[derive(Debug, Clone)]
 pub struct StoredObject {
-    /// The whole content.
     pub data: Bytes,
     /// Without quotes: the MD5 for a simple PUT, `<md5 of md5s>-<parts>` for a multipart one.
     pub etag: String,
-    /// When it was written.
     pub modified: SystemTime,
-    /// Grows with every write to the server; Google's name for a version.
+    /// Google's name for a version; increases with every write to the server.
     pub generation: u64,
     /// User metadata (`x-amz-meta-*`).
     pub metadata: Metadata,
@@ -103,12 +101,12 @@ struct State {
     uploads: BTreeMap<String, Upload>,
     next_upload: u64,
     last_generation: u64,
-    /// The objects that the latest mutations replaced, newest last: undoing them gives the bucket as it stood.
+    /// The objects that the latest mutations replaced, newest last. Undoing them gives an earlier state.
     history: VecDeque<(String, String, Option<StoredObject>)>,
 }
 
 impl Memory {
-    /// Makes the named buckets, empty.
+    /// Creates the named buckets, empty.
     pub fn new(buckets: &[&str], rules: Rules) -> Self {
         let mut state = State::default();
         for bucket in buckets {
@@ -133,7 +131,7 @@ impl Memory {
             .collect()
     }
 
-    /// Uploads that were begun and neither completed nor aborted: `(key, age of creation)`.
+    /// Key and start time of each upload that is neither completed nor aborted.
     pub fn open_uploads(&self, bucket: &str) -> Vec<(String, SystemTime)> {
         let state = self.lock();
         let uploads = state.uploads.values().filter(|upload| upload.bucket == bucket);
@@ -165,7 +163,7 @@ impl State {
         self.objects(bucket)?.get(key).ok_or_else(|| s3_error!(NoSuchKey))
     }
 
-    /// Puts or removes an object and gives the generation that it got.
+    /// Puts or removes an object and returns the new generation.
     fn replace(&mut self, bucket: &str, key: &str, object: Option<StoredObject>) -> u64 {
         let Some(objects) = self.buckets.get_mut(bucket) else {
             return 0;
@@ -206,7 +204,7 @@ async fn collect(body: Option<StreamingBlob>, declared: Option<i64>) -> S3Result
     let mut data = BytesMut::new();
     if let Some(mut body) = body {
         while let Some(chunk) = body.next().await {
-            // A wrong payload hash surfaces here, as does a client that went away.
+            // A wrong payload hash or a client disconnect surfaces here.
             let chunk = chunk.map_err(|error| s3s::S3Error::with_source(S3ErrorCode::IncompleteBody, error))?;
             data.extend_from_slice(&chunk);
         }

@@ -1,11 +1,11 @@
-//! Fault injection for the bucket: which request meets which, decided by a seed.
+//! Seeded fault injection for the S3 server. Faults are called toxics, as in Toxiproxy.
 //!
-//! A [`Rule`] names requests (operation, key prefix) and the [`Toxic`] they meet, how likely, and how often. Rules are
-//! asked in order and their effects add up; [`Fate`] is the sum for one request. Deciding is pure: the draw for the
-//! n-th request that a rule matched depends only on (seed, rule, n), so a run with one client repeats exactly, and a
-//! run with many clients differs only in which request comes n-th.
+//! A [`Rule`] selects requests by operation and key prefix, and gives their [`Toxic`], its probability and a maximum
+//! count. Rules are evaluated in order, and [`Faults`] combines their effects on one request. The decision for the n-th
+//! request that a rule matches depends only on (seed, rule, n). So a run with one client repeats exactly, and runs with
+//! many clients differ only in the order of requests.
 //!
-//! Acting on a fate is [`super::serve`]'s work.
+//! [`super::serve`] applies the faults.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -20,40 +20,38 @@ use crate::spans::mix;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum Toxic {
-    /// Answer with this status and S3 error code without doing anything.
+    /// Respond with this status and S3 error code without executing the request.
     Fail {
         /// HTTP status.
         status: u16,
         /// The `<Code>` in the body.
         code: String,
     },
-    /// Close the connection before anything is done.
+    /// Close the connection without executing the request.
     DropRequest,
-    /// Do it, then close the connection without an answer: the client cannot know.
+    /// Execute the request, then close the connection without a response.
     DropReply,
-    /// Wait before doing it; the jitter is drawn evenly from 0 to `jitter_ms`.
+    /// Delay the request by `ms` plus a uniform jitter of 0 to `jitter_ms`.
     Latency {
-        /// Fixed part.
         ms: u64,
-        /// Varying part.
         #[serde(default)]
         jitter_ms: u64,
     },
-    /// Let bodies pass no faster than this, both ways.
+    /// Limit the bandwidth of request and response bodies.
     Bandwidth {
         /// Bytes per second, at least 1.
         bytes_per_s: u64,
     },
-    /// Announce the whole body of a GET, send this share of it, close the connection.
+    /// Announce the full length of a GET's body, send only this share of it, then close the connection.
     TruncateBody {
         /// 0 to 99.
         keep_percent: u8,
     },
     /// Flip one bit in the body of a GET, keeping length and ETag.
     FlipBit,
-    /// Answer LIST as the bucket stood this many mutations ago.
+    /// Serve LIST from an earlier state of the bucket.
     StaleList {
-        /// How many writes and deletes are not seen yet.
+        /// The number of recent writes and deletes that the listing misses.
         mutations: u64,
     },
 }
@@ -92,21 +90,21 @@ impl Toxic {
     }
 }
 
-/// Which requests meet a toxic.
+/// Selects the requests that get a toxic.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
     /// Empty: every operation.
     #[serde(default)]
     pub ops: Vec<Op>,
-    /// Only keys that start so.
+    /// Only keys with this prefix match.
     #[serde(default)]
     pub key_prefix: String,
     pub toxic: Toxic,
     /// 0 to 1.
     #[serde(default = "certain")]
     pub probability: f64,
-    /// How many matching requests pass untouched first.
+    /// The number of matching requests to skip first.
     #[serde(default)]
     pub skip: u64,
     /// How many times the rule applies; `None` is unlimited.
@@ -119,7 +117,7 @@ fn certain() -> f64 {
 }
 
 impl Rule {
-    /// Strikes every request of these operations (none: of all).
+    /// Applies to every request of these operations, or of all operations if `ops` is empty.
     pub fn always(ops: &[Op], toxic: Toxic) -> Self {
         Self {
             ops: ops.to_vec(),
@@ -131,7 +129,7 @@ impl Rule {
         }
     }
 
-    /// Strikes a share of the requests.
+    /// Applies to each request of these operations with this probability.
     pub fn sometimes(ops: &[Op], probability: f64, toxic: Toxic) -> Self {
         Self {
             probability,
@@ -139,7 +137,7 @@ impl Rule {
         }
     }
 
-    /// Strikes the next `times` requests of these operations and then no more.
+    /// Applies to the next `times` requests of these operations.
     pub fn times(ops: &[Op], times: u64, toxic: Toxic) -> Self {
         Self {
             times: Some(times),
@@ -147,7 +145,7 @@ impl Rule {
         }
     }
 
-    /// Narrows to keys with this prefix.
+    /// Restricts the rule to keys with this prefix.
     #[must_use]
     pub fn under(mut self, key_prefix: &str) -> Self {
         self.key_prefix = key_prefix.to_owned();
@@ -159,19 +157,19 @@ impl Rule {
     }
 }
 
-/// Whether the store is there at all.
+/// Whether the store is reachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Availability {
     /// Serving.
     Up,
-    /// Listening, and answering 503 to everything.
+    /// Listening, but every request gets 503.
     Unavailable,
     /// Not listening: connections are refused, open ones are cut.
     Refusing,
 }
 
-/// The handle with which a test breaks and heals the store; clones are the same handle.
+/// The handle with which a test injects and removes faults; clones share their state.
 #[derive(Debug, Clone)]
 pub struct Toxics {
     seed: u64,
@@ -183,25 +181,25 @@ pub struct Toxics {
 struct ArmedRule {
     rule: Rule,
     matched: u64,
-    struck: u64,
+    hits: u64,
 }
 
 /// The combined faults for one request.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(super) struct Fate {
+pub(super) struct Faults {
     pub(super) delay: Duration,
     pub(super) fail: Option<(u16, String)>,
     pub(super) drop_request: bool,
     pub(super) drop_reply: bool,
     pub(super) bytes_per_s: Option<u64>,
     pub(super) keep_percent: Option<u8>,
-    /// A draw from which the bit is chosen once the body's length is known.
+    /// A random number that selects the bit to flip, once the body's length is known.
     pub(super) flip: Option<u64>,
     pub(super) stale_by: u64,
 }
 
 impl Toxics {
-    /// No rules, up.
+    /// An available store without rules.
     pub fn new(seed: u64) -> Self {
         let (availability, _) = watch::channel(Availability::Up);
         Self {
@@ -216,7 +214,7 @@ impl Toxics {
         self.lock().push(ArmedRule {
             rule,
             matched: 0,
-            struck: 0,
+            hits: 0,
         });
     }
 
@@ -227,7 +225,7 @@ impl Toxics {
             .map(|rule| ArmedRule {
                 rule,
                 matched: 0,
-                struck: 0,
+                hits: 0,
             })
             .collect();
     }
@@ -238,20 +236,19 @@ impl Toxics {
         self.set_availability(Availability::Up);
     }
 
-    /// The rules in force, each with how often it struck.
+    /// The active rules, each with its hit count.
     pub fn rules(&self) -> Vec<(Rule, u64)> {
         self.lock()
             .iter()
-            .map(|armed| (armed.rule.clone(), armed.struck))
+            .map(|armed| (armed.rule.clone(), armed.hits))
             .collect()
     }
 
-    /// Takes the store away or gives it back. The socket follows within moments; see [`super::S3Server::reachable`].
+    /// Changes the store's availability. The socket opens or closes asynchronously; see [`super::S3Server::reachable`].
     pub fn set_availability(&self, availability: Availability) {
         self.availability.send_replace(availability);
     }
 
-    /// Whether the store is there.
     pub fn availability(&self) -> Availability {
         *self.availability.borrow()
     }
@@ -260,24 +257,24 @@ impl Toxics {
         self.availability.subscribe()
     }
 
-    pub(super) fn decide(&self, op: Op, key: &str) -> Fate {
-        let mut fate = Fate::default();
+    pub(super) fn decide(&self, op: Op, key: &str) -> Faults {
+        let mut faults = Faults::default();
         for (index, armed) in self.lock().iter_mut().enumerate() {
             if !armed.rule.matches(op, key) {
                 continue;
             }
             armed.matched += 1;
-            if armed.matched <= armed.rule.skip || armed.rule.times.is_some_and(|times| armed.struck >= times) {
+            if armed.matched <= armed.rule.skip || armed.rule.times.is_some_and(|times| armed.hits >= times) {
                 continue;
             }
             let draw = mix(mix(self.seed, index as u64), armed.matched);
-            if !strikes(draw, armed.rule.probability) {
+            if !is_hit(draw, armed.rule.probability) {
                 continue;
             }
-            armed.struck += 1;
-            fate.suffer(&armed.rule.toxic, mix(draw, 1));
+            armed.hits += 1;
+            faults.add(&armed.rule.toxic, mix(draw, 1));
         }
-        fate
+        faults
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<ArmedRule>> {
@@ -285,10 +282,10 @@ impl Toxics {
     }
 }
 
-impl Fate {
-    fn suffer(&mut self, toxic: &Toxic, draw: u64) {
+impl Faults {
+    fn add(&mut self, toxic: &Toxic, draw: u64) {
         match toxic {
-            // The first failing rule has the word.
+            // The first failing rule wins.
             Toxic::Fail { status, code } => {
                 self.fail.get_or_insert_with(|| (*status, code.clone()));
             }
@@ -308,8 +305,8 @@ impl Fate {
     }
 }
 
-/// The top 53 bits of the draw as a number in [0, 1).
-fn strikes(draw: u64, probability: f64) -> bool {
+/// Whether the draw's top 53 bits, as a number in [0, 1), are below `probability`.
+fn is_hit(draw: u64, probability: f64) -> bool {
     const UNIT: f64 = 1.0 / (1_u64 << 53) as f64;
     ((draw >> 11) as f64) * UNIT < probability
 }
@@ -319,32 +316,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn same_seed_same_fates() {
-        let fates = |seed| {
+    fn the_same_seed_gives_the_same_faults() {
+        let failures = |seed| {
             let toxics = Toxics::new(seed);
             toxics.add(Rule::sometimes(&[Op::Get], 0.3, Toxic::internal()));
             (0..200)
                 .map(|_| toxics.decide(Op::Get, "k").fail.is_some())
                 .collect::<Vec<_>>()
         };
-        assert_eq!(fates(1), fates(1));
-        assert_ne!(fates(1), fates(2));
-        let struck = fates(1).into_iter().filter(|struck| *struck).count();
-        assert!((35..85).contains(&struck), "{struck} of 200 at 30 %");
+        assert_eq!(failures(1), failures(1));
+        assert_ne!(failures(1), failures(2));
+        let hits = failures(1).into_iter().filter(|hits| *hits).count();
+        assert!((35..85).contains(&hits), "{hits} of 200 at 30 %");
     }
 
     #[test]
-    fn rules_are_narrow() {
+    fn rules_match_by_operation_prefix_and_count() {
         let toxics = Toxics::new(0);
         toxics.add(Rule::times(&[Op::Put], 1, Toxic::slow_down()).under("blocks/"));
-        assert_eq!(toxics.decide(Op::Put, "wal/x"), Fate::default());
-        assert_eq!(toxics.decide(Op::Get, "blocks/x"), Fate::default());
+        assert_eq!(toxics.decide(Op::Put, "wal/x"), Faults::default());
+        assert_eq!(toxics.decide(Op::Get, "blocks/x"), Faults::default());
         assert!(toxics.decide(Op::Put, "blocks/x").fail.is_some());
-        assert!(toxics.decide(Op::Put, "blocks/x").fail.is_none(), "once was asked for");
+        assert!(
+            toxics.decide(Op::Put, "blocks/x").fail.is_none(),
+            "the rule applies only once"
+        );
     }
 
     #[test]
-    fn rules_have_a_wire_form() {
+    fn rules_deserialize_from_json() {
         let text =
             r#"{"ops":["put","upload-part"],"key_prefix":"blocks/","toxic":{"kind":"latency","ms":50},"times":3}"#;
         let rule: Rule = serde_json::from_str(text).unwrap();

@@ -1,7 +1,7 @@
 //! The S3 server's request log: one [`Counts`] per operation and key, and the last requests in order.
 //!
-//! A suite reads this to check costs ("a trace by id is at most two dependent reads") and to wait for something to
-//! happen ("the first block was uploaded") without sleeping.
+//! Tests read the log to check costs ("a trace by id is at most two dependent reads") and to wait for events ("the
+//! first block was uploaded") without sleeping.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use http::{HeaderMap, Method, Uri};
 use serde::{Deserialize, Serialize};
 
-/// How many requests [`Traffic::recent`] remembers.
+/// How many requests [`Traffic::recent`] keeps.
 const RECENT_MAX: usize = 10_000;
 
-/// The S3 operations that the server tells apart.
+/// The S3 operations that the server distinguishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Op {
@@ -28,7 +28,7 @@ pub enum Op {
     Delete,
     /// DeleteObjects; its key is empty.
     DeleteMany,
-    /// ListObjectsV2; its key is the prefix asked for.
+    /// ListObjectsV2; its key is the requested prefix.
     List,
     /// CreateMultipartUpload.
     CreateMultipart,
@@ -40,7 +40,7 @@ pub enum Op {
     AbortMultipart,
     /// ListParts.
     ListParts,
-    /// Everything about buckets.
+    /// Any operation on a bucket.
     Bucket,
 }
 
@@ -49,30 +49,29 @@ pub enum Op {
 pub struct Counts {
     /// All requests, failed ones too.
     pub requests: u64,
-    /// Requests that were answered 4xx or 5xx, or with a closed connection.
+    /// Requests that got 4xx, 5xx or a closed connection.
     pub failed: u64,
     /// Body bytes received.
     pub bytes_in: u64,
-    /// Body bytes of the answers, before any toxic cut them.
+    /// Body bytes of the responses, before any truncation by a toxic.
     pub bytes_out: u64,
 }
 
-/// One request as it arrived.
+/// One entry of the request log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
-    /// Which operation.
+pub struct LoggedRequest {
     pub op: Op,
     /// Object key, or the prefix of a LIST.
     pub key: String,
     /// The `Range` header, if one was sent.
     pub range: Option<String>,
-    /// The answer's status; `None` when the connection was closed instead.
+    /// The response's status; `None` if the connection was closed instead.
     pub status: Option<u16>,
-    /// Body bytes of the answer.
+    /// Body bytes of the response.
     pub bytes_out: u64,
 }
 
-/// The shared record; clones see the same numbers.
+/// The request log; clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Traffic {
     record: Arc<Mutex<Record>>,
@@ -81,7 +80,7 @@ pub struct Traffic {
 #[derive(Debug, Default)]
 struct Record {
     counts: BTreeMap<(Op, String), Counts>,
-    recent: VecDeque<Seen>,
+    recent: VecDeque<LoggedRequest>,
 }
 
 impl Traffic {
@@ -107,7 +106,7 @@ impl Traffic {
     }
 
     /// The last requests, oldest first, at most ten thousand.
-    pub fn recent(&self) -> Vec<Seen> {
+    pub fn recent(&self) -> Vec<LoggedRequest> {
         self.lock().recent.iter().cloned().collect()
     }
 
@@ -116,17 +115,17 @@ impl Traffic {
         *self.lock() = Record::default();
     }
 
-    pub(super) fn note(&self, seen: Seen, bytes_in: u64) {
+    pub(super) fn record(&self, request: LoggedRequest, bytes_in: u64) {
         let counts = Counts {
             requests: 1,
-            failed: u64::from(seen.status.is_none_or(|status| status >= 400)),
+            failed: u64::from(request.status.is_none_or(|status| status >= 400)),
             bytes_in,
-            bytes_out: seen.bytes_out,
+            bytes_out: request.bytes_out,
         };
         let mut record = self.lock();
-        let sum = record.counts.entry((seen.op, seen.key.clone())).or_default();
+        let sum = record.counts.entry((request.op, request.key.clone())).or_default();
         *sum = sum.plus(counts);
-        record.recent.push_back(seen);
+        record.recent.push_back(request);
         if record.recent.len() > RECENT_MAX {
             record.recent.pop_front();
         }
@@ -148,7 +147,7 @@ impl Counts {
     }
 }
 
-/// Names the operation and key of a path-style request.
+/// Determines the operation and key of a path-style request.
 pub(super) fn classify(method: &Method, uri: &Uri, headers: &HeaderMap) -> (Op, String) {
     let path = uri.path().trim_start_matches('/');
     let (_bucket, key) = path.split_once('/').unwrap_or((path, ""));
@@ -210,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_operations() {
+    fn requests_are_classified_by_operation_and_key() {
         let check = |method: &str, uri: &str, op: Op, key: &str| {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             assert_eq!(

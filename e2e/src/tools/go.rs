@@ -1,8 +1,8 @@
-//! Programs written in Go, built as one module.
+//! Builds the tools written in Go, as one Go module.
 //!
-//! Built each for itself, they would bring their own versions of gRPC, protobuf, OpenTelemetry and Kubernetes' client, and compile them
-//! again for each. So one version of every module is chosen for all of them, by Go's own rule: the newest that one of them asks for.
-//! Linux distributions do the same. The Collector alone is built apart.
+//! Built separately, each would compile its own versions of gRPC, protobuf, OpenTelemetry and the Kubernetes client. In
+//! one module, Go selects a single version of each dependency: the newest that any of the programs requires. Linux
+//! distributions do the same. Only the Collector is built separately.
 //!
 //! [`install`] takes one program or many. Many together take less time, and one failing build does not block the
 //! others.
@@ -20,15 +20,15 @@ const NO_DEBUG_INFORMATION: &str = "-gcflags=all=-dwarf=false";
 const TAGS: &str = "-tags=no_btrfs,no_devmapper,no_zfs,remove_all_sd";
 
 const KUBERNETES: &str = "1.36.3";
-/// Modules that Kubernetes' own module names by path in its repository, and that are published beside it.
+/// Kubernetes' staging modules: its `go.mod` refers to them by local path, and they are published separately.
 const KUBERNETES_STAGED: &str = "api apiextensions-apiserver apimachinery apiserver cli-runtime client-go cloud-provider \
     cluster-bootstrap code-generator component-base component-helpers controller-manager cri-api cri-client cri-streaming \
     csi-translation-lib dynamic-resource-allocation endpointslice externaljwt kms kube-aggregator kube-controller-manager \
     kube-proxy kube-scheduler kubectl kubelet metrics mount-utils pod-security-admission sample-apiserver \
     sample-cli-plugin sample-controller streaming";
 
-/// CoreDNS with the plugins that the Corefile of [`crate::kube`] names; its own program has clients of every cloud as
-/// well.
+/// CoreDNS with only the plugins in the Corefile of [`crate::kube`]. The upstream program also links every cloud's
+/// client.
 const COREDNS: &str = r#"package main
 
 import (
@@ -67,7 +67,7 @@ providers:
 
 /// A program written in Go.
 struct Program {
-    /// The module that it is in, and its version.
+    /// The program's Go module and its version.
     module: &'static str,
     version: &'static str,
     /// The packages to build; each program is named after the last part of its package's path.
@@ -82,7 +82,7 @@ fn program(tool: Tool) -> Option<Program> {
             COLLECTOR,
             &["github.com/open-telemetry/opentelemetry-collector-contrib/cmd/telemetrygen"],
         ),
-        // The project tags releases by date, which Go does not take for versions.
+        // MinIO tags releases by date, which Go does not accept as versions.
         Tool::Minio => (
             "github.com/minio/minio",
             "0.0.0-20260212201848-7aac2a2c5b7c",
@@ -112,7 +112,7 @@ fn program(tool: Tool) -> Option<Program> {
         Tool::Kubelet => ("k8s.io/kubernetes", KUBERNETES, &["k8s.io/kubernetes/cmd/kubelet"]),
         Tool::KubeProxy => ("k8s.io/kubernetes", KUBERNETES, &["k8s.io/kubernetes/cmd/kube-proxy"]),
         Tool::Helm => ("helm.sh/helm/v3", "3.22.0", &["helm.sh/helm/v3/cmd/helm"]),
-        // containerd's releases follow those of Kubernetes: the next one wants a newer CRI than the kubelet has.
+        // containerd's releases track Kubernetes: the next one needs a newer CRI than this kubelet has.
         Tool::Containerd => (
             "github.com/containerd/containerd/v2",
             "2.3.8",
@@ -138,12 +138,12 @@ fn program(tool: Tool) -> Option<Program> {
     })
 }
 
-/// Whether [`install`] takes it.
+/// Whether [`install`] builds this tool.
 pub(super) fn is_program(tool: Tool) -> bool {
     program(tool).is_some()
 }
 
-/// The version of a program that [`install`] takes.
+/// The version of a tool that [`install`] builds.
 pub(super) fn version(tool: Tool) -> &'static str {
     program(tool).map_or("", |program| program.version)
 }
@@ -163,7 +163,7 @@ pub(super) fn install(wanted: &[(Tool, PathBuf)]) -> anyhow::Result<()> {
     let tools: Vec<Tool> = wanted.iter().map(|(tool, _)| *tool).collect();
     let outcome = build(&dir, &tools);
     for (tool, folder) in wanted {
-        deliver(*tool, &built, folder)?;
+        move_to_cache(*tool, &built, folder)?;
     }
     outcome
 }
@@ -195,7 +195,7 @@ fn module(tools: &[Tool]) -> String {
     text
 }
 
-/// Builds the Collector, whose many modules fit together in one release only, with its own builder.
+/// Builds the Collector with its own builder, because its many modules must all be of one release.
 pub(super) fn install_collector(dir: &Path) -> anyhow::Result<()> {
     fs::write(dir.join("manifest.yaml"), COLLECTOR_MANIFEST)?;
     let builder = format!("go.opentelemetry.io/collector/cmd/builder@v{COLLECTOR}");
@@ -224,8 +224,8 @@ fn go_build(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {
     run(dir, "go", &arguments)
 }
 
-/// Moves the built programs into the tool's folder, which is complete then. Does nothing if a part of it is missing.
-fn deliver(tool: Tool, built: &Path, folder: &Path) -> anyhow::Result<()> {
+/// Moves the built programs into the tool's folder and marks it complete. Does nothing if one of them is missing.
+fn move_to_cache(tool: Tool, built: &Path, folder: &Path) -> anyhow::Result<()> {
     let Some(program) = program(tool) else {
         bail!("{} is built in another way", tool.name());
     };
@@ -235,8 +235,8 @@ fn deliver(tool: Tool, built: &Path, folder: &Path) -> anyhow::Result<()> {
     }
     fs::create_dir_all(folder.join("bin"))?;
     for name in names {
-        let called = if tool == Tool::Etcd { "etcd" } else { name };
-        fs::rename(built.join(name), folder.join("bin").join(called))?;
+        let file_name = if tool == Tool::Etcd { "etcd" } else { name };
+        fs::rename(built.join(name), folder.join("bin").join(file_name))?;
     }
     fs::write(folder.join(COMPLETE), tool.version())?;
     Ok(())

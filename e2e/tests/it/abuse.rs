@@ -1,39 +1,38 @@
-//! Load at ten times the limits: each request is refused or stopped with the name of the limit, the total memory of
-//! concurrent queries is bounded, and another tenant is served throughout.
+//! Tests of a node under ten times its limits. Each request is refused or stopped with the name of the limit, the total
+//! memory of concurrent queries is bounded, and another tenant is served throughout.
 
 use reqwest::StatusCode;
 use serde_json::json;
+use vivace_e2e::noisy_neighbour::{self, GREEDY, Overload, QUIET, QueryClient, QuietClient, expensive_queries};
 use vivace_e2e::process::Node;
-use vivace_e2e::storm::{self, Asker, CALM, GREEDY, Neighbour, Storm, greedy_questions};
 
 use crate::fixture::{Fixture, eventually, fixture};
 
 const MIB: u64 = 1 << 20;
 
-/// A node with spans of both tenants in blocks.
-async fn loaded(fixture: Fixture, spans: u32) -> (Fixture, Node) {
+/// Starts a node and loads spans of both tenants into blocks.
+async fn start_with_spans(fixture: Fixture, spans: u32) -> (Fixture, Node) {
     let node = fixture.start().await;
-    storm::load(&node, spans).await.unwrap();
-    let metrics = Asker::of(&node, CALM).unwrap();
+    noisy_neighbour::load(&node, spans).await.unwrap();
+    let metrics = QueryClient::of(&node, QUIET).unwrap();
     eventually("everything in blocks", 120, async || {
-        let (_, text) = metrics.ask("/metrics", &[]).await.unwrap();
+        let (_, text) = metrics.query("/metrics", &[]).await.unwrap();
         text.lines().any(|line| line == "vivace_live_spans 0")
     })
     .await;
     (fixture, node)
 }
 
-/// The names and values of a query.
+/// A query's URL parameters.
 type Parameters<'a> = Vec<(&'a str, &'a str)>;
 
-/// Queries at ten times each limit.
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_times_a_limit_is_refused_by_its_name() {
-    let Some(fixture) = fixture("abuse::ten_times", storm::settings()) else {
+async fn ten_times_a_limit_is_refused_with_the_limits_name() {
+    let Some(fixture) = fixture("abuse::ten_times", noisy_neighbour::settings()) else {
         return;
     };
     let node = fixture.start().await;
-    let asker = Asker::of(&node, GREEDY).unwrap();
+    let query_client = QueryClient::of(&node, GREEDY).unwrap();
     let many = |piece: &str, between: &str, count: usize| vec![piece; count].join(between);
     let nested = format!("{{ {}.a{} }}", "(".repeat(640), ")".repeat(640));
     let patterns = format!("{{ {} }}", many(".a =~ \"x.*\"", " || ", 160));
@@ -46,7 +45,7 @@ async fn ten_times_a_limit_is_refused_by_its_name() {
     let range = "/api/metrics/query_range";
     let spansets = many("{ }", " >> ", 640);
     let stages = format!("{{ }} | {}", many("count() > 0", " | ", 1_280));
-    let asked: [(&str, Parameters<'_>, &str); 11] = [
+    let cases: [(&str, Parameters<'_>, &str); 11] = [
         (search, vec![("q", &spansets)], "more than 64 spanset filters"),
         (search, vec![("q", &stages)], "more than 128 pipeline stages"),
         (search, vec![("q", &nested)], "64"),
@@ -75,41 +74,41 @@ async fn ten_times_a_limit_is_refused_by_its_name() {
         (range, vec![("q", &by)], "5 by()"),
         (range, vec![("q", "{ } | compare({ }, 10000)")], "1000"),
     ];
-    let mut wrong = Vec::new();
-    for (path, parameters, name) in asked {
-        let (status, said) = asker.ask(path, &parameters).await.unwrap();
+    let mut failures = Vec::new();
+    for (path, parameters, name) in cases {
+        let (status, message) = query_client.query(path, &parameters).await.unwrap();
         let is_refused = status == StatusCode::BAD_REQUEST || status == StatusCode::URI_TOO_LONG;
-        if !is_refused || !said.contains(name) {
+        if !is_refused || !message.contains(name) {
             let query: String = parameters[0].1.chars().take(60).collect();
-            wrong.push(format!("{query}: {name} wanted: {status} {said}"));
+            failures.push(format!("{query}: {name} wanted: {status} {message}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
     node.assert_no_panic().unwrap();
     node.stop().await.unwrap();
 }
 
-/// While other tenants overload the node, a well-behaved tenant has every query answered and every span accepted.
+/// While other tenants overload the node, all queries and writes of a well-behaved tenant succeed.
 ///
 /// The slowdown is not asserted, because it depends on the machine's load; the benchmark `neighbours` prints it.
 #[tokio::test(flavor = "multi_thread")]
-async fn another_tenant_is_served_in_a_storm() {
-    let Some(fixture) = fixture("abuse::neighbours", storm::settings()) else {
+async fn another_tenant_is_served_during_an_overload() {
+    let Some(fixture) = fixture("abuse::neighbours", noisy_neighbour::settings()) else {
         return;
     };
-    let (_fixture, node) = loaded(fixture, 60_000).await;
-    let mut calm = Neighbour::of(&node).unwrap();
-    let mut storm = Storm::over(&node).unwrap();
-    eventually("the storm is under way", 120, async || {
-        storm.check().unwrap();
-        storm.answered() > 0 && storm.throttled() > 0
+    let (_fixture, node) = start_with_spans(fixture, 60_000).await;
+    let mut quiet = QuietClient::of(&node).unwrap();
+    let mut overload = Overload::start(&node).unwrap();
+    eventually("the overload has started", 120, async || {
+        overload.check().unwrap();
+        overload.answered() > 0 && overload.throttled() > 0
     })
     .await;
     for _ in 0..100 {
-        calm.turn().await.unwrap();
+        quiet.query_and_write().await.unwrap();
     }
-    storm.check().unwrap();
-    drop(storm);
+    overload.check().unwrap();
+    drop(overload);
     node.assert_no_panic().unwrap();
     node.stop().await.unwrap();
 }
@@ -124,32 +123,39 @@ fn peak_rss(node: &Node) -> u64 {
 /// needs more fails with the limit's name.
 #[tokio::test(flavor = "multi_thread")]
 async fn memory_of_sixteen_queries_is_bounded() {
-    let mut with = storm::settings();
-    with["limits"]["defaults"]["query_memory_max"] = json!("50MB");
-    with["limits"]["defaults"]["queries_memory_max"] = json!("400MB");
-    with["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(16);
-    let Some(fixture) = fixture("abuse::memory", with) else {
+    let mut settings = noisy_neighbour::settings();
+    settings["limits"]["defaults"]["query_memory_max"] = json!("50MB");
+    settings["limits"]["defaults"]["queries_memory_max"] = json!("400MB");
+    settings["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(16);
+    let Some(fixture) = fixture("abuse::memory", settings) else {
         return;
     };
-    let (_fixture, node) = loaded(fixture, 100_000).await;
-    let calm = Asker::of(&node, CALM).unwrap();
+    let (_fixture, node) = start_with_spans(fixture, 100_000).await;
+    let quiet = QueryClient::of(&node, QUIET).unwrap();
     // The memory of open blocks does not count as query memory.
     for query in ["{ .nope = 1 || name = \"nope\" }", "{ } | select(.nope)"] {
-        assert!(calm.ask("/api/search", &[("q", query)]).await.unwrap().0.is_success());
+        assert!(
+            quiet
+                .query("/api/search", &[("q", query)])
+                .await
+                .unwrap()
+                .0
+                .is_success()
+        );
     }
     let before = peak_rss(&node);
-    let queries = greedy_questions();
-    let asked = (0..16).map(|n| {
+    let queries = expensive_queries();
+    let tasks = (0..16).map(|n| {
         let (path, parameters) = queries[n % queries.len()].clone();
-        let asker = Asker::of(&node, GREEDY).unwrap();
+        let query_client = QueryClient::of(&node, GREEDY).unwrap();
         tokio::spawn(async move {
             let parameters: Vec<(&str, &str)> = parameters.iter().map(|(k, v)| (*k, &**v)).collect();
-            asker.ask(path, &parameters).await.unwrap()
+            query_client.query(path, &parameters).await.unwrap()
         })
     });
     let mut refused = 0;
-    for one in asked.collect::<Vec<_>>() {
-        let (status, said) = one.await.unwrap();
+    for task in tasks.collect::<Vec<_>>() {
+        let (status, message) = task.await.unwrap();
         if status.is_success() {
             continue;
         }
@@ -161,12 +167,12 @@ async fn memory_of_sixteen_queries_is_bounded() {
             "memory.queries",
         ];
         let others = ["query_samples_max", "query.response_bytes_max", "timeout"];
-        let is_named = names.iter().chain(&others).any(|name| said.contains(name));
-        assert!(is_named, "{status} {said}");
+        let is_named = names.iter().chain(&others).any(|name| message.contains(name));
+        assert!(is_named, "{status} {message}");
     }
-    assert!(refused > 0, "some of them need more than 50 MB");
+    assert!(refused > 0, "some queries must exceed 50 MB");
     let grown = peak_rss(&node).saturating_sub(before);
-    // The tenant's query memory, the same again for answers being written, and the allocator's overhead.
+    // The tenant's query memory, the same again for responses being written, and the allocator's overhead.
     let bound = 2 * 400_000_000 + 128 * MIB;
     assert!(grown <= bound, "grown by {} MiB", grown / MIB);
     println!(

@@ -1,5 +1,5 @@
-//! Bad input from outside: each row is one request and the documented answer, and after all of them the node still
-//! serves and holds nothing that it refused.
+//! Tests of malformed requests and settings. Each case is one input and its documented response. After all cases the
+//! node must still serve, and must not have stored anything that it refused.
 
 use std::io::Write as _;
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ use crate::fixture::{eventually, fixture, read_everything, send};
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-/// A request that must be refused, or taken, with this status.
+/// An OTLP request and its expected status.
 struct Post {
     name: &'static str,
     headers: Vec<(&'static str, &'static str)>,
@@ -38,13 +38,13 @@ fn post(name: &'static str, headers: &[(&'static str, &'static str)], body: impl
     }
 }
 
-/// One for the whole process: a request built twice must be the same request.
+/// One workload for the whole process, so that a request built twice is identical.
 fn workload() -> Workload {
     static WORKLOAD: LazyLock<Workload> = LazyLock::new(|| Workload::starting_now(6));
     *WORKLOAD
 }
 
-fn good(first: u64) -> ExportTraceServiceRequest {
+fn valid_request(first: u64) -> ExportTraceServiceRequest {
     workload().request(9, first, 3)
 }
 
@@ -55,18 +55,18 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn otlp_posts() -> Vec<Post> {
-    let whole = good(0).encode_to_vec();
-    let cut = &whole[..whole.len() - 5];
+    let valid = valid_request(0).encode_to_vec();
+    let truncated = &valid[..valid.len() - 5];
     // Field 1 as a varint instead of a message.
     let wrong_wire_type = [0x08, 0x01];
     let bad_utf8 = {
-        let mut bytes = good(3).encode_to_vec();
+        let mut bytes = valid_request(3).encode_to_vec();
         let at = bytes.windows(7).position(|window| window == b"e2e.key").unwrap();
         bytes[at] = 0xff;
         bytes
     };
     let bomb = gzip(&vec![0_u8; 200 << 20]);
-    let mut trailing = gzip(&whole);
+    let mut trailing = gzip(&valid);
     trailing.extend_from_slice(b"garbage");
     let nested = {
         // Far deeper than any decoder's recursion: an AnyValue in an array in an AnyValue, 10,000 times.
@@ -80,32 +80,32 @@ fn otlp_posts() -> Vec<Post> {
     };
     vec![
         post("an empty request has no effect", &[PROTOBUF], Vec::new(), 200),
-        post("cut protobuf", &[PROTOBUF], cut, 400),
+        post("truncated protobuf", &[PROTOBUF], truncated, 400),
         post("wrong wire type", &[PROTOBUF], wrong_wire_type, 400),
-        post("bad UTF-8, which is mended", &[PROTOBUF], bad_utf8, 200),
+        post("invalid UTF-8, which is repaired", &[PROTOBUF], bad_utf8, 200),
         post("not protobuf at all", &[PROTOBUF], "hello", 400),
         post(
             "unknown content type",
             &[("content-type", "text/plain")],
-            whole.clone(),
+            valid.clone(),
             415,
         ),
         post(
             "unknown encoding",
             &[PROTOBUF, ("content-encoding", "br")],
-            whole.clone(),
+            valid.clone(),
             415,
         ),
         post(
             "not gzip",
             &[PROTOBUF, ("content-encoding", "gzip")],
-            whole.clone(),
+            valid.clone(),
             400,
         ),
         post(
-            "cut gzip",
+            "truncated gzip",
             &[PROTOBUF, ("content-encoding", "gzip")],
-            &gzip(&whole)[..40],
+            &gzip(&valid)[..40],
             400,
         ),
         post(
@@ -118,20 +118,20 @@ fn otlp_posts() -> Vec<Post> {
         post(
             "not zstd",
             &[PROTOBUF, ("content-encoding", "zstd")],
-            whole.clone(),
+            valid.clone(),
             400,
         ),
         post("zstd bomb", &[PROTOBUF, ("content-encoding", "zstd")], zstd_bomb(), 413),
         post("larger than the wire limit", &[PROTOBUF], vec![0; 65 << 20], 413),
         post("not JSON", &[JSON], "{\"resourceSpans\": [", 400),
-        post("JSON of another shape, which is told", &[JSON], "[1, 2]", 200),
+        post("JSON of another shape, which gets a warning", &[JSON], "[1, 2]", 200),
         post(
             "JSON ids that are not hex",
             &[JSON],
             json_span("zz", "0102030405060708"),
             400,
         ),
-        post("nesting without end", &[PROTOBUF], nested, 400),
+        post("excessive nesting", &[PROTOBUF], nested, 400),
     ]
 }
 
@@ -162,14 +162,14 @@ fn json_span(trace_id: &str, span_id: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn otlp_is_taken_whole_or_refused() {
+async fn otlp_requests_are_accepted_or_refused_atomically() {
     let Some(fixture) = fixture("bad_input::otlp", json!({})) else {
         return;
     };
     let node = fixture.start().await;
     let client = http_client().unwrap();
     let url = format!("{}/v1/traces", node.otlp_http_url());
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for Post {
         name,
         headers,
@@ -183,27 +183,23 @@ async fn otlp_is_taken_whole_or_refused() {
         }
         match request.send().await {
             Ok(response) if response.status().as_u16() == status => {}
-            Ok(response) => wrong.push(format!("{name}: {status} wanted, {} came", response.status())),
-            Err(error) => wrong.push(format!("{name}: {status} wanted, {error:?}")),
+            Ok(response) => failures.push(format!("{name}: expected {status}, got {}", response.status())),
+            Err(error) => failures.push(format!("{name}: expected {status}, got {error:?}")),
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    assert_still_well(&node).await;
+    assert!(failures.is_empty(), "{failures:#?}");
+    assert_still_serves(&node).await;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
-    // All these spans are of one trace.
+    // All these spans belong to one trace.
     let id = workload().trace_id(SpanKey { client: 9, seq: 0 });
     let spans = vivace_e2e::spans::flatten(tempo.trace(id).await.unwrap().resource_spans);
-    assert_eq!(
-        spans.len(),
-        3,
-        "the mended request is stored, and nothing of the refused ones"
-    );
+    assert_eq!(spans.len(), 3, "only the repaired request is stored");
     node.stop().await.unwrap();
 }
 
-/// OTLP recommends to take 64 MiB, and senders that do not compress need it.
+/// OTLP recommends accepting 64 MiB, which senders without compression need.
 #[tokio::test(flavor = "multi_thread")]
-async fn sixty_mebibytes_in_one_request_are_stored_whole() {
+async fn sixty_mebibytes_in_one_request_are_all_stored() {
     let Some(fixture) = fixture("bad_input::large", json!({})) else {
         return;
     };
@@ -221,16 +217,16 @@ async fn sixty_mebibytes_in_one_request_are_stored_whole() {
     }
     let url = format!("{}/v1/traces", node.otlp_http_url());
     let body = bytes::Bytes::from(request.encode_to_vec());
-    // On a busy machine the node's deadline for a write may pass; a sender then retries, and nothing may count twice.
+    // On a busy machine the node's write deadline may pass. The sender then retries, and no span may be counted twice.
     eventually("an acknowledgement", 150, async || {
         let sent = http_client().unwrap().post(&url).header(PROTOBUF.0, PROTOBUF.1);
-        let answer = sent
+        let response = sent
             .timeout(Duration::from_secs(300))
             .body(body.clone())
             .send()
             .await
             .unwrap();
-        let (status, text) = (answer.status().as_u16(), answer.text().await.unwrap());
+        let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
         assert!(status == 503 || (status, text.as_str()) == (200, ""), "{status} {text}");
         status == 200
     })
@@ -241,8 +237,8 @@ async fn sixty_mebibytes_in_one_request_are_stored_whole() {
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     let mut counted = Value::Null;
     eventually("a count within the query's timeout", 60, async || {
-        let answer = tempo.json("/api/metrics/query", &parameters).await;
-        counted = answer.inspect_err(|error| println!("{error:#}")).unwrap_or_default();
+        let response = tempo.json("/api/metrics/query", &parameters).await;
+        counted = response.inspect_err(|error| println!("{error:#}")).unwrap_or_default();
         !counted.is_null()
     })
     .await;
@@ -251,13 +247,13 @@ async fn sixty_mebibytes_in_one_request_are_stored_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_spans_are_named_and_good_ones_kept() {
+async fn bad_spans_are_rejected_and_valid_spans_are_kept() {
     let Some(fixture) = fixture("bad_input::partial", json!({})) else {
         return;
     };
     let node = fixture.start().await;
     let workload = workload();
-    for (name, spoil) in [
+    for (name, corrupt) in [
         (
             "short trace id",
             (|span| span.trace_id = vec![1; 8]) as fn(&mut opentelemetry_proto::tonic::trace::v1::Span),
@@ -271,20 +267,20 @@ async fn bad_spans_are_named_and_good_ones_kept() {
             Otlp::grpc(&node.otlp_grpc_url(), None).unwrap(),
             Otlp::http(&node.otlp_http_url(), None).unwrap(),
         ] {
-            let mut request = good(0);
-            spoil(&mut request.resource_spans[0].scope_spans[0].spans[1]);
+            let mut request = valid_request(0);
+            corrupt(&mut request.resource_spans[0].scope_spans[0].spans[1]);
             match otlp.export(request).await {
-                Reply::Partial { rejected: 1, message } => assert!(!message.is_empty(), "{name}: say why"),
+                Reply::Partial { rejected: 1, message } => assert!(!message.is_empty(), "{name}: no reason given"),
                 other => panic!("{name}: {other:?}"),
             }
         }
     }
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
-    let answer = tempo.search("{ span.e2e.key = \"9-0\" }", &[]).await.unwrap();
-    assert_eq!(answer.traces.len(), 1, "the good ones are there");
+    let response = tempo.search("{ span.e2e.key = \"9-0\" }", &[]).await.unwrap();
+    assert_eq!(response.traces.len(), 1, "the valid spans are stored");
     let id = workload.trace_id(SpanKey { client: 9, seq: 0 });
     let spans = vivace_e2e::spans::flatten(tempo.trace(id).await.unwrap().resource_spans);
-    assert_eq!(spans.len(), 2, "once, though they were sent ten times");
+    assert_eq!(spans.len(), 2, "stored once although sent ten times");
     node.stop().await.unwrap();
 }
 
@@ -292,7 +288,7 @@ async fn bad_spans_are_named_and_good_ones_kept() {
 type Row<'a> = (&'a str, &'a str, Vec<(&'a str, &'a str)>, u16);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn queries_are_refused_with_a_reason() {
+async fn invalid_queries_are_refused_with_a_reason() {
     let Some(fixture) = fixture("bad_input::queries", json!({})) else {
         return;
     };
@@ -354,37 +350,37 @@ async fn queries_are_refused_with_a_reason() {
         ("tag scope", "/api/v2/search/tags", vec![("scope", "nowhere")], 400),
         ("no such path", "/api/nothing", vec![], 404),
     ];
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (name, path, parameters, status) in rows {
         let url = vivace_e2e::client::with_query(path, &parameters).unwrap();
         let response = tempo.get(&url, "application/json").await.unwrap();
-        let came = response.status().as_u16();
+        let actual = response.status().as_u16();
         let body = response.text().await.unwrap();
-        if came != status {
-            wrong.push(format!("{name} ({path}): {status} wanted, {came} came: {body:.200}"));
+        if actual != status {
+            failures.push(format!("{name} ({path}): expected {status}, got {actual}: {body:.200}"));
         } else if body.is_empty() {
-            wrong.push(format!("{name} ({path}): refused without a reason"));
+            failures.push(format!("{name} ({path}): refused without a reason"));
         }
     }
-    // No HTTP client of ours sends so much; others do.
+    // Our HTTP client refuses to send a URL this long; other clients do not.
     let status = raw_get(&node, &format!("/api/search?q={}", "x".repeat(200 << 10))).await;
     if ![400, 414, 431].contains(&status) {
-        wrong.push(format!("a query of 200 KiB: {status}"));
+        failures.push(format!("a query of 200 KiB: {status}"));
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
-    assert_still_well(&node).await;
+    assert!(failures.is_empty(), "{failures:#?}");
+    assert_still_serves(&node).await;
     node.stop().await.unwrap();
 }
 
-/// The status of a GET written by hand; 0 when the connection was closed without one.
+/// Sends a GET over a raw socket and returns its status; 0 if the connection was closed without one.
 async fn raw_get(node: &Node, path: &str) -> u16 {
     let mut stream = tokio::net::TcpStream::connect(node.http).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
-    // A server that has seen enough may stop reading.
+    // The server may stop reading an oversized request.
     let _ = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    let text = String::from_utf8_lossy(&answer);
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    let text = String::from_utf8_lossy(&response);
     text.split(' ')
         .nth(1)
         .and_then(|status| status.parse().ok())
@@ -392,7 +388,7 @@ async fn raw_get(node: &Node, path: &str) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tenants_are_checked() {
+async fn tenants_with_invalid_ids_are_refused() {
     let settings = json!({"tenancy": {"multitenancy_enabled": true}});
     let Some(fixture) = fixture("bad_input::tenants", settings) else {
         return;
@@ -400,9 +396,9 @@ async fn tenants_are_checked() {
     let node = fixture.start().await;
     let client = http_client().unwrap();
     let long = "x".repeat(151);
-    // Tempo answers an invalid tenant with 401, others with 400; both are accepted.
+    // Tempo rejects an invalid tenant with 401, other systems with 400; the test accepts both.
     let refused = vec![400, 401];
-    let mut wrong = Vec::new();
+    let mut failures = Vec::new();
     for (tenant, status) in [
         (None, vec![401]),
         (Some(""), refused.clone()),
@@ -411,7 +407,7 @@ async fn tenants_are_checked() {
         (Some(".."), refused.clone()),
         (Some("a\u{fc}"), refused.clone()),
         (Some("a b"), refused.clone()),
-        // Federation is for reads.
+        // Only reads may name several tenants.
         (Some("a|b"), refused.clone()),
         (Some("ok-1_2.3!*'()"), vec![200]),
     ] {
@@ -419,19 +415,19 @@ async fn tenants_are_checked() {
         let mut request = client
             .post(url)
             .header(PROTOBUF.0, PROTOBUF.1)
-            .body(good(0).encode_to_vec());
+            .body(valid_request(0).encode_to_vec());
         if let Some(tenant) = tenant {
             request = request.header(
                 "x-scope-orgid",
                 http::HeaderValue::from_bytes(tenant.as_bytes()).unwrap(),
             );
         }
-        let came = request.send().await.unwrap().status().as_u16();
-        if !status.contains(&came) {
-            wrong.push(format!("{tenant:?}: {status:?} wanted, {came} came"));
+        let actual = request.send().await.unwrap().status().as_u16();
+        if !status.contains(&actual) {
+            failures.push(format!("{tenant:?}: expected {status:?}, got {actual}"));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(failures.is_empty(), "{failures:#?}");
     let unnamed = Tempo::new(&node.http_url(), None)
         .unwrap()
         .get("/api/search/tags", "*/*")
@@ -448,7 +444,7 @@ async fn tenants_are_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_are_refused_line_by_line() {
+async fn settings_errors_name_the_field() {
     let Some(fixture) = fixture("bad_input::settings", json!({})) else {
         return;
     };
@@ -467,14 +463,18 @@ async fn settings_are_refused_line_by_line() {
             .current_dir(fixture.scratch.path())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success(), "{text}: {said}");
-        assert!(said.contains(field) && !said.contains("panicked"), "{text}: {said}");
+        let text_output =
+            String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{text}: {text_output}");
+        assert!(
+            text_output.contains(field) && !text_output.contains("panicked"),
+            "{text}: {text_output}"
+        );
     }
 }
 
-/// A good request is stored and read back, and nothing panicked.
-async fn assert_still_well(node: &Node) {
+/// Asserts that the node has not panicked, and that it stores and returns a valid request.
+async fn assert_still_serves(node: &Node) {
     node.assert_no_panic().unwrap();
     let ledger = Ledger::new(Workload::starting_now(66), [(1, "single-tenant".to_owned())]);
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();

@@ -1,9 +1,9 @@
-//! Several nodes as one cluster: real processes on loopback, certificates between them, one bucket.
+//! Tests of a multi-node cluster: real processes on loopback, with mutual TLS and a shared bucket.
 //!
-//! Writers send to whichever node answers; a batch that a node did not acknowledge is sent again to another. In the end
-//! every acknowledged span is found exactly once and unaltered, through every node, and no answer was incomplete.
+//! Writers send to any node that responds, and retry an unacknowledged batch on another node. At the end, every node
+//! must return every acknowledged span exactly once and unaltered, in complete responses.
 //!
-//! The partition needs root and network namespaces: each node has its own, and a link is cut by blackhole routes.
+//! The partition test needs root: each node has its own network namespace, and blackhole routes cut the links.
 
 pub(crate) mod authority;
 mod chaos;
@@ -26,20 +26,20 @@ use members::Cluster;
 use namespaces::Namespaces;
 use reader::Reader;
 
-/// For an election, a catch-up, a move of shards.
-const SOON: u64 = 240;
-/// How long a client may wait when a node dies or is restarted, or shards move: without an acknowledgement, and without a
-/// complete answer.
+/// The timeout for an election, a replica's catch-up or a shard move.
+const SETTLE_SECONDS: u64 = 240;
+/// The longest that a client may wait for an acknowledgement or a complete response when a node dies or restarts, or
+/// shards move.
 const GAP_MAX: Duration = Duration::from_secs(5);
-/// The bound when a node hangs or is partly partitioned: failure detection takes longer, and these clients wait five
-/// seconds before they try another node.
-const GAP_MAX_UNSURE: Duration = Duration::from_secs(10);
-/// Added to each bound: nodes, store, clients and other tests may share two cores, and a test that fails now and then is worse
-/// than a loose one.
-const BUSY: Duration = Duration::from_secs(15);
+/// The same bound when a node hangs or is partly partitioned: failure detection takes longer, and the test's clients
+/// wait five seconds before they try another node.
+const GAP_MAX_SLOW_DETECTION: Duration = Duration::from_secs(10);
+/// Slack added to each bound, because nodes, store, clients and other tests may share two cores. A flaky test is worse
+/// than a loose bound.
+const GAP_SLACK: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_killed_one_and_all() {
+async fn nodes_are_killed_singly_and_together_without_loss() {
     let Some(mut cluster) = Cluster::new("cluster::killed") else {
         return;
     };
@@ -47,15 +47,15 @@ async fn nodes_are_killed_one_and_all() {
     for round in 0..2 {
         let (leader, _) = cluster.leader().await.unwrap();
         cluster.kill(leader).await;
-        load.now_at(&cluster);
-        load.goes_on(20).await;
+        load.update_endpoints(&cluster);
+        load.wait_for_acks(20).await;
         let gap = load.gap();
         println!("round {round}: the ring's leader was killed, longest gap {gap:?}");
-        assert!(gap < GAP_MAX + BUSY, "{gap:?} without an acknowledgement");
+        assert!(gap < GAP_MAX + GAP_SLACK, "{gap:?} without an acknowledgement");
         cluster.start(leader).await;
-        load.now_at(&cluster);
+        load.update_endpoints(&cluster);
         cluster.settled(3, 3).await;
-        load.goes_on(10).await;
+        load.wait_for_acks(10).await;
     }
     for number in 0..3 {
         cluster.kill(number).await;
@@ -63,37 +63,37 @@ async fn nodes_are_killed_one_and_all() {
     for number in 0..3 {
         cluster.start(number).await;
     }
-    load.now_at(&cluster);
+    load.update_endpoints(&cluster);
     cluster.settled(3, 3).await;
-    load.goes_on(20).await;
+    load.wait_for_acks(20).await;
     load.end().await;
     cluster.assert_everything(&load, "after all were killed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_grows_and_shrinks_while_it_runs() {
+async fn the_cluster_scales_up_and_down_under_load() {
     let Some(mut cluster) = Cluster::new("cluster::grows") else {
         return;
     };
     cluster.grow().await;
     cluster.settled(1, 1).await;
     let mut load = Load::start(&cluster);
-    load.goes_on(20).await;
+    load.wait_for_acks(20).await;
     let reader = Reader::start(&cluster, &load);
-    let assert_nobody_waited_long = |load: &Load, when: &str| {
+    let assert_short_gaps = |load: &Load, when: &str| {
         let gaps = (load.gap(), reader.gap());
         println!("{when}: longest gap of writes {:?}, of reads {:?}", gaps.0, gaps.1);
-        assert!(gaps.0.max(gaps.1) < GAP_MAX + BUSY, "{when}: {gaps:?}");
+        assert!(gaps.0.max(gaps.1) < GAP_MAX + GAP_SLACK, "{when}: {gaps:?}");
     };
     for nodes in [3, 5] {
         while cluster.members.len() < nodes {
             cluster.grow().await;
         }
-        load.now_at(&cluster);
-        reader.now_at(&cluster);
+        load.update_endpoints(&cluster);
+        reader.update_endpoints(&cluster);
         cluster.settled(nodes, 3).await;
-        load.goes_on(20).await;
-        assert_nobody_waited_long(&load, &format!("growing to {nodes} nodes"));
+        load.wait_for_acks(20).await;
+        assert_short_gaps(&load, &format!("growing to {nodes} nodes"));
     }
     let (leader, status) = cluster.leader().await.unwrap();
     let id = |name: &str| {
@@ -102,7 +102,7 @@ async fn it_grows_and_shrinks_while_it_runs() {
         member["raftId"].as_u64().unwrap()
     };
     // A command that would lose data is refused with an alternative.
-    let early = cluster.tell(
+    let early = cluster.admin_command(
         leader,
         json!({"command": "remove", "member": id("node-3"), "lost": false}),
     );
@@ -110,20 +110,20 @@ async fn it_grows_and_shrinks_while_it_runs() {
     assert!(code == 409 && message.contains("drain it"), "{code} {message}");
     if leader != 3 {
         let (code, message) = cluster
-            .tell(
+            .admin_command(
                 leader,
                 json!({"command": "remove", "member": id("node-3"), "lost": true}),
             )
             .await;
         assert!(code == 409 && message.contains("still answers"), "{code} {message}");
     }
-    // Two go, the first two among them, so that leaderships move too.
-    for gone in [0, 1] {
-        let member = id(&format!("node-{gone}"));
-        let asked = 4;
+    // Remove the two oldest nodes, so that leaderships move too.
+    for removed in [0, 1] {
+        let member = id(&format!("node-{removed}"));
+        let via_node = 4;
         let drain = json!({"command": "drain", "member": member, "mode": "remove"});
-        assert_eq!(cluster.tell(asked, drain).await, (200, String::new()));
-        eventually("the node has nothing left", SOON, async || {
+        assert_eq!(cluster.admin_command(via_node, drain).await, (200, String::new()));
+        eventually("the node is drained", SETTLE_SECONDS, async || {
             let Some((_, status)) = cluster.leader().await else {
                 return false;
             };
@@ -133,12 +133,12 @@ async fn it_grows_and_shrinks_while_it_runs() {
         })
         .await;
         let remove = json!({"command": "remove", "member": member, "lost": false});
-        assert_eq!(cluster.tell(asked, remove).await, (200, String::new()));
-        cluster.stop(gone).await;
-        load.now_at(&cluster);
-        reader.now_at(&cluster);
-        load.goes_on(20).await;
-        assert_nobody_waited_long(&load, &format!("node {gone} going"));
+        assert_eq!(cluster.admin_command(via_node, remove).await, (200, String::new()));
+        cluster.stop(removed).await;
+        load.update_endpoints(&cluster);
+        reader.update_endpoints(&cluster);
+        load.wait_for_acks(20).await;
+        assert_short_gaps(&load, &format!("removing node {removed}"));
     }
     cluster.settled(3, 3).await;
     load.end().await;
@@ -147,7 +147,7 @@ async fn it_grows_and_shrinks_while_it_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn five_copies_bear_the_loss_of_two_nodes_at_once() {
+async fn five_replicas_survive_the_loss_of_two_nodes() {
     let Some(mut cluster) = Cluster::new("cluster::five") else {
         return;
     };
@@ -157,30 +157,30 @@ async fn five_copies_bear_the_loss_of_two_nodes_at_once() {
     }
     cluster.settled(5, 5).await;
     let mut load = Load::start(&cluster);
-    load.goes_on(20).await;
+    load.wait_for_acks(20).await;
     load.gap();
     let (leader, _) = cluster.leader().await.unwrap();
-    let gone = [leader, (leader + 1) % 5];
-    for number in gone {
+    let killed = [leader, (leader + 1) % 5];
+    for number in killed {
         cluster.kill(number).await;
     }
-    load.now_at(&cluster);
-    load.goes_on(20).await;
+    load.update_endpoints(&cluster);
+    load.wait_for_acks(20).await;
     let gap = load.gap();
     println!("two of five were killed, longest gap {gap:?}");
-    assert!(gap < GAP_MAX + BUSY, "{gap:?} without an acknowledgement");
-    for number in gone {
+    assert!(gap < GAP_MAX + GAP_SLACK, "{gap:?} without an acknowledgement");
+    for number in killed {
         cluster.start(number).await;
     }
-    load.now_at(&cluster);
+    load.update_endpoints(&cluster);
     cluster.settled(5, 5).await;
-    load.goes_on(10).await;
+    load.wait_for_acks(10).await;
     load.end().await;
     cluster.assert_everything(&load, "after two of five were killed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nobody_lets_in_ends_when_it_is_told() {
+async fn a_node_waiting_to_join_stops_on_shutdown() {
     let settings = json!({
         "listen": {"peer": "127.0.0.1:0"},
         "cluster": {"plaintext": true, "join": ["127.0.0.1:1"]},
@@ -198,8 +198,8 @@ async fn a_node_that_nobody_lets_in_ends_when_it_is_told() {
     }
     let mut node = Process::start("waits", command, fixture.scratch.path()).await.unwrap();
     let waits = |line: &str| line.contains("cannot join yet").then_some(());
-    node.line(Duration::from_secs(SOON), waits).await.unwrap();
-    let status = node.terminate(Duration::from_secs(SOON)).await.unwrap();
+    node.line(Duration::from_secs(SETTLE_SECONDS), waits).await.unwrap();
+    let status = node.terminate(Duration::from_secs(SETTLE_SECONDS)).await.unwrap();
     assert!(status.success(), "{status}");
 }
 
@@ -208,42 +208,42 @@ async fn partitions_lose_nothing() {
     let Some(mut cluster) = Cluster::new("cluster::partitions") else {
         return;
     };
-    let Some(namespaces) = Namespaces::make(3) else {
+    let Some(namespaces) = Namespaces::create(3) else {
         skipped(
             "cluster::partitions",
-            &Unavailable("network namespaces cannot be made here".to_owned()),
+            &Unavailable("network namespaces cannot be created on this machine".to_owned()),
         );
         return;
     };
     cluster.namespaces = Some(namespaces);
     let mut load = cluster.three_under_load().await;
-    // The leader of the ring alone; then two that do not see each other; then one way only.
+    // Three partitions: the ring's leader is isolated; the two followers cannot reach each other; one-way loss.
     let (leader, _) = cluster.leader().await.unwrap();
     let others: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
     let both = |a: usize, b: usize| vec![(a, b), (b, a)];
     let faults = [
         (
-            "the leader is alone",
+            "the leader is isolated",
             [both(leader, others[0]), both(leader, others[1])].concat(),
         ),
-        ("two do not see each other", both(others[0], others[1])),
+        ("the followers cannot reach each other", both(others[0], others[1])),
         (
-            "one does not hear the others' answers",
+            "one follower's outgoing traffic is dropped",
             vec![(others[0], leader), (others[0], others[1])],
         ),
     ];
     for (what, cuts) in faults {
         let namespaces = cluster.namespaces.as_ref().unwrap();
         cuts.iter().for_each(|(from, to)| namespaces.cut(*from, *to));
-        load.goes_on(15).await;
+        load.wait_for_acks(15).await;
         let gap = load.gap();
         println!("{what}: longest gap {gap:?}");
         cuts.iter().for_each(|(from, to)| namespaces.heal(*from, *to));
         cluster.settled(3, 3).await;
-        load.goes_on(10).await;
-        // These writers wait for an answer until the node they asked gives up.
+        load.wait_for_acks(10).await;
+        // These writers wait for a response until their node times out.
         assert!(
-            gap < 2 * GAP_MAX_UNSURE + BUSY,
+            gap < 2 * GAP_MAX_SLOW_DETECTION + GAP_SLACK,
             "{what}: {gap:?} without an acknowledgement"
         );
     }

@@ -1,5 +1,5 @@
-//! Real senders: everything that OpenTelemetry Collector and telemetrygen send over gRPC and HTTP is found again, also
-//! where a node asks for tokens.
+//! Tests with real senders: all spans that the OpenTelemetry Collector and telemetrygen send over gRPC and HTTP are
+//! returned, also by a node that requires tokens.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use vivace_e2e::base64;
 use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
-use vivace_e2e::process::{Node, Process, START_WITHIN, free_addr};
+use vivace_e2e::process::{Node, Process, START_TIMEOUT, free_addr};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{Workload, flatten};
 use vivace_e2e::tools::Tool;
@@ -40,7 +40,7 @@ async fn the_collector_forwards_everything() {
         .await
         .unwrap();
     for receiver in receivers {
-        collector.accepting(receiver, START_WITHIN).await.unwrap();
+        collector.wait_for_port(receiver, START_TIMEOUT).await.unwrap();
     }
 
     let ledger = Ledger::new(
@@ -53,7 +53,7 @@ async fn the_collector_forwards_everything() {
         assert_eq!(send(&mut grpc, &ledger, 0, batch * 100, 100).await, Reply::Accepted);
         assert_eq!(send(&mut http, &ledger, 1, batch * 100, 100).await, Reply::Accepted);
     }
-    // The Collector acknowledges before it has forwarded; its batches leave when it stops.
+    // The Collector acknowledges spans before it forwards them, and flushes its batches when it stops.
     collector.terminate(Duration::from_secs(60)).await.unwrap();
     let verdict = read_everything(&node, &ledger, TENANT).await.unwrap();
     assert!(verdict.is_clean(), "{verdict}");
@@ -61,7 +61,7 @@ async fn the_collector_forwards_everything() {
     node.stop().await.unwrap();
 }
 
-/// One pipeline per exporter, so that a span that is missing says which of them lost it.
+/// One pipeline per exporter, so that a missing span identifies the exporter that lost it.
 fn collector_config([to_grpc, to_http]: [SocketAddr; 2], node: &Node) -> String {
     format!(
         r"
@@ -91,7 +91,7 @@ service:
 
 /// Each way of sending a token has its own tenant and token.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
+async fn the_collectors_credentials_route_spans_to_their_tenants() {
     let program = match Tool::Collector.obtain() {
         Ok(program) => program,
         Err(reason) => return skipped("collector::credentials", &reason),
@@ -100,8 +100,8 @@ async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
         return;
     };
     let tenants = ["bearer", "header", "basic", "file"];
-    let made = tenants.map(|tenant| token(&bin, &["--name", tenant, "--tenant", tenant]));
-    let mut grants: Vec<Value> = made.iter().map(|(_, grant)| grant.clone()).collect();
+    let issued = tenants.map(|tenant| token(&bin, &["--name", tenant, "--tenant", tenant]));
+    let mut grants: Vec<Value> = issued.iter().map(|(_, grant)| grant.clone()).collect();
     grants.push(json!({"name": "readers", "anonymous": true, "tenants": ["*"], "roles": ["read"]}));
     let settings = json!({
         "tenancy": {"multitenancy_enabled": true},
@@ -111,10 +111,10 @@ async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
         return;
     };
     let folder = fixture.scratch.path().to_owned();
-    fixture.options.settings["listen"] = json!({"tls": certify(&folder)});
+    fixture.options.settings["listen"] = json!({"tls": self_signed_tls(&folder)});
     let node = fixture.start().await;
     let receivers = tenants.map(|_| free_addr().unwrap());
-    let tokens = made.map(|(token, _)| token);
+    let tokens = issued.map(|(token, _)| token);
     std::fs::write(folder.join("token"), &tokens[3]).unwrap();
     let config = folder.join("collector.yaml");
     std::fs::write(&config, config_with_credentials(receivers, &tokens, &node, &folder)).unwrap();
@@ -125,7 +125,7 @@ async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
     let owners = (0..).zip(tenants.map(str::to_owned));
     let ledger = Ledger::new(Workload::starting_now(5), owners);
     for (client, receiver) in (0..).zip(receivers) {
-        collector.accepting(receiver, START_WITHIN).await.unwrap();
+        collector.wait_for_port(receiver, START_TIMEOUT).await.unwrap();
         let mut otlp = Otlp::grpc(&format!("http://{receiver}"), None).unwrap();
         assert_eq!(send(&mut otlp, &ledger, client, 0, 100).await, Reply::Accepted);
     }
@@ -145,8 +145,8 @@ async fn the_collector_shows_credentials_and_each_span_is_at_its_tenant() {
     node.stop().await.unwrap();
 }
 
-/// TLS beside plain text, with a certificate for this machine's address that signs itself.
-fn certify(folder: &Path) -> Value {
+/// TLS settings with a self-signed certificate for 127.0.0.1; plaintext stays allowed.
+fn self_signed_tls(folder: &Path) -> Value {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let [certificate, key] = ["tls.crt", "tls.key"].map(|name| folder.join(name));
     std::fs::write(&certificate, cert.pem()).unwrap();
@@ -155,7 +155,8 @@ fn certify(folder: &Path) -> Value {
     json!({"certificate_file": certificate, "key_file": key, "plaintext": "allow"})
 }
 
-/// One pipeline per way to show a token; the last one lies in a file. Over gRPC, extensions show theirs by TLS alone.
+/// One pipeline per way of sending a token; the last reads it from a file. Over gRPC, auth extensions send their token
+/// only with TLS.
 fn config_with_credentials(
     [to_bearer, to_header, to_basic, to_file]: [SocketAddr; 4],
     [bearer, header, basic, _]: &[String; 4],
@@ -203,9 +204,9 @@ service:
     )
 }
 
-/// The node asks for a token, which Go's SDK takes from its environment.
+/// The node requires a token, which Go's SDK reads from the environment.
 #[tokio::test(flavor = "multi_thread")]
-async fn telemetrygen_is_found_again() {
+async fn traces_from_telemetrygen_are_found() {
     let program = match Tool::Telemetrygen.obtain() {
         Ok(program) => program,
         Err(reason) => return skipped("collector::telemetrygen", &reason),
@@ -240,13 +241,19 @@ async fn telemetrygen_is_found_again() {
         }
         command.env("OTEL_EXPORTER_OTLP_HEADERS", format!("Authorization=Bearer%20{token}"));
         let mut generator = Process::start(service, command, fixture.scratch.path()).await.unwrap();
-        assert!(generator.ended(Duration::from_secs(60)).await.unwrap().success());
+        assert!(
+            generator
+                .wait_for_exit(Duration::from_secs(60))
+                .await
+                .unwrap()
+                .success()
+        );
     }
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     for service in ["gen-grpc", "gen-http"] {
         let query = format!("{{ resource.service.name = \"{service}\" }}");
         let mut found = Vec::new();
-        // Two workers make fifty traces each.
+        // Two workers send fifty traces each.
         eventually(&format!("100 traces of {service}"), 30, async || {
             found = tempo.search(&query, &[("limit", "1000")]).await.unwrap().traces;
             found.len() >= 100

@@ -1,8 +1,9 @@
-//! kill -9 in mid-load, many times: every acknowledged span is there exactly once, and nothing else is.
+//! Crash recovery: after many `kill -9`s under load, every acknowledged span is stored exactly once, and no span
+//! appears that was never sent.
 //!
-//! Four writers for two tenants send over both transports; some batches are sent again after they were acknowledged.
-//! At a moment drawn from the seed the node is killed, and started again on the same folder. `VIVACE_CRASHES` says how
-//! often (default 20), `VIVACE_SEED` repeats a run.
+//! Four writers for two tenants send over both transports, and resend some acknowledged batches. At a moment drawn from
+//! the seed, the node is killed and restarted on the same data directory. `VIVACE_CRASHES` sets the number of crashes
+//! (default 20); `VIVACE_SEED` repeats a run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,18 +17,18 @@ use vivace_e2e::s3::{Availability, Op, Rule, S3Options, S3Server, Toxic};
 use vivace_e2e::spans::{Workload, mix};
 use vivace_e2e::stores::Settings;
 
-use crate::fixture::{Fixture, eventually, fixture, is_parquet, read_everything, read_what_answers, send};
+use crate::fixture::{Fixture, eventually, fixture, is_parquet, read_available, read_everything, send};
 
 const TENANTS: [&str; 2] = ["team-a", "team-b"];
 const WRITERS: u16 = 4;
-/// Spans of one request.
+/// Spans per request.
 const BATCH: u64 = 40;
 /// One in this many acknowledged batches is resent.
 const RESEND_EVERY: u64 = 10;
-/// Acknowledgements after which a life ends, at least and at most.
-const LIFE: (u64, u64) = (5, 40);
+/// The minimum and maximum number of acknowledgements before each crash.
+const ACKS_BEFORE_CRASH: (u64, u64) = (5, 40);
 
-fn number_from(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .and_then(|text| text.parse().ok())
@@ -39,23 +40,23 @@ fn tenancy() -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_local_folder() {
+async fn crashes_lose_nothing_on_a_local_folder() {
     let Some(fixture) = fixture("crash::folder", json!({"tenancy": tenancy()})) else {
         return;
     };
     let run = Run::new(&fixture);
-    for life in 0..number_from("VIVACE_CRASHES", 20) {
-        run.live_and_die(&fixture, life, Store::Well).await;
+    for round in 0..env_number("VIVACE_CRASHES", 20) {
+        run.write_and_crash(&fixture, round, Store::Healthy).await;
     }
     run.assert_everything(&fixture).await;
     assert!(
         !fixture.parquet_files().is_empty(),
-        "some of it was flushed, or this proves little"
+        "the test must cover flushed blocks"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_failing_object_store() {
+async fn crashes_lose_nothing_on_a_failing_object_store() {
     let server = S3Server::start(S3Options {
         seed: seed(),
         ..S3Options::default()
@@ -74,18 +75,24 @@ async fn on_a_failing_object_store() {
     fixture.options.settings["storage"] = storage;
 
     let run = Run::new(&fixture);
-    for life in 0..number_from("VIVACE_CRASHES", 20) {
-        // A cluster is founded on a store that works; later lives begin without one, too.
-        if life > 0 {
+    for round in 0..env_number("VIVACE_CRASHES", 20) {
+        // Bootstrapping a cluster needs a working store; later starts must also cope with a failing one.
+        if round > 0 {
             server.toxics().set(faults());
         }
-        // Every fourth life passes without any store at all.
-        let away = life % 4 == 3;
-        server
-            .toxics()
-            .set_availability(if away { Availability::Refusing } else { Availability::Up });
-        let store = if away { Store::Away } else { Store::Failing };
-        run.live_and_die(&fixture, life, store).await;
+        // In every fourth round the store is unreachable.
+        let is_unreachable = round % 4 == 3;
+        server.toxics().set_availability(if is_unreachable {
+            Availability::Refusing
+        } else {
+            Availability::Up
+        });
+        let store = if is_unreachable {
+            Store::Unreachable
+        } else {
+            Store::Failing
+        };
+        run.write_and_crash(&fixture, round, store).await;
     }
     server.toxics().heal();
     server.reachable(true).await;
@@ -93,11 +100,11 @@ async fn on_a_failing_object_store() {
     let objects = server.memory().objects(server.bucket(), "");
     assert!(
         objects.iter().any(|(_, object)| is_parquet(&object.data)),
-        "some of it was flushed"
+        "the test must cover flushed blocks"
     );
 }
 
-/// Everything that a bad day brings, at once.
+/// All kinds of store faults at once.
 fn faults() -> Vec<Rule> {
     vec![
         Rule::always(&[], Toxic::Latency { ms: 1, jitter_ms: 30 }),
@@ -116,14 +123,14 @@ fn faults() -> Vec<Rule> {
 }
 
 fn seed() -> u64 {
-    number_from("VIVACE_SEED", 20_261_122)
+    env_number("VIVACE_SEED", 20_261_122)
 }
 
 #[derive(Clone, Copy)]
 enum Store {
-    Well,
+    Healthy,
     Failing,
-    Away,
+    Unreachable,
 }
 
 struct Run {
@@ -147,20 +154,20 @@ impl Run {
     }
 
     /// Starts the node, checks the state after the last crash, writes for a while, kills it.
-    async fn live_and_die(&self, fixture: &Fixture, life: u64, store: Store) {
+    async fn write_and_crash(&self, fixture: &Fixture, round: u64, store: Store) {
         let mut node = fixture.start().await;
-        let draw = mix(self.ledger.workload().seed(), life);
+        let draw = mix(self.ledger.workload().seed(), round);
         // A full read takes longer than the time between crashes; a few suffice to find the crash that broke something.
-        if life % 5 == 4 {
-            let when = format!("after {life} deaths");
+        if round % 5 == 4 {
+            let when = format!("after {round} crashes");
             match store {
-                Store::Well => self.assert_clean(&node, &when).await,
-                Store::Failing => self.assert_honest(&node, &when).await,
-                // Every answer would wait for its retries to run out, thousands of times.
-                Store::Away => Verdict::default(),
+                Store::Healthy => self.assert_clean(&node, &when).await,
+                Store::Failing => self.assert_complete_responses_clean(&node, &when).await,
+                // Each of thousands of reads would wait until its retries are exhausted.
+                Store::Unreachable => Verdict::default(),
             };
         }
-        let until = LIFE.0 + draw % (LIFE.1 - LIFE.0);
+        let until = ACKS_BEFORE_CRASH.0 + draw % (ACKS_BEFORE_CRASH.1 - ACKS_BEFORE_CRASH.0);
         let acknowledged = Arc::new(AtomicU64::new(0));
         let mut writers = JoinSet::new();
         for client in 0..WRITERS {
@@ -171,7 +178,7 @@ impl Run {
                 Arc::clone(&acknowledged),
             ));
         }
-        eventually(&format!("{until} acknowledgements in life {life}"), 60, async || {
+        eventually(&format!("{until} acknowledgements in round {round}"), 60, async || {
             acknowledged.load(Ordering::Relaxed) >= until
         })
         .await;
@@ -184,10 +191,10 @@ impl Run {
 
     async fn assert_everything(&self, fixture: &Fixture) {
         let node = fixture.start().await;
-        self.assert_clean(&node, "after the last death").await;
+        self.assert_clean(&node, "after the last crash").await;
         node.stop().await.unwrap();
         let node = fixture.start().await;
-        let verdict = self.assert_clean(&node, "after an orderly restart").await;
+        let verdict = self.assert_clean(&node, "after a graceful restart").await;
         println!("{verdict}");
         assert_eq!(verdict.required, self.ledger.acknowledged());
         node.stop().await.unwrap();
@@ -207,15 +214,15 @@ impl Run {
         sum
     }
 
-    /// Complete answers must be correct, and all others must report missing data.
-    async fn assert_honest(&self, node: &Node, when: &str) -> Verdict {
+    /// Complete responses must be correct, and all others must report missing data.
+    async fn assert_complete_responses_clean(&self, node: &Node, when: &str) -> Verdict {
         let (mut sum, mut missing) = (Verdict::default(), 0);
         for tenant in TENANTS {
-            let (verdict, left_out) = read_what_answers(node, &self.ledger, tenant).await.unwrap();
+            let (verdict, left_out) = read_available(node, &self.ledger, tenant).await.unwrap();
             sum.absorb(verdict);
             missing += left_out;
         }
-        println!("{when}: {sum}; {missing} traces not answered in full");
+        println!("{when}: {sum}; {missing} traces without a complete response");
         assert!(
             sum.is_clean(),
             "{when}, VIVACE_SEED={}: {sum}",
@@ -240,7 +247,7 @@ fn addresses(node: &Node) -> (String, String) {
     (node.otlp_grpc_url(), node.otlp_http_url())
 }
 
-/// Writes until the node is gone.
+/// Writes until the connection to the node breaks.
 async fn write(run: Run, client: u16, (grpc, http): (String, String), acknowledged: Arc<AtomicU64>) {
     let tenant = Some(tenant_of(client));
     let mut otlp = if client < WRITERS / 2 {
@@ -261,7 +268,7 @@ async fn write(run: Run, client: u16, (grpc, http): (String, String), acknowledg
             refused @ (Reply::Refused(_) | Reply::Partial { .. }) => panic!("client {client} at {first}: {refused:?}"),
         }
         if (first / BATCH).is_multiple_of(RESEND_EVERY) {
-            // A client whose acknowledgement was lost sends the same again; it must not be stored twice.
+            // A client whose acknowledgement was lost resends the batch, which must not be stored twice.
             send(&mut otlp, &run.ledger, client, first, BATCH).await;
         }
     }

@@ -1,5 +1,5 @@
-//! The fixture for node tests: a folder, a binary, settings that make minutes hold many flushes, and readers that turn
-//! a whole store into one [`Verdict`].
+//! The fixture for node tests: a scratch directory, the binary, settings that flush often, and readers that verify all
+//! of a tenant's spans into one [`Verdict`].
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
 use prost::Message as _;
 use serde_json::{Value, json};
-use vivace_e2e::client::{Otlp, Reply, Tempo, TraceAnswer, hex, http_client};
-use vivace_e2e::ledger::{Ledger, Reading, Verdict};
+use vivace_e2e::client::{Otlp, Reply, Tempo, TraceResponse, hex, http_client};
+use vivace_e2e::ledger::{Ledger, ReadResult, Verdict};
 use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::flatten;
@@ -27,21 +27,22 @@ pub(crate) struct Fixture {
     pub(crate) options: NodeOptions,
 }
 
-/// The binary to test; `None`, after saying so, when there is none.
+/// The binary to test. If there is none, reports the test as skipped and returns `None`.
 pub(crate) fn binary(test: &str) -> Option<PathBuf> {
     vivace_bin().map_err(|reason| skipped(test, &reason)).ok()
 }
 
-/// Has `vivace token` make a token by these words, and gives it with the grant that a node's settings need for it.
-pub(crate) fn token(bin: &Path, words: &[&str]) -> (String, Value) {
-    let made = Command::new(bin).arg("token").args(words).output().unwrap();
-    let note = String::from_utf8(made.stderr).unwrap();
+/// Runs `vivace token` with these arguments. Returns the token and its grant for a node's settings.
+pub(crate) fn token(bin: &Path, args: &[&str]) -> (String, Value) {
+    let output = Command::new(bin).arg("token").args(args).output().unwrap();
+    let note = String::from_utf8(output.stderr).unwrap();
     let settings: Value = serde_saphyr::from_str(&note[note.find("access:").unwrap()..]).unwrap();
-    let token = String::from_utf8(made.stdout).unwrap().trim_end().to_owned();
+    let token = String::from_utf8(output.stdout).unwrap().trim_end().to_owned();
     (token, settings["access"]["grants"][0].clone())
 }
 
-/// Prepares a node with these settings laid over [`small`]; `None`, after saying so, when there is no binary.
+/// Prepares a node with these settings merged over [`small`]. Without a binary, reports the test as skipped and returns
+/// `None`.
 pub(crate) fn fixture(test: &str, settings: Value) -> Option<Fixture> {
     let bin = binary(test)?;
     let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
@@ -73,7 +74,7 @@ fn small() -> Value {
     })
 }
 
-/// Lays `over` on `base`, section by section.
+/// Merges `over` into `base` recursively.
 fn overlay(base: &mut Value, over: Value) {
     match (base, over) {
         (Value::Object(base), Value::Object(over)) => {
@@ -111,12 +112,12 @@ impl Fixture {
     }
 }
 
-/// Whole: the magic stands at both ends.
+/// Whether the file is complete Parquet, with the magic bytes at both ends.
 pub(crate) fn is_parquet(bytes: &[u8]) -> bool {
     bytes.len() > 8 && bytes.starts_with(b"PAR1") && bytes.ends_with(b"PAR1")
 }
 
-/// Sends spans `first..first + count` of a client and enters it in the ledger.
+/// Sends spans `first..first + count` of a client and records the request in the ledger.
 pub(crate) async fn send(otlp: &mut Otlp, ledger: &Ledger, client: u16, first: u64, count: u64) -> Reply {
     let sent = ledger.send(client, first, count);
     let reply = otlp.export(ledger.workload().request(client, first, count)).await;
@@ -124,26 +125,26 @@ pub(crate) async fn send(otlp: &mut Otlp, ledger: &Ledger, client: u16, first: u
     reply
 }
 
-/// Reads every trace that the ledger knows for this tenant, by id, and judges the sum. A partial answer is an error.
+/// Reads all of a tenant's traces in the ledger by id, and verifies them. A failed or partial response is an error.
 pub(crate) async fn read_everything(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<Verdict> {
-    let (verdict, excused) = read(node, ledger, tenant).await?;
-    match excused.first() {
-        Some(reason) => bail!("{} answers were not complete, the first: {reason}", excused.len()),
+    let (verdict, incomplete) = read(node, ledger, tenant).await?;
+    match incomplete.first() {
+        Some(reason) => bail!("{} responses were incomplete, the first: {reason}", incomplete.len()),
         None => Ok(verdict),
     }
 }
 
-/// Reads everything while the store may fail: failed and partial answers are left out of the verdict, and the rest must
-/// be right. Also gives how many traces were left out.
-pub(crate) async fn read_what_answers(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, usize)> {
-    let (verdict, excused) = read(node, ledger, tenant).await?;
-    Ok((verdict, excused.len()))
+/// Like [`read_everything`], for a store that may fail: failed and partial responses are left out of the verdict. Also
+/// returns their number.
+pub(crate) async fn read_available(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, usize)> {
+    let (verdict, incomplete) = read(node, ledger, tenant).await?;
+    Ok((verdict, incomplete.len()))
 }
 
 async fn read(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Verdict, Vec<String>)> {
     let tempo = Tempo::new(&node.http_url(), Some(tenant))?;
     let floor = ledger.floor();
-    let answers: Vec<_> = futures::stream::iter(ledger.traces_of(tenant))
+    let responses: Vec<_> = futures::stream::iter(ledger.traces_of(tenant))
         .map(|id| {
             let tempo = &tempo;
             async move { (id, tempo.trace(id).await) }
@@ -151,55 +152,55 @@ async fn read(node: &Node, ledger: &Ledger, tenant: &str) -> anyhow::Result<(Ver
         .buffer_unordered(READERS)
         .collect()
         .await;
-    let (mut traces, mut spans, mut excused) = (HashSet::new(), Vec::new(), Vec::new());
-    for (id, answer) in answers {
-        match answer {
-            Ok(TraceAnswer {
+    let (mut traces, mut spans, mut incomplete) = (HashSet::new(), Vec::new(), Vec::new());
+    for (id, response) in responses {
+        match response {
+            Ok(TraceResponse {
                 partial: None,
                 resource_spans,
             }) => {
                 traces.insert(id);
                 spans.extend(flatten(resource_spans));
             }
-            Ok(TraceAnswer {
+            Ok(TraceResponse {
                 partial: Some(reason), ..
-            }) => excused.push(format!("{}: partial: {reason}", hex(&id))),
-            Err(error) => excused.push(format!("{}: {error:#}", hex(&id))),
+            }) => incomplete.push(format!("{}: partial: {reason}", hex(&id))),
+            Err(error) => incomplete.push(format!("{}: {error:#}", hex(&id))),
         }
     }
     Ok((
-        ledger.verify(&Reading {
+        ledger.verify(&ReadResult {
             floor,
             tenant,
             traces: Some(traces),
             spans,
         }),
-        excused,
+        incomplete,
     ))
 }
 
-/// As often a node without room may still take a small request: its housekeeping finds some room at times.
-const TAKEN_AT_MOST: u32 = 200;
+/// How many small requests a full node may still accept, because its housekeeping sometimes frees space.
+const ACCEPTED_WHEN_FULL_MAX: u32 = 200;
 
-/// A node without room refuses requests on both transports with a retry delay.
+/// Asserts that a full node refuses requests on both transports with a retry delay.
 pub(crate) async fn assert_retry_info(node: &Node, mut request: impl FnMut() -> ExportTraceServiceRequest) {
     let client = http_client().unwrap();
     let url = format!("{}/v1/traces", node.otlp_http_url());
-    let mut tries = 0..TAKEN_AT_MOST;
-    let answer = loop {
-        assert!(tries.next().is_some(), "taken again and again");
+    let mut tries = 0..ACCEPTED_WHEN_FULL_MAX;
+    let response = loop {
+        assert!(tries.next().is_some(), "the full node keeps accepting requests");
         let post = client.post(&url).header("content-type", "application/x-protobuf");
-        let answer = post.body(request().encode_to_vec()).send().await.unwrap();
-        if answer.status().as_u16() != 200 {
-            break answer;
+        let response = post.body(request().encode_to_vec()).send().await.unwrap();
+        if response.status().as_u16() != 200 {
+            break response;
         }
     };
-    assert_eq!(answer.status().as_u16(), 503);
-    let seconds: u64 = answer.headers()["retry-after"].to_str().unwrap().parse().unwrap();
+    assert_eq!(response.status().as_u16(), 503);
+    let seconds: u64 = response.headers()["retry-after"].to_str().unwrap().parse().unwrap();
     assert!((1..=60).contains(&seconds), "{seconds}");
     let mut client = TraceServiceClient::connect(node.otlp_grpc_url()).await.unwrap();
     let status = loop {
-        assert!(tries.next().is_some(), "taken again and again");
+        assert!(tries.next().is_some(), "the full node keeps accepting requests");
         if let Err(status) = client.export(request()).await {
             break status;
         }
@@ -209,13 +210,16 @@ pub(crate) async fn assert_retry_info(node: &Node, mut request: impl FnMut() -> 
     assert!(details.contains("google.rpc.RetryInfo"), "{status:?}");
 }
 
-/// Waits for a condition of the outside world; panics with `what` when it does not come. `seconds` is the bound on an
-/// idle machine; a busy one gets four times as long.
+/// Polls a condition, and panics with `what` on timeout. `seconds` is the bound on an idle machine; the timeout is four
+/// times that, to allow for a busy one.
 pub(crate) async fn eventually(what: &str, seconds: u64, mut holds: impl AsyncFnMut() -> bool) {
     let seconds = 4 * seconds;
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(seconds);
     while !holds().await {
-        assert!(std::time::Instant::now() < deadline, "not within {seconds} s: {what}");
+        assert!(
+            std::time::Instant::now() < deadline,
+            "timed out after {seconds} s waiting for: {what}"
+        );
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Blocks are plain Parquet: they are read by pyarrow and by DuckDB, which share no code with it.
+//! Tests that blocks are plain Parquet, by reading them with pyarrow and DuckDB, which share no code with Vivace.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -1,7 +1,7 @@
-//! A full disk: writes are refused with a retry delay, acknowledged spans stay readable even after a crash, and the
-//! node recovers by itself when there is space again.
+//! Tests a node on a full disk: writes are refused with a retry delay, acknowledged spans stay readable even after a
+//! crash, and the node recovers by itself when space is freed.
 //!
-//! The data folder is a small file system in memory, so the test needs root.
+//! The data directory is a small tmpfs, so the test needs root.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ use crate::fixture::{assert_retry_info, eventually, fixture, read_everything, se
 
 const TENANT: &str = "single-tenant";
 const BATCH: u64 = 200;
-/// Room for the log's first segment, a few more, and some blocks.
+/// Space for the WAL's first segment, a few more, and some blocks.
 const DISK_MIB: u32 = 128;
 
 /// A small file system that is removed after the test.
@@ -34,8 +34,8 @@ impl Disk {
             .output();
         let mount = mount.map_err(|error| Unavailable::because("mount", error))?;
         if !mount.status.success() {
-            let said = String::from_utf8_lossy(&mount.stderr).into_owned();
-            return Err(Unavailable::because("mounting a small file system needs root", said));
+            let message = String::from_utf8_lossy(&mount.stderr).into_owned();
+            return Err(Unavailable::because("mounting a small file system needs root", message));
         }
         Ok(Self { path: path.to_owned() })
     }
@@ -44,7 +44,7 @@ impl Disk {
         self.path.join("filler")
     }
 
-    /// Takes all the room there is.
+    /// Fills all free space with one file.
     pub(crate) fn fill(&self) {
         let mut filler = std::fs::File::create(self.filler()).unwrap();
         for piece in [1 << 20, 4 << 10] {
@@ -52,14 +52,14 @@ impl Disk {
         }
     }
 
-    pub(crate) fn make_room(&self) {
+    pub(crate) fn free_space(&self) {
         std::fs::remove_file(self.filler()).unwrap();
     }
 }
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazily: any process with an open file is about to exit.
+        // A lazy unmount, because a process that is about to exit may still have a file open.
         let _ = Command::new("umount").arg("-l").arg(&self.path).status();
     }
 }
@@ -77,13 +77,13 @@ impl Run {
         send(&mut otlp, &self.ledger, 1, first, BATCH).await
     }
 
-    /// Sends until the node has no room.
+    /// Sends spans until the node refuses them for lack of space.
     async fn send_until_refused(&mut self, node: &Node) {
         for _ in 0..2_000 {
             match self.send(node).await {
                 Reply::Accepted => {}
-                Reply::Busy(said) => {
-                    assert!(said.contains("503"), "{said}");
+                Reply::Busy(message) => {
+                    assert!(message.contains("503"), "{message}");
                     return;
                 }
                 other => panic!("{other:?}"),
@@ -92,7 +92,7 @@ impl Run {
         panic!("the disk is full, and nothing was refused");
     }
 
-    async fn assert_all_there(&self, node: &Node, when: &str) {
+    async fn assert_nothing_lost(&self, node: &Node, when: &str) {
         let verdict = read_everything(node, &self.ledger, TENANT).await;
         let verdict = verdict.unwrap_or_else(|error| panic!("{when}: {error:#}"));
         assert!(verdict.is_clean(), "{when}: {verdict}");
@@ -102,7 +102,7 @@ impl Run {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_wait_for_room_and_nothing_is_lost() {
+async fn a_full_disk_refuses_writes_and_loses_nothing() {
     let Some(fixture) = fixture("full_disk::writes", json!({})) else {
         return;
     };
@@ -124,29 +124,29 @@ async fn writes_wait_for_room_and_nothing_is_lost() {
         run.ledger.workload().request(2, sent - 1, 1)
     })
     .await;
-    run.assert_all_there(&node, "while the disk is full").await;
+    run.assert_nothing_lost(&node, "while the disk is full").await;
 
-    // Death in the middle of it, and a life on a disk that is still full.
+    // Crash, and restart while the disk is still full.
     let mut node = node;
     node.process.kill().await.unwrap();
     let node = fixture.start().await;
-    run.assert_all_there(&node, "after a death on a full disk").await;
+    run.assert_nothing_lost(&node, "after a crash on a full disk").await;
     run.send_until_refused(&node).await;
 
-    disk.make_room();
-    eventually("writes are taken again", 60, async || {
+    disk.free_space();
+    eventually("writes are accepted again", 60, async || {
         run.send(&node).await == Reply::Accepted
     })
     .await;
     for _ in 0..20 {
         assert_eq!(run.send(&node).await, Reply::Accepted);
     }
-    run.assert_all_there(&node, "when there is room again").await;
+    run.assert_nothing_lost(&node, "after space was freed").await;
     eventually("a block of the spans", 90, async || !fixture.parquet_files().is_empty()).await;
-    run.assert_all_there(&node, "when blocks are written again").await;
+    run.assert_nothing_lost(&node, "when blocks are written again").await;
     node.stop().await.unwrap();
     let node = fixture.start().await;
-    run.assert_all_there(&node, "after a restart").await;
+    run.assert_nothing_lost(&node, "after a restart").await;
     node.stop().await.unwrap();
     drop(disk);
 }

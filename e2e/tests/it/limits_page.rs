@@ -1,18 +1,21 @@
-//! LIMITS.md against the repository: its defaults are those of the settings, and every row has tests that are there.
+//! Checks LIMITS.md against the repository: its defaults match the settings, and every row has existing tests.
 //!
-//! `limits_tests.md` names the tests of each row, by the row's first cell. Names are in backticks. `module::test`
-//! is a test function in a file whose path has this module (crates, folders, files, modules in it), `a_test_…` any that
-//! begins so, `…_test` any that ends so, `module` and `module::*` all tests of a module, `{a, b}` one of each; words before
-//! the last one are modules too. Behind the word "fuzz" come fuzz targets.
+//! `limits_tests.md` lists the tests of each row, keyed by the row's first cell. Names are in backticks:
+//! - `module::test` is a test function in a file whose path contains this module (a crate, folder, file or inline
+//!   module); all words before the last are modules;
+//! - `a_test_…` is any test with this prefix, and `…_test` any with this suffix;
+//! - `module` and `module::*` are all tests of a module;
+//! - `{a, b}` expands to one name for each alternative;
+//! - names after the word "fuzz" are fuzz targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use crate::tidy::{files, rust_files, shown, workspace};
+use crate::tidy::{files, relative_path, rust_files, workspace};
 
-/// A test function and where it is.
+/// A test function and the modules in its path.
 struct Test {
-    rooms: BTreeSet<String>,
+    modules_in_path: BTreeSet<String>,
     name: String,
 }
 
@@ -21,7 +24,7 @@ fn tests() -> Vec<Test> {
     let mut found = Vec::new();
     for path in rust_files() {
         let text = std::fs::read_to_string(&path).unwrap();
-        let mut rooms: BTreeSet<String> = shown(&path)
+        let mut modules_in_path: BTreeSet<String> = relative_path(&path)
             .trim_end_matches(".rs")
             .split('/')
             .map(str::to_owned)
@@ -29,7 +32,7 @@ fn tests() -> Vec<Test> {
         let modules = text
             .lines()
             .filter_map(|line| line.trim().strip_prefix("mod ")?.strip_suffix(" {"));
-        rooms.extend(modules.map(str::to_owned));
+        modules_in_path.extend(modules.map(str::to_owned));
         let mut is_test = false;
         for line in text.lines().map(str::trim) {
             is_test |= ["#[test]", "#[tokio::test"]
@@ -40,38 +43,38 @@ fn tests() -> Vec<Test> {
                 && std::mem::take(&mut is_test)
             {
                 let name = name.to_owned();
-                let rooms = rooms.clone();
-                found.push(Test { rooms, name });
+                let modules_in_path = modules_in_path.clone();
+                found.push(Test { modules_in_path, name });
             }
         }
     }
     found
 }
 
-/// `a::{b, c}::d` is `a::b::d` and `a::c::d`.
-fn spelled_out(name: &str) -> Vec<String> {
+/// Expands braces: `a::{b, c}::d` becomes `a::b::d` and `a::c::d`.
+fn expand_braces(name: &str) -> Vec<String> {
     let Some((before, rest)) = name.split_once('{') else {
         return vec![name.to_owned()];
     };
-    let (inside, after) = rest.split_once('}').expect("a brace that is closed");
+    let (inside, after) = rest.split_once('}').expect("an unclosed brace");
     inside
         .split(',')
-        .flat_map(|choice| spelled_out(&format!("{before}{}{after}", choice.trim())))
+        .flat_map(|choice| expand_braces(&format!("{before}{}{after}", choice.trim())))
         .collect()
 }
 
-/// Whether some test answers to a name.
-fn is_there(tests: &[Test], name: &str) -> bool {
+/// Whether any test matches a name.
+fn exists(tests: &[Test], name: &str) -> bool {
     let mut words: Vec<&str> = name.split([' ', ':']).filter(|word| !word.is_empty()).collect();
     let last = words.pop().expect("a name is not empty");
-    let is_meant = |test: &Test| match (last.strip_suffix('…'), last.strip_prefix('…')) {
+    let is_match = |test: &Test| match (last.strip_suffix('…'), last.strip_prefix('…')) {
         (Some(begin), _) => test.name.starts_with(begin),
         (None, Some(end)) => test.name.ends_with(end),
-        (None, None) => last == "*" || test.name == last || test.rooms.contains(last),
+        (None, None) => last == "*" || test.name == last || test.modules_in_path.contains(last),
     };
     tests
         .iter()
-        .any(|test| words.iter().all(|room| test.rooms.contains(*room)) && is_meant(test))
+        .any(|test| words.iter().all(|module| test.modules_in_path.contains(*module)) && is_match(test))
 }
 
 /// The names of fuzz targets that have a corpus.
@@ -104,13 +107,13 @@ fn check(row: &str, tests: &[Test], targets: &BTreeSet<String>) -> (usize, Vec<S
     let row = row.replace("\\|", "/");
     let cell = row.trim_end_matches('|').rsplit('|').next().unwrap_or_default();
     let (named, fuzzed) = cell.split_once("fuzz ").unwrap_or((cell, ""));
-    let mut names: Vec<String> = quoted(named).flat_map(spelled_out).collect();
+    let mut names: Vec<String> = quoted(named).flat_map(expand_braces).collect();
     names.extend(quoted(fuzzed).map(str::to_owned));
-    let mut wrong: Vec<String> = quoted(named)
-        .flat_map(spelled_out)
-        .filter(|name| !is_there(tests, name))
+    let mut problems: Vec<String> = quoted(named)
+        .flat_map(expand_braces)
+        .filter(|name| !exists(tests, name))
         .collect();
-    wrong.extend(
+    problems.extend(
         quoted(fuzzed)
             .filter(|target| match target.strip_suffix('*') {
                 Some(begin) => !targets.iter().any(|known| known.starts_with(begin)),
@@ -119,12 +122,12 @@ fn check(row: &str, tests: &[Test], targets: &BTreeSet<String>) -> (usize, Vec<S
             .map(|target| format!("fuzz {target}")),
     );
     if names.is_empty() {
-        wrong.push(format!("no test: {row}"));
+        problems.push(format!("no test: {row}"));
     }
-    (names.len(), wrong)
+    (names.len(), problems)
 }
 
-/// A table of the page.
+/// A Markdown table.
 struct Table {
     header: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -154,7 +157,7 @@ fn tables(page: &str) -> Vec<Table> {
 }
 
 #[test]
-fn tests_that_limits_name_exist() {
+fn every_limit_names_existing_tests() {
     let (all, targets) = (tests(), fuzz_targets());
     let named = tables("e2e/tests/it/limits_tests.md").pop().unwrap();
     let tables = tables("LIMITS.md");
@@ -165,16 +168,20 @@ fn tests_that_limits_name_exist() {
         of_tables, with_tests,
         "limits_tests.md has a row for each row of LIMITS.md, in the same order"
     );
-    let (mut count, mut wrong) = (0, Vec::new());
+    let (mut count, mut problems) = (0, Vec::new());
     for row in &named.rows {
         let (found, failures) = check(&format!("| {} |", row.join(" | ")), &all, &targets);
         count += found;
-        wrong.extend(failures);
+        problems.extend(failures);
     }
-    assert!(wrong.is_empty() && count > 120, "{count} named, not there: {wrong:#?}");
+    assert!(
+        problems.is_empty() && count > 120,
+        "{count} tests are named; missing: {problems:#?}"
+    );
 }
 
-/// Every setting with its default as the example file has them, by its path. `None`: there is none, and a comment names it.
+/// Every setting's default in the example file, by path. `None` for a setting that is commented out because it has no
+/// default.
 fn defaults() -> BTreeMap<String, Option<String>> {
     let example = std::fs::read_to_string(workspace().join("node/settings/example.yaml")).unwrap();
     let mut found = BTreeMap::new();
@@ -199,9 +206,9 @@ fn defaults() -> BTreeMap<String, Option<String>> {
 }
 
 #[test]
-fn defaults_are_those_of_the_settings() {
+fn documented_defaults_match_the_settings() {
     let defaults = defaults();
-    let (mut compared, mut wrong) = (0, Vec::new());
+    let (mut compared, mut problems) = (0, Vec::new());
     for table in tables("LIMITS.md")
         .iter()
         .filter(|table| table.header[1..] == ["default", "setting", "beyond it"])
@@ -210,24 +217,24 @@ fn defaults_are_those_of_the_settings() {
             let setting = row[2].trim_matches('`');
             let written = row[1].replace([' ', ','], "");
             match defaults.get(setting) {
-                None => wrong.push(format!("there is no {setting}")),
+                None => problems.push(format!("unknown setting {setting}")),
                 Some(Some(default)) if default != "[]" && *default != written => {
-                    wrong.push(format!("{setting} is {default} and not {written}"));
+                    problems.push(format!("{setting} is {default} and not {written}"));
                 }
                 Some(_) => compared += 1,
             }
         }
     }
     assert!(
-        wrong.is_empty() && compared > 40,
-        "{compared} are right, but {wrong:#?}"
+        problems.is_empty() && compared > 40,
+        "{compared} defaults match; mismatches: {problems:#?}"
     );
 }
 
 #[test]
-fn names_are_read_as_the_page_writes_them() {
+fn abbreviated_test_names_are_resolved() {
     let test = |path: &str, name: &str| Test {
-        rooms: path.split('/').map(str::to_owned).collect(),
+        modules_in_path: path.split('/').map(str::to_owned).collect(),
         name: name.to_owned(),
     };
     let tests = [
@@ -235,17 +242,17 @@ fn names_are_read_as_the_page_writes_them() {
         test("node/server/tests/it/api", "answers_at_the_limit"),
     ];
     let targets = BTreeSet::from(["block_open".to_owned()]);
-    let wrong = |cell: &str| check(&format!("| a | b \\| c | {cell} |"), &tests, &targets);
-    for right in [
+    let problems = |cell: &str| check(&format!("| a | b \\| c | {cell} |"), &tests, &targets);
+    for valid in [
         "`wire inflate::tests`",
         "`inflate::*`",
         "`a_bomb_is_stopped`",
         "`inflate::tests::{a_bomb_…, …_stopped}`, fuzz `block_*`",
         "`{api, it}::answers_…`, fuzz `block_open`",
     ] {
-        assert_eq!(wrong(right).1, Vec::<String>::new(), "{right}");
+        assert_eq!(problems(valid).1, Vec::<String>::new(), "{valid}");
     }
-    for amiss in [
+    for invalid in [
         "`server inflate::tests`",
         "`a_bomb`",
         "`inflate::tests::{a_bomb_…, …_stopping}`",
@@ -253,7 +260,7 @@ fn names_are_read_as_the_page_writes_them() {
         "`tests`, fuzz `blocks_*`",
         "",
     ] {
-        assert_eq!(wrong(amiss).1.len(), 1, "{amiss}");
+        assert_eq!(problems(invalid).1.len(), 1, "{invalid}");
     }
-    assert_eq!(wrong("`wire {inflate, it}::tests`").0, 2);
+    assert_eq!(problems("`wire {inflate, it}::tests`").0, 2);
 }

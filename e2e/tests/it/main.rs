@@ -1,32 +1,34 @@
 //! The end-to-end suite: one binary, so that the many dependencies are linked once.
 //!
-//! | module | meets | needs |
+//! | module | subject | needs |
 //! |---|---|---|
-//! | `tidy`, `limits_page`, `manual` | the repository itself | nothing |
-//! | `s3` | our S3 server and its toxics | nothing |
-//! | `stores` | other people's object stores | installed tools |
-//! | `node_on_stores` | one node on each of them | the binary, tools |
+//! | `tidy`, `limits_page`, `manual` | the repository and its documentation | nothing |
+//! | `s3` | our S3 server and its injected faults | nothing |
+//! | `stores` | conformance of third-party object stores | installed tools |
+//! | `node_on_stores` | one node on each object store | the binary, tools |
 //! | `smoke`, `bad_input`, `query_command` | one node | the `vivace` binary |
-//! | `cluster` | several nodes; faults of every kind on them | the binary, for a part root and strace |
-//! | `crash` | a node killed in mid-load, many times | the binary |
-//! | `rebuild` | a node whose disk is lost, and the tools that look at the bucket | the binary |
-//! | `full_disk` | a node on a disk without room | the binary, root |
+//! | `abuse` | one node under ten times its limits | the binary |
+//! | `cluster` | several nodes, with faults of every kind | the binary; root and strace for some |
+//! | `crash` | a node killed repeatedly under load | the binary |
+//! | `rebuild` | recovery from the bucket after disk loss, and `vivace fsck` | the binary |
+//! | `full_disk` | a node on a full disk | the binary, root |
 //! | `memory_limit` | a node in a cgroup of 512 MiB | the binary, root |
-//! | `store_away`, `store_refuses` | a node whose object store is not there, or says no | the binary, tools for a part |
-//! | `tempo_clients` | a node as Tempo's clients and Grafana meet it | the binary |
-//! | `ui`, `ui_trace` | a node in a real browser | the binary, chromium and its driver |
+//! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
+//! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
+//! | `ui`, `ui_trace`, `ui_causes` | the web UI in a real browser | the binary, Chromium and its driver |
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
-//! | `several` | stories of several nodes under the operator, for `operator` | |
-//! | `real_node` | the operator on a whole Kubernetes: kubelet, containerd, images, Services | both binaries, tools, root |
+//! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
+//! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
-//! | `formats` | pyarrow and DuckDB | the binary, tools |
+//! | `prometheus` | remote write of span metrics | the binary, tools |
+//! | `formats` | blocks read by pyarrow and DuckDB | the binary, tools |
 //!
-//! A missing tool is reported in a `SKIPPED:` line. The binary is the one that `VIVACE_BIN` names or the youngest build
-//! in the target folder; tools are installed by `cargo run --bin tools`.
+//! A missing tool is reported in a `SKIPPED:` line. The binary is the one that `VIVACE_BIN` names, or the newest build
+//! in the target directory. `cargo run --bin tools` installs the tools.
 
 #![expect(
     clippy::unwrap_used,
-    reason = "a test that cannot go on says so by panicking, in its fixtures too"
+    reason = "tests and their fixtures report failures by panicking"
 )]
 
 mod abuse;
@@ -47,10 +49,10 @@ mod query_command;
 mod real_node;
 mod rebuild;
 mod s3;
-mod several;
+mod scenarios;
 mod smoke;
-mod store_away;
-mod store_refuses;
+mod store_outage;
+mod store_refusals;
 mod stores;
 mod tempo_clients;
 mod tidy;

@@ -1,14 +1,14 @@
-//! The manual against the repository: links lead somewhere, paragraphs are short, and everything that nodes and
-//! operator can tell an operator (notices, conditions, annotations, metrics) stands on its page.
+//! Checks the documentation against the repository: links resolve, paragraphs are short, and the notices, conditions,
+//! annotations and chart values of nodes and operator are documented. Documented metrics must exist.
 //!
-//! These items are found by patterns in the source, so a test here also fails when the patterns change: then change the
-//! test. Not here: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the operator's own
-//! tests).
+//! These items are found by patterns in the source, so a test here also fails when the patterns change; update the test
+//! then. Checked elsewhere: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the
+//! operator's own tests).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use crate::tidy::{files, rust_files, shown, workspace};
+use crate::tidy::{files, relative_path, rust_files, workspace};
 
 /// Longest paragraph, in characters.
 const PARAGRAPH_MAX: usize = 500;
@@ -43,7 +43,7 @@ fn page(name: &str) -> String {
     read(&workspace().join(name))
 }
 
-/// Every page that people read; the others are part of a program.
+/// All documentation pages. Markdown files under `src` belong to a program and are excluded.
 fn pages() -> Vec<PathBuf> {
     files()
         .into_iter()
@@ -52,11 +52,11 @@ fn pages() -> Vec<PathBuf> {
         .collect()
 }
 
-/// Code below a folder, without tests.
+/// The Rust code under a folder, without tests.
 fn code_below(folder: &str) -> String {
     let paths = rust_files()
         .into_iter()
-        .filter(|path| shown(path).starts_with(folder) && !shown(path).contains("tests"));
+        .filter(|path| relative_path(path).starts_with(folder) && !relative_path(path).contains("tests"));
     let texts = paths.map(|path| read(&path).split("#[cfg(test)]").next().unwrap_or_default().to_owned());
     texts.collect()
 }
@@ -71,7 +71,7 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The part of an address by which a heading is found.
+/// The URL fragment of a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().to_lowercase();
     kept.chars()
@@ -81,8 +81,8 @@ fn anchor(heading: &str) -> String {
 }
 
 #[test]
-fn links_lead_somewhere() {
-    let (mut followed, mut wrong) = (0, Vec::new());
+fn links_resolve() {
+    let (mut followed, mut broken) = (0, Vec::new());
     for path in pages() {
         let text = read(&path);
         let targets = prose(&text).flat_map(|line| line.split("](").skip(1).filter_map(|rest| rest.split(')').next()));
@@ -98,19 +98,19 @@ fn links_lead_somewhere() {
                 headings.any(|line| anchor(line.trim_start_matches('#')) == heading)
             };
             if !file.exists() || !heading.is_empty() && !has_heading() {
-                wrong.push(format!("{}: {target}", shown(&path)));
+                broken.push(format!("{}: {target}", relative_path(&path)));
             }
             followed += 1;
         }
     }
     assert!(
-        wrong.is_empty() && followed > 50,
-        "{followed} links, these lead nowhere: {wrong:#?}"
+        broken.is_empty() && followed > 50,
+        "{followed} links, broken: {broken:#?}"
     );
 }
 
-/// Whether a line is a paragraph's first: of a list each item is one.
-fn begins(line: &str) -> bool {
+/// Whether a line starts a paragraph. Each list item counts as a paragraph.
+fn starts_paragraph(line: &str) -> bool {
     let line = line.trim_start();
     let is_numbered = line
         .split_once(". ")
@@ -125,14 +125,14 @@ fn paragraphs_are_short() {
         let text = read(path);
         let mut paragraph = String::new();
         for line in prose(&text).chain([""]) {
-            if begins(line) {
+            if starts_paragraph(line) {
                 if paragraph.chars().count() > PARAGRAPH_MAX {
                     let start: String = paragraph.chars().take(60).collect();
-                    long.push(format!("{}: {start}…", shown(path)));
+                    long.push(format!("{}: {start}…", relative_path(path)));
                 }
                 paragraph.clear();
             }
-            // A table has cells instead.
+            // Table rows do not count as paragraphs.
             if !line.starts_with('|') {
                 paragraph.push_str(line.trim());
             }
@@ -141,18 +141,18 @@ fn paragraphs_are_short() {
     assert!(long.is_empty(), "over {PARAGRAPH_MAX} characters: {long:#?}");
 }
 
-/// The text in quotes at the beginning.
+/// The string literal at the start of `text`.
 fn quoted(text: &str) -> Option<&str> {
     text.trim_start().strip_prefix('"')?.split('"').next()
 }
 
 #[test]
-fn every_notice_of_a_node_stands_in_the_manual() {
+fn every_node_notice_is_documented() {
     let code = code_below("node/server/src");
-    let places = ["NOTICE: &str = ", "SUBJECT: &str = ", ".set_of(", "notices.set("];
-    let subjects: BTreeSet<&str> = places
+    let patterns = ["NOTICE: &str = ", "SUBJECT: &str = ", ".set_of(", "notices.set("];
+    let subjects: BTreeSet<&str> = patterns
         .iter()
-        .flat_map(|place| code.split(place).skip(1).filter_map(quoted))
+        .flat_map(|pattern| code.split(pattern).skip(1).filter_map(quoted))
         .collect();
     let page = page("OPERATIONS.md");
     let missing: Vec<_> = subjects
@@ -165,7 +165,7 @@ fn every_notice_of_a_node_stands_in_the_manual() {
     );
 }
 
-/// Whether a text is a reason, as Kubernetes writes them.
+/// Whether a text has the form of a Kubernetes condition reason.
 fn is_reason(text: &str) -> bool {
     text.starts_with(|letter: char| letter.is_ascii_uppercase())
         && text.contains(|letter: char| letter.is_ascii_lowercase())
@@ -173,12 +173,12 @@ fn is_reason(text: &str) -> bool {
 }
 
 #[test]
-fn every_condition_and_its_reasons_stand_in_the_manual() {
+fn every_condition_and_reason_is_documented() {
     let code = code_below("operator/src");
-    let mut said = BTreeSet::new();
+    let mut reasons = BTreeSet::new();
     for (at, _) in code.match_indices('"') {
         let before = code[..at].trim_end();
-        let is_said = [
+        let precedes_reason = [
             "reason:",
             "stall(",
             "set(",
@@ -190,7 +190,7 @@ fn every_condition_and_its_reasons_stand_in_the_manual() {
         ]
         .iter()
         .any(|end| before.ends_with(end));
-        said.extend(quoted(&code[at..]).filter(|text| is_said && is_reason(text)));
+        reasons.extend(quoted(&code[at..]).filter(|text| precedes_reason && is_reason(text)));
     }
     // The reasons in the match arms of `reason` functions.
     for function in code
@@ -199,29 +199,29 @@ fn every_condition_and_its_reasons_stand_in_the_manual() {
         .filter(|text| text.contains("-> &'static str"))
     {
         let body = function.split("\n}").next().unwrap_or_default();
-        said.extend(
+        reasons.extend(
             body.split("=> ")
                 .skip(1)
                 .filter_map(quoted)
                 .filter(|text| is_reason(text)),
         );
     }
-    // An event, of which the status says the same.
-    said.remove("VersionChanged");
+    // This is the reason of an event only; the status carries the same information.
+    reasons.remove("VersionChanged");
     let page = page("operator/README.md");
-    let missing: Vec<_> = said
+    let missing: Vec<_> = reasons
         .iter()
         .filter(|reason| !page.contains(&format!("`{reason}`")))
         .collect();
     assert!(
-        missing.is_empty() && said.len() > 60,
+        missing.is_empty() && reasons.len() > 60,
         "of {} missing: {missing:?}",
-        said.len()
+        reasons.len()
     );
 }
 
 #[test]
-fn every_annotation_stands_in_the_manual() {
+fn every_annotation_is_documented() {
     let code = code_below("operator/src");
     let page = page("operator/README.md");
     let names: BTreeSet<&str> = code
@@ -241,7 +241,7 @@ fn every_annotation_stands_in_the_manual() {
 }
 
 #[test]
-fn every_value_of_the_chart_stands_in_the_manual() {
+fn every_chart_value_is_documented() {
     let values: BTreeMap<String, serde_json::Value> =
         serde_saphyr::from_str(&page("charts/vivace/values.yaml")).unwrap();
     let page = page("operator/README.md");

@@ -1,7 +1,7 @@
-//! A node limited to 512 MiB, with many expensive concurrent queries and continuous ingest. It survives, accepts every
-//! span, and names the limit that a query hit.
+//! Tests a node limited to 512 MiB under many expensive concurrent queries and continuous ingest. The node must
+//! survive, accept every span, and name the limit that a query hit.
 //!
-//! The limit is a cgroup's, as in a pod; making one needs root.
+//! A cgroup enforces the limit, as in a pod; creating one needs root.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,26 +9,26 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use vivace_e2e::noisy_neighbour::{self, GREEDY, QueryClient, expensive_queries};
 use vivace_e2e::process::vivace_bin;
 use vivace_e2e::skip::{Unavailable, skipped};
-use vivace_e2e::storm::{self, Asker, GREEDY, greedy_questions};
 
 use crate::fixture::fixture;
 
 const MIB: u64 = 1 << 20;
 const LIMIT: u64 = 512 * MIB;
 /// Spans of each tenant in blocks before the queries begin.
-const STORED: u32 = 150_000;
-const ASKERS: usize = 10;
-const LASTS: Duration = Duration::from_secs(25);
+const STORED_SPANS: u32 = 150_000;
+const QUERY_CLIENTS: usize = 10;
+const DURATION: Duration = Duration::from_secs(25);
 
-/// A cgroup of its own; removed when it is dropped, by when its processes have ended.
-struct Group {
+/// A memory cgroup that is removed on drop, when its processes have exited.
+struct Cgroup {
     folder: PathBuf,
     is_v2: bool,
 }
 
-impl Group {
+impl Cgroup {
     fn new(bytes: u64) -> Result<Self, Unavailable> {
         let name = format!("vivace-test-{}", std::process::id());
         let v1 = Path::new("/sys/fs/cgroup/memory");
@@ -37,18 +37,18 @@ impl Group {
             false => (Path::new("/sys/fs/cgroup").join(name), true),
         };
         let limit = if is_v2 { "memory.max" } else { "memory.limit_in_bytes" };
-        let made = fs::create_dir(&folder).and_then(|()| {
-            let group = Self {
+        let created = fs::create_dir(&folder).and_then(|()| {
+            let cgroup = Self {
                 folder: folder.clone(),
                 is_v2,
             };
-            fs::write(folder.join(limit), bytes.to_string()).map(|()| group)
+            fs::write(folder.join(limit), bytes.to_string()).map(|()| cgroup)
         });
-        made.map_err(|error| Unavailable::because("a cgroup that limits memory", error))
+        created.map_err(|error| Unavailable::because("a cgroup that limits memory", error))
     }
 
-    /// A program that enters the group and then becomes `program`.
-    fn wrapping(&self, program: &Path, folder: &Path) -> PathBuf {
+    /// Writes a wrapper script that joins the cgroup and then executes `program`.
+    fn wrapper_script(&self, program: &Path, folder: &Path) -> PathBuf {
         let script = folder.join("within-limit");
         let procs = self.folder.join("cgroup.procs");
         let text = format!(
@@ -61,8 +61,8 @@ impl Group {
         script
     }
 
-    /// Processes that the kernel ended for want of memory.
-    fn killed(&self) -> u64 {
+    /// The number of OOM kills in the cgroup.
+    fn oom_kills(&self) -> u64 {
         let file = if self.is_v2 {
             "memory.events"
         } else {
@@ -74,9 +74,9 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for Cgroup {
     fn drop(&mut self) {
-        // A process that has just ended may still be on its way out.
+        // A process that has just exited may still be in the cgroup.
         for _ in 0..100 {
             if fs::remove_dir(&self.folder).is_ok() {
                 return;
@@ -87,72 +87,74 @@ impl Drop for Group {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn greedy_queries_do_not_end_a_node_of_512_mib() {
+async fn greedy_queries_do_not_oom_kill_a_node_of_512_mib() {
     const TEST: &str = "memory_limit::greedy";
-    let mut with = storm::settings();
-    with["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(ASKERS);
-    let Some(mut fixture) = fixture(TEST, with) else { return };
-    let group = match Group::new(LIMIT) {
-        Ok(group) => group,
+    let mut settings = noisy_neighbour::settings();
+    settings["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(QUERY_CLIENTS);
+    let Some(mut fixture) = fixture(TEST, settings) else {
+        return;
+    };
+    let cgroup = match Cgroup::new(LIMIT) {
+        Ok(cgroup) => cgroup,
         Err(reason) => return skipped(TEST, &reason),
     };
-    fixture.options.bin = group.wrapping(&fixture.options.bin, fixture.scratch.path());
+    fixture.options.bin = cgroup.wrapper_script(&fixture.options.bin, fixture.scratch.path());
     let node = fixture.start().await;
-    storm::load(&node, STORED).await.unwrap();
+    noisy_neighbour::load(&node, STORED_SPANS).await.unwrap();
 
-    let config = Asker::of(&node, GREEDY)
+    let config = QueryClient::of(&node, GREEDY)
         .unwrap()
-        .ask("/status/config", &[])
+        .query("/status/config", &[])
         .await
         .unwrap();
     assert!(config.1.contains("queries: 62MiB"), "{}", config.1);
     let mut sending = tokio::process::Command::new(vivace_bin().unwrap());
     let sending = sending
         .args(["load", "--rate", "2000", "--seed", "8", "--json"])
-        .args(["--duration", &format!("{}s", LASTS.as_secs())])
+        .args(["--duration", &format!("{}s", DURATION.as_secs())])
         .args(["--endpoint", &node.otlp_grpc.to_string(), "--tenant", GREEDY])
         .output();
-    let end = Instant::now() + LASTS;
-    let asking = (0..ASKERS).map(|first| {
-        let asker = Asker::of(&node, GREEDY).unwrap();
+    let end = Instant::now() + DURATION;
+    let query_tasks = (0..QUERY_CLIENTS).map(|first| {
+        let query_client = QueryClient::of(&node, GREEDY).unwrap();
         tokio::spawn(async move {
             let mut refusals = Vec::new();
-            for (path, parameters) in greedy_questions().iter().cycle().skip(first) {
+            for (path, parameters) in expensive_queries().iter().cycle().skip(first) {
                 if Instant::now() > end {
                     break;
                 }
                 let parameters: Vec<(&str, &str)> = parameters.iter().map(|(k, v)| (*k, &**v)).collect();
-                let (status, said) = asker.ask(path, &parameters).await.unwrap();
+                let (status, message) = query_client.query(path, &parameters).await.unwrap();
                 if !status.is_success() {
-                    refusals.push(format!("{status} {said}"));
+                    refusals.push(format!("{status} {message}"));
                 }
             }
             refusals
         })
     });
-    let asking: Vec<_> = asking.collect();
+    let query_tasks: Vec<_> = query_tasks.collect();
     let sent = sending.await.unwrap();
     let mut refusals = Vec::new();
-    for asker in asking {
-        refusals.extend(asker.await.unwrap());
+    for task in query_tasks {
+        refusals.extend(task.await.unwrap());
     }
-    assert_eq!(group.killed(), 0);
+    assert_eq!(cgroup.oom_kills(), 0);
     let sent: serde_json::Value = serde_json::from_slice(&sent.stdout).unwrap();
     assert_eq!(
         (&sent["spans_rejected"], &sent["spans_failed"]),
         (&json!(0), &json!(0)),
         "{sent}"
     );
-    let is_named = |said: &String| {
+    let is_named = |message: &String| {
         ["_max", "timeout", "memory.queries"]
             .iter()
-            .any(|word| said.contains(word))
+            .any(|word| message.contains(word))
     };
-    let unnamed: Vec<_> = refusals.iter().filter(|said| !is_named(said)).collect();
+    let unnamed: Vec<_> = refusals.iter().filter(|message| !is_named(message)).collect();
     assert!(unnamed.is_empty(), "{unnamed:#?}");
     assert!(
-        refusals.iter().any(|said| said.contains("memory")),
-        "some of them need more than there is: {refusals:#?}"
+        refusals.iter().any(|message| message.contains("memory")),
+        "some queries must hit a memory limit: {refusals:#?}"
     );
     node.assert_no_panic().unwrap();
     node.stop().await.unwrap();

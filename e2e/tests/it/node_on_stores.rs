@@ -1,4 +1,4 @@
-//! A node on each object store that can be had: its spans are stored there as blocks, and are found after it was
+//! Tests a node on each available object store: its spans are stored there as blocks, and are found after the node is
 //! killed.
 
 use serde_json::json;
@@ -13,56 +13,56 @@ use vivace_e2e::stores::{Kind, Settings, start};
 use crate::fixture::{eventually, fixture, read_everything, send};
 
 const TENANT: &str = "single-tenant";
-/// Each makes a block or more, so that some are compacted.
+/// Each batch produces at least one block, so that some blocks are compacted.
 const BATCHES: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn minio() {
-    on(Kind::Minio).await;
+    run_on(Kind::Minio).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto() {
-    on(Kind::Moto).await;
+    run_on(Kind::Moto).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite() {
-    on(Kind::Azurite).await;
+    run_on(Kind::Azurite).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_gcs_server() {
-    on(Kind::FakeGcs).await;
+    run_on(Kind::FakeGcs).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn our_own_server_in_googles_words() {
+async fn our_own_server_with_the_gcs_api() {
     let server = S3Server::start(S3Options {
         dialect: Dialect::Gcs,
         ..S3Options::default()
     })
     .await
     .unwrap();
-    keeps_and_finds("gcs-dialect", &Settings::of(&server)).await;
+    assert_stores_and_finds("gcs-dialect", &Settings::of(&server)).await;
 }
 
-async fn on(kind: Kind) {
+async fn run_on(kind: Kind) {
     let name = kind.tool().name();
     let scratch = Scratch::new(&format!("node-on-{name}")).unwrap();
     match start(kind, scratch.path()).await {
-        Ok(store) => keeps_and_finds(name, &store.unwrap().settings).await,
+        Ok(store) => assert_stores_and_finds(name, &store.unwrap().settings).await,
         Err(reason) => skipped(&format!("node_on_stores::{name}"), &reason),
     }
 }
 
-async fn keeps_and_finds(name: &str, settings: &Settings) {
+async fn assert_stores_and_finds(name: &str, settings: &Settings) {
     let small = json!({"compaction": {"interval": "1s", "window": "1m"}});
     let Some(mut fixture) = fixture(&format!("node_on_stores::{name}-node"), small) else {
         return;
     };
     let mut storage = settings.for_node(&fixture.scratch.path().join("secrets")).unwrap();
-    // Else the disk answers for the store.
+    // Without a read cache, every read reaches the store.
     storage["read_cache"] = json!("0B");
     fixture.options.settings["storage"] = storage;
     let ledger = Ledger::new(Workload::starting_now(21), [(1, TENANT.to_owned())]);
@@ -71,7 +71,7 @@ async fn keeps_and_finds(name: &str, settings: &Settings) {
     for batch in 0..BATCHES {
         let reply = send(&mut otlp, &ledger, 1, batch * 50, 50).await;
         assert_eq!(reply, Reply::Accepted, "{name}");
-        stored(&node).await;
+        wait_until_stored(&node).await;
     }
     let verdict = read_everything(&node, &ledger, TENANT).await.unwrap();
     assert!(verdict.is_clean(), "{name}: {verdict}");
@@ -79,7 +79,7 @@ async fn keeps_and_finds(name: &str, settings: &Settings) {
 
     let node = fixture.start().await;
     let verdict = read_everything(&node, &ledger, TENANT).await.unwrap();
-    assert!(verdict.is_clean(), "{name}, after it was killed: {verdict}");
+    assert!(verdict.is_clean(), "{name}, after the node was killed: {verdict}");
     assert_eq!(verdict.required, ledger.acknowledged(), "{name}");
     let blocks = settings.client().unwrap().list(None);
     let blocks: Vec<_> = futures::TryStreamExt::try_collect(blocks).await.unwrap();
@@ -92,7 +92,7 @@ async fn keeps_and_finds(name: &str, settings: &Settings) {
     node.stop().await.unwrap();
 }
 
-async fn stored(node: &Node) {
+async fn wait_until_stored(node: &Node) {
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     eventually("everything in blocks", 90, async || {
         tempo.has_stored_all().await.unwrap()

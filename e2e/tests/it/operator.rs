@@ -1,17 +1,17 @@
-//! The operator against a real API server: etcd, kube-apiserver and kube-controller-manager, pods that are our node's
-//! processes, a bucket that is an S3 server, and the rights of the chart and no more.
+//! Tests of the operator against a real control plane (etcd, kube-apiserver, kube-controller-manager). Pods are node
+//! processes, the bucket is an S3 server, and the operator has only the chart's RBAC permissions.
 //!
-//! One control plane for the whole file, one story after another: starting it costs more than the stories.
+//! Each test runs many scenarios in sequence on one control plane, because starting it takes longer than the scenarios.
 
 mod access;
-mod assassin;
 mod chart;
 mod examples;
 pub(crate) mod grafana;
-mod mistakes;
+mod misconfiguration;
+mod namespaced;
+mod operator_killer;
 mod plugin;
 mod receivers;
-mod team;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -23,21 +23,21 @@ use vivace_e2e::kube::control::ControlPlane;
 use vivace_e2e::kube::kubelet::Kubelet;
 use vivace_e2e::kube::service_proxy::ServiceProxy;
 use vivace_e2e::kube::{Kube, condition, operator_bin};
-use vivace_e2e::ledger::{Ledger, Reading};
+use vivace_e2e::ledger::{Ledger, ReadResult};
 use vivace_e2e::process::{Process, Scratch, vivace_bin};
 use vivace_e2e::s3::{ACCESS_KEY, S3Options, S3Server, SECRET_KEY};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{Workload, flatten};
 use vivace_e2e::tools::Tool;
 
-use crate::several::{Scene, TENANT, idle};
+use crate::scenarios::{ScenarioContext, TENANT, idle_duration};
 
 const CLUSTERS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters";
 const PODS: &str = "/api/v1/namespaces/default/pods";
-const SHORT: Duration = Duration::from_secs(30);
-const LONG: Duration = Duration::from_secs(300);
+const SHORT_TIMEOUT: Duration = Duration::from_secs(30);
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
-struct Stage {
+struct Harness {
     scratch: Scratch,
     control: ControlPlane,
     kube: Kube,
@@ -49,8 +49,8 @@ struct Stage {
     _kubelet: Kubelet,
 }
 
-impl Stage {
-    async fn set(test: &str) -> Option<Self> {
+impl Harness {
+    async fn start(test: &str) -> Option<Self> {
         let needed = [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers].map(Tool::obtain);
         let missing = needed.into_iter().find_map(Result::err);
         let (bin, operator_bin) = match (vivace_bin(), operator_bin(), missing) {
@@ -80,13 +80,13 @@ impl Stage {
         })
     }
 
-    /// Starts the next operator.
-    async fn operate(&mut self) {
+    /// Starts a new operator process.
+    async fn start_operator(&mut self) {
         self.operators += 1;
         let name = format!("operator-{}", self.operators);
         let started = self
             .control
-            .operate(&self.operator_bin, &name, self.scratch.path())
+            .start_operator(&self.operator_bin, &name, self.scratch.path())
             .await;
         let (operator, url) = started.unwrap();
         self.operator = Some(operator);
@@ -114,14 +114,14 @@ impl Stage {
             .unwrap_or_default()
     }
 
-    /// Waits until a condition of a cluster is so, as `kubectl wait` does.
+    /// Waits until a cluster's condition has this status, as `kubectl wait` does.
     async fn wait(&self, name: &str, kind: &str, status: &str) {
         let waited = self
             .kube
-            .until(LONG, &format!("{name} {kind}={status}"), async || {
+            .until(LONG_TIMEOUT, &format!("{name} {kind}={status}"), async || {
                 let found = self.cluster(name).await;
-                let is_seen = found["status"]["observedGeneration"] == found["metadata"]["generation"];
-                Ok(is_seen && condition(&found, kind).0 == status)
+                let is_observed = found["status"]["observedGeneration"] == found["metadata"]["generation"];
+                Ok(is_observed && condition(&found, kind).0 == status)
             })
             .await;
         if let Err(error) = waited {
@@ -137,7 +137,7 @@ impl Stage {
             .unwrap_or_default()
     }
 
-    /// Versions of every object that the operator may have written.
+    /// The resource version of every object that the operator may have written.
     async fn versions(&self) -> Vec<(String, String)> {
         let mut versions = Vec::new();
         for kind in [
@@ -171,18 +171,22 @@ impl Stage {
 }
 
 /// Proxies in front of the nodes of "main", for spans and for queries.
-async fn proxies(stage: &Stage) -> [ServiceProxy; 2] {
+async fn proxies(harness: &Harness) -> [ServiceProxy; 2] {
     let selector = "app.kubernetes.io%2Finstance%3Dmain,app.kubernetes.io%2Fcomponent%3Dstorage";
-    let spans = ServiceProxy::open(stage.kube.clone(), selector, 4317).await.unwrap();
-    let queries = ServiceProxy::open(stage.kube.clone(), selector, 3200).await.unwrap();
+    let spans = ServiceProxy::open(harness.kube.clone(), selector, 4317).await.unwrap();
+    let queries = ServiceProxy::open(harness.kube.clone(), selector, 3200).await.unwrap();
     [spans, queries]
 }
 
-fn scene<'a>(stage: &Stage, proxies: &[ServiceProxy; 2], logs: &'a (dyn Fn() -> String + Sync)) -> Scene<'a> {
-    Scene {
-        kube: stage.kube.clone(),
+fn scenario_context<'a>(
+    harness: &Harness,
+    proxies: &[ServiceProxy; 2],
+    logs: &'a (dyn Fn() -> String + Sync),
+) -> ScenarioContext<'a> {
+    ScenarioContext {
+        kube: harness.kube.clone(),
         urls: Some(proxies.each_ref().map(|proxy| proxy.url.clone())),
-        store: json!({"bucket": stage.s3.bucket(), "endpoint": stage.s3.endpoint(), "forcePathStyle": true}),
+        store: json!({"bucket": harness.s3.bucket(), "endpoint": harness.s3.endpoint(), "forcePathStyle": true}),
         keys: [ACCESS_KEY, SECRET_KEY],
         has_images: false,
         logs,
@@ -190,22 +194,22 @@ fn scene<'a>(stage: &Stage, proxies: &[ServiceProxy; 2], logs: &'a (dyn Fn() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_nodes_under_an_operator_that_is_killed_at_every_step() {
-    let Some(mut stage) = Stage::set("operator::several").await else {
+async fn multi_node_operations_survive_an_operator_kill_at_every_step() {
+    let Some(mut harness) = Harness::start("operator::several").await else {
         return;
     };
-    stage.control.install().await.unwrap();
-    stage.operate().await;
-    let proxies = proxies(&stage).await;
-    let folder = stage.scratch.path().to_owned();
+    harness.control.install().await.unwrap();
+    harness.start_operator().await;
+    let proxies = proxies(&harness).await;
+    let folder = harness.scratch.path().to_owned();
     let logs = || logs_in(&folder);
-    let scene = scene(&stage, &proxies, &logs);
-    let mut struck = BTreeSet::new();
+    let context = scenario_context(&harness, &proxies, &logs);
+    let mut killed_at = BTreeSet::new();
     tokio::select! {
-        () = scene.stories_of_pods() => {}
-        () = assassin::goes_about(&mut stage, &mut struck) => {}
+        () = context.run_pod_scenarios() => {}
+        () = operator_killer::run(&mut harness, &mut killed_at) => {}
     }
-    println!("the operator was killed at {struck:?}");
+    println!("the operator was killed at {killed_at:?}");
     for step in [
         "Bootstrap/Adopt",
         "Replace/Remove",
@@ -217,70 +221,75 @@ async fn several_nodes_under_an_operator_that_is_killed_at_every_step() {
         "Restart/Drain",
         "Restart/Evict",
     ] {
-        assert!(struck.contains(step), "not at {step}: {struck:?}");
+        assert!(
+            killed_at.contains(step),
+            "the operator was not killed at {step}: {killed_at:?}"
+        );
     }
-    stage.close().await;
+    harness.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn several_nodes_follow_what_is_asked_and_sent() {
-    let Some(mut stage) = Stage::set("operator::life").await else {
+async fn a_multi_node_cluster_follows_its_spec_and_load() {
+    let Some(mut harness) = Harness::start("operator::life").await else {
         return;
     };
-    let has_helm = chart::is_installed(&stage).await;
+    let has_helm = chart::try_install(&harness).await;
     if !has_helm {
-        stage.control.install().await.unwrap();
+        harness.control.install().await.unwrap();
     }
-    stage.operate().await;
-    let proxies = proxies(&stage).await;
-    let folder = stage.scratch.path().to_owned();
+    harness.start_operator().await;
+    let proxies = proxies(&harness).await;
+    let folder = harness.scratch.path().to_owned();
     let logs = || logs_in(&folder);
-    scene(&stage, &proxies, &logs).stories_of_a_life().await;
-    assert_eq!(blocks_of_main(&stage), [] as [String; 0], "left in the bucket");
+    scenario_context(&harness, &proxies, &logs)
+        .run_settings_and_deletion_scenarios()
+        .await;
+    assert_eq!(blocks_of_main(&harness), [] as [String; 0], "left in the bucket");
     if has_helm {
-        chart::goes_and_comes(&stage).await;
+        chart::upgrade_and_reinstall(&harness).await;
     }
-    stage.close().await;
+    harness.close().await;
 }
 
-/// The other tests check an idle cluster briefly; this one leaves it idle for `VIVACE_IDLE_SECONDS`.
+/// The other tests check an idle cluster briefly; this test leaves it idle for `VIVACE_IDLE_SECONDS`.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_cluster_is_left_alone() {
-    let idle = idle();
+    let idle = idle_duration();
     if idle.is_zero() {
-        return println!("not asked for: VIVACE_IDLE_SECONDS=300 leaves it alone for five minutes");
+        return println!("not requested: VIVACE_IDLE_SECONDS=300 leaves a cluster idle for five minutes");
     }
-    let Some(mut stage) = Stage::set("operator::idle").await else {
+    let Some(mut harness) = Harness::start("operator::idle").await else {
         return;
     };
-    stage.control.install().await.unwrap();
-    stage.operate().await;
-    let proxies = proxies(&stage).await;
-    let folder = stage.scratch.path().to_owned();
+    harness.control.install().await.unwrap();
+    harness.start_operator().await;
+    let proxies = proxies(&harness).await;
+    let folder = harness.scratch.path().to_owned();
     let logs = || logs_in(&folder);
-    let scene = scene(&stage, &proxies, &logs);
+    let context = scenario_context(&harness, &proxies, &logs);
     let ledger = Ledger::new(Workload::starting_now(13), [(0, TENANT.to_owned())]);
-    scene.three_nodes(&ledger).await;
-    scene.rests(idle).await;
-    stage.close().await;
+    context.deploy_three_nodes(&ledger).await;
+    context.assert_no_writes_when_idle(idle).await;
+    harness.close().await;
 }
 
-/// The ends of everything that processes of a test have written.
+/// The tails of a test's logs.
 fn logs_in(folder: &Path) -> String {
-    ends_in(folder, 40)
+    log_tails(folder, 40)
 }
 
-/// The last lines of each file that a node or an operator has written.
-fn ends_in(folder: &Path, lines_max: usize) -> String {
+/// The last lines of each node's and operator's log.
+fn log_tails(folder: &Path, lines_max: usize) -> String {
     let mut text = String::new();
     for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = path.display().to_string();
         if path.is_dir() && (name.ends_with("kubelet") || name.ends_with("logs")) {
-            text.push_str(&ends_in(&path, lines_max));
+            text.push_str(&log_tails(&path, lines_max));
         } else if path.is_file() && (name.contains("main-node") || name.contains("operator-")) {
-            let whole = std::fs::read_to_string(&path).unwrap_or_default();
-            let lines: Vec<&str> = whole.lines().collect();
+            let content = std::fs::read_to_string(&path).unwrap_or_default();
+            let lines: Vec<&str> = content.lines().collect();
             text.push_str(&format!(
                 "== {name}\n{}\n",
                 lines[lines.len().saturating_sub(lines_max)..].join("\n")
@@ -316,46 +325,46 @@ fn minimal(name: &str, s3: &S3Server) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tracing_cluster_on_a_real_api_server() {
-    let Some(mut stage) = Stage::set("operator::cluster").await else {
+    let Some(mut harness) = Harness::start("operator::cluster").await else {
         return;
     };
-    stage.control.install().await.unwrap();
-    mistakes::are_refused_at_the_door(&stage).await;
-    stage.kube.apply(&grafana::kind()).await.unwrap();
-    stage.operate().await;
-    examples::become_pods(&stage).await;
+    harness.control.install().await.unwrap();
+    misconfiguration::invalid_specs_are_refused(&harness).await;
+    harness.kube.apply(&grafana::datasource_crd()).await.unwrap();
+    harness.start_operator().await;
+    examples::every_example_gets_its_pods(&harness).await;
 
     let ledger = Ledger::new(Workload::starting_now(7), [(0, TENANT.to_owned())]);
-    from_apply_to_a_span(&stage, &ledger).await;
-    grafana::every_way_is_taken(&stage).await;
-    a_settled_cluster_is_not_written_to(&stage).await;
-    plugin::answers(&stage).await;
-    what_somebody_changes_is_put_back(&stage).await;
-    retention_is_pushed_without_a_restart(&stage).await;
-    a_new_setting_restarts_the_node_and_loses_nothing(&mut stage, &ledger).await;
-    a_pause_stops_everything(&stage).await;
-    a_pause_by_annotation_is_the_same(&stage).await;
-    Box::pin(mistakes::are_said_and_mended(&stage)).await;
-    a_tenant_that_goes_with_its_spans_waits_for_them(&stage).await;
-    an_autoscaler_of_kubernetes_sets_the_number_of_nodes(&stage).await;
-    what_goes_with_the_resource(&stage, &ledger).await;
-    team::has_an_operator_of_its_own(&mut stage).await;
-    stage.close().await;
+    a_new_cluster_becomes_ready_and_serves_spans(&harness, &ledger).await;
+    grafana::every_provisioning_method_works(&harness).await;
+    a_settled_cluster_is_not_written_to(&harness).await;
+    plugin::commands_work(&harness).await;
+    manual_changes_are_reverted(&harness).await;
+    retention_is_pushed_without_a_restart(&harness).await;
+    a_new_setting_restarts_the_node_and_loses_nothing(&mut harness, &ledger).await;
+    a_pause_stops_reconciliation(&harness).await;
+    an_annotation_also_pauses(&harness).await;
+    Box::pin(misconfiguration::mistakes_are_reported_until_fixed(&harness)).await;
+    a_tenant_with_policy_delete_waits_for_its_spans_to_expire(&harness).await;
+    an_hpa_sets_the_replica_count(&harness).await;
+    the_deletion_policy_decides_about_volumes(&harness, &ledger).await;
+    namespaced::operator_is_confined_to_its_namespace(&mut harness).await;
+    harness.close().await;
 }
 
-async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
-    stage.kube.apply(&secret()).await.unwrap();
+async fn a_new_cluster_becomes_ready_and_serves_spans(harness: &Harness, ledger: &Ledger) {
+    harness.kube.apply(&secret()).await.unwrap();
     let began = Instant::now();
-    stage.kube.apply(&minimal("main", &stage.s3)).await.unwrap();
-    stage.wait("main", "Ready", "True").await;
+    harness.kube.apply(&minimal("main", &harness.s3)).await.unwrap();
+    harness.wait("main", "Ready", "True").await;
     let ready = began.elapsed();
-    the_service_leads_to_the_pod(stage).await;
-    send_and_read(stage, ledger, 0).await;
+    the_service_selects_the_pod(harness).await;
+    send_and_read(harness, ledger, 0).await;
     println!(
         "from apply to Ready {ready:?}, to the first span read back {:?}",
         began.elapsed()
     );
-    let status = stage.cluster("main").await["status"].clone();
+    let status = harness.cluster("main").await["status"].clone();
     for (path, wanted) in [
         ("/phase", json!("Running")),
         ("/replicas", json!(1)),
@@ -366,8 +375,8 @@ async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
     ] {
         assert_eq!(status.pointer(path), Some(&wanted), "{path}: {status:#}");
     }
-    // As kstatus reads them: of this generation, and without conditions that no longer hold.
-    let found = stage.cluster("main").await;
+    // kstatus expects conditions of the current generation, and none that no longer hold.
+    let found = harness.cluster("main").await;
     for condition in found["status"]["conditions"].as_array().unwrap() {
         assert_eq!(
             condition["observedGeneration"], found["metadata"]["generation"],
@@ -376,7 +385,7 @@ async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
         let kind = condition["type"].as_str().unwrap();
         assert!(!["Reconciling", "Stalled", "Paused"].contains(&kind), "{condition}");
     }
-    let events = stage
+    let events = harness
         .kube
         .items("/apis/events.k8s.io/v1/namespaces/default/events")
         .await
@@ -385,8 +394,8 @@ async fn from_apply_to_a_span(stage: &Stage, ledger: &Ledger) {
 }
 
 /// Endpoints may not be loopback addresses, so the test resolves the Service itself: selector, then port by name.
-async fn the_service_leads_to_the_pod(stage: &Stage) {
-    let service = stage
+async fn the_service_selects_the_pod(harness: &Harness) {
+    let service = harness
         .kube
         .get("/api/v1/namespaces/default/services/main-ingest")
         .await
@@ -396,7 +405,7 @@ async fn the_service_leads_to_the_pod(stage: &Stage) {
     let selector: Vec<String> = selector
         .map(|(key, value)| format!("{key}%3D{}", value.as_str().unwrap()))
         .collect();
-    let pods = stage
+    let pods = harness
         .kube
         .items(&format!("{PODS}?labelSelector={}", selector.join(",")))
         .await
@@ -412,9 +421,9 @@ async fn the_service_leads_to_the_pod(stage: &Stage) {
     }
 }
 
-/// Sends spans to the node of "main" and reads all that were ever acknowledged.
-async fn send_and_read(stage: &Stage, ledger: &Ledger, first: u64) {
-    let ip = stage.pod("main-node-0").await["status"]["podIP"]
+/// Sends spans to the node of "main" and verifies all spans acknowledged so far.
+async fn send_and_read(harness: &Harness, ledger: &Ledger, first: u64) {
+    let ip = harness.pod("main-node-0").await["status"]["podIP"]
         .as_str()
         .unwrap()
         .to_owned();
@@ -427,7 +436,7 @@ async fn send_and_read(stage: &Stage, ledger: &Ledger, first: u64) {
     for id in ledger.traces_of(TENANT) {
         let floor = ledger.floor();
         let spans = flatten(tempo.trace(id).await.unwrap().resource_spans);
-        let verdict = ledger.verify(&Reading {
+        let verdict = ledger.verify(&ReadResult {
             floor,
             tenant: TENANT,
             traces: Some([id].into()),
@@ -437,42 +446,42 @@ async fn send_and_read(stage: &Stage, ledger: &Ledger, first: u64) {
     }
 }
 
-async fn a_settled_cluster_is_not_written_to(stage: &Stage) {
-    // Ready is not the end: limits have yet to be seen on the node.
-    stage.wait("main", "TenantsSynced", "True").await;
-    let mut before = (stage.versions().await, stage.counter("writes_total").await);
+async fn a_settled_cluster_is_not_written_to(harness: &Harness) {
+    // After Ready, the operator still has to see its limits on the node.
+    harness.wait("main", "TenantsSynced", "True").await;
+    let mut before = (harness.versions().await, harness.counter("writes_total").await);
     // Let writes that were in flight when the condition appeared finish.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let settled = (stage.versions().await, stage.counter("writes_total").await);
+    let settled = (harness.versions().await, harness.counter("writes_total").await);
     if before != settled {
         before = settled;
     }
-    let runs = stage.counter("reconcile_total").await;
+    let runs = harness.counter("reconcile_total").await;
     // Extra reconciliations must not change the result.
     for number in 0..3 {
         let patch = json!({"metadata": {"annotations": {"example.com/look": number.to_string()}}});
-        stage.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
-        stage
+        harness.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
+        harness
             .kube
-            .until(SHORT, "another run", async || {
-                Ok(stage.counter("reconcile_total").await > runs + number)
+            .until(SHORT_TIMEOUT, "another reconciliation", async || {
+                Ok(harness.counter("reconcile_total").await > runs + number)
             })
             .await
             .unwrap();
     }
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let (mut after, writes) = (stage.versions().await, stage.counter("writes_total").await);
+    let (mut after, writes) = (harness.versions().await, harness.counter("writes_total").await);
     let ours = format!("{CLUSTERS}/main");
     after.retain(|(name, _)| *name != ours);
     before.0.retain(|(name, _)| *name != ours);
     assert_eq!(before, (after, writes), "a settled cluster was written to");
 }
 
-async fn what_somebody_changes_is_put_back(stage: &Stage) {
+async fn manual_changes_are_reverted(harness: &Harness) {
     let service = "/api/v1/namespaces/default/services/main-query";
     let set = "/apis/apps/v1/namespaces/default/statefulsets/main-node";
     let patch = json!([{"op": "replace", "path": "/spec/ports/0/port", "value": 9999}]).to_string();
-    let (status, _) = stage
+    let (status, _) = harness
         .kube
         .call(
             reqwest::Method::PATCH,
@@ -483,10 +492,10 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
         .await
         .unwrap();
     assert!(status.is_success());
-    stage
+    harness
         .kube
-        .until(SHORT, "the port is put back", async || {
-            let found = stage.kube.get(service).await?.unwrap_or_default();
+        .until(SHORT_TIMEOUT, "the port is restored", async || {
+            let found = harness.kube.get(service).await?.unwrap_or_default();
             let ports = found["spec"]["ports"].as_array().into_iter().flatten();
             let mut ports: Vec<u64> = ports.filter_map(|port| port["port"].as_u64()).collect();
             ports.sort_unstable();
@@ -494,15 +503,15 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
         })
         .await
         .unwrap();
-    stage
+    harness
         .kube
         .delete("/api/v1/namespaces/default/services/main-peers", json!({}))
         .await
         .unwrap();
-    stage
+    harness
         .kube
-        .until(SHORT, "the Service is made again", async || {
-            Ok(stage
+        .until(SHORT_TIMEOUT, "the Service is recreated", async || {
+            Ok(harness
                 .kube
                 .get("/api/v1/namespaces/default/services/main-peers")
                 .await?
@@ -510,104 +519,110 @@ async fn what_somebody_changes_is_put_back(stage: &Stage) {
         })
         .await
         .unwrap();
-    // Scaling a set directly is refused with advice, once the API server has taken up the policy.
+    // Scaling the StatefulSet directly is refused with advice, once the API server has loaded the admission policy.
     let scale = format!("{set}/scale");
-    let mut said = String::new();
-    let refused = stage.kube.until(SHORT, "a refusal to scale a set", async || {
-        let scaled = stage.kube.merge(&scale, json!({"spec": {"replicas": 1}})).await;
-        said = scaled.err().map(|error| error.to_string()).unwrap_or_default();
-        Ok(!said.is_empty())
-    });
-    refused.await.unwrap();
-    assert!(said.contains("kubectl scale trc"), "{said}");
-    // A manually scaled StatefulSet is scaled back; its extra pod holds no member.
-    stage.kube.merge(set, json!({"spec": {"replicas": 2}})).await.unwrap();
-    stage
+    let mut refusal = String::new();
+    let refused = harness
         .kube
-        .until(LONG, "the set is back at one", async || {
-            let set = stage.kube.get(set).await?.unwrap_or_default();
-            Ok(set["spec"]["replicas"] == 1 && stage.pod("main-node-1").await.is_null())
+        .until(SHORT_TIMEOUT, "a refusal to scale the StatefulSet", async || {
+            let scaled = harness.kube.merge(&scale, json!({"spec": {"replicas": 1}})).await;
+            refusal = scaled.err().map(|error| error.to_string()).unwrap_or_default();
+            Ok(!refusal.is_empty())
+        });
+    refused.await.unwrap();
+    assert!(refusal.contains("kubectl scale trc"), "{refusal}");
+    // A manually scaled StatefulSet is scaled back; its extra pod holds no member.
+    harness.kube.merge(set, json!({"spec": {"replicas": 2}})).await.unwrap();
+    harness
+        .kube
+        .until(LONG_TIMEOUT, "the StatefulSet is back at one replica", async || {
+            let set = harness.kube.get(set).await?.unwrap_or_default();
+            Ok(set["spec"]["replicas"] == 1 && harness.pod("main-node-1").await.is_null())
         })
         .await
         .unwrap();
     // The claim stays, since its deletion was not requested. It is marked as retired, so that a recreated resource does
     // not mistake it for a node's.
     let claim = "/api/v1/namespaces/default/persistentvolumeclaims/data-main-node-1";
-    stage
+    harness
         .kube
-        .until(SHORT, "a note on the claim that was left behind", async || {
-            let claim = stage.kube.get(claim).await?.unwrap_or_default();
-            Ok(!claim["metadata"]["annotations"]["tracing.vivace.dev/retired"].is_null())
-        })
+        .until(
+            SHORT_TIMEOUT,
+            "the leftover claim is annotated as retired",
+            async || {
+                let claim = harness.kube.get(claim).await?.unwrap_or_default();
+                Ok(!claim["metadata"]["annotations"]["tracing.vivace.dev/retired"].is_null())
+            },
+        )
         .await
         .unwrap();
-    stage.wait("main", "Ready", "True").await;
+    harness.wait("main", "Ready", "True").await;
 }
 
-async fn retention_is_pushed_without_a_restart(stage: &Stage) {
-    let uid = stage.pod("main-node-0").await["metadata"]["uid"].clone();
+async fn retention_is_pushed_without_a_restart(harness: &Harness) {
+    let uid = harness.pod("main-node-0").await["metadata"]["uid"].clone();
     let patch = json!({"spec": {"retention": {"default": "3d"}}});
-    stage.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
-    stage
+    harness.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
+    harness
         .kube
-        .until(LONG, "the node has the new retention", async || {
-            let status = stage.cluster("main").await;
+        .until(LONG_TIMEOUT, "the node has the new retention", async || {
+            let status = harness.cluster("main").await;
             Ok(status["status"]["effective"]["retention"] == "3d" && condition(&status, "TenantsSynced").0 == "True")
         })
         .await
         .unwrap();
-    let pod = stage.pod("main-node-0").await;
+    let pod = harness.pod("main-node-0").await;
     let ip = pod["status"]["podIP"].as_str().unwrap().to_owned();
-    let said = vivace_e2e::strict::get(format!("http://{ip}:3200/status/overrides/anybody"))
+    let overrides = vivace_e2e::strict::get(format!("http://{ip}:3200/status/overrides/anybody"))
         .await
         .unwrap()
         .text()
         .await
         .unwrap();
-    assert!(said.contains("retention: 3d"), "{said}");
+    assert!(overrides.contains("retention: 3d"), "{overrides}");
     assert_eq!(pod["metadata"]["uid"], uid, "the pod was restarted");
 }
 
-async fn a_new_setting_restarts_the_node_and_loses_nothing(stage: &mut Stage, ledger: &Ledger) {
-    let uid = stage.pod("main-node-0").await["metadata"]["uid"].clone();
+async fn a_new_setting_restarts_the_node_and_loses_nothing(harness: &mut Harness, ledger: &Ledger) {
+    let uid = harness.pod("main-node-0").await["metadata"]["uid"].clone();
     let patch = json!({"spec": {"observability": {"logLevel": "debug"}}});
-    stage.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
+    harness.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
     // Kill the operator once it has recorded its next step; its successor resumes there.
-    stage
+    harness
         .kube
-        .until(LONG, "the upgrade is under way", async || {
-            Ok(stage.cluster("main").await["status"]["operation"]["kind"] == "Restart")
+        .until(LONG_TIMEOUT, "the upgrade is under way", async || {
+            Ok(harness.cluster("main").await["status"]["operation"]["kind"] == "Restart")
         })
         .await
         .unwrap();
-    stage.operator.as_mut().unwrap().kill().await.unwrap();
-    // The lease of the dead one would have to run out first.
+    harness.operator.as_mut().unwrap().kill().await.unwrap();
+    // Delete the Lease instead of waiting for it to expire.
     let lease = "/apis/coordination.k8s.io/v1/namespaces/tracing-system/leases/vivace-operator";
-    stage.kube.delete(lease, json!({})).await.unwrap();
-    stage.operate().await;
-    stage
+    harness.kube.delete(lease, json!({})).await.unwrap();
+    harness.start_operator().await;
+    harness
         .kube
-        .until(LONG, "the new pod serves", async || {
-            let pod = stage.pod("main-node-0").await;
+        .until(LONG_TIMEOUT, "the new pod serves", async || {
+            let pod = harness.pod("main-node-0").await;
             Ok(!pod.is_null() && pod["metadata"]["uid"] != uid && condition(&pod, "Ready").0 == "True")
         })
         .await
         .unwrap();
-    stage.wait("main", "Ready", "True").await;
-    send_and_read(stage, ledger, 50).await;
+    harness.wait("main", "Ready", "True").await;
+    send_and_read(harness, ledger, 50).await;
 }
 
-async fn a_pause_stops_everything(stage: &Stage) {
+async fn a_pause_stops_reconciliation(harness: &Harness) {
     let path = format!("{CLUSTERS}/main");
-    stage
+    harness
         .kube
         .merge(&path, json!({"spec": {"paused": true}}))
         .await
         .unwrap();
-    stage.wait("main", "Paused", "True").await;
+    harness.wait("main", "Paused", "True").await;
     let service = "/api/v1/namespaces/default/services/main-query";
-    stage.kube.delete(service, json!({})).await.unwrap();
-    stage
+    harness.kube.delete(service, json!({})).await.unwrap();
+    harness
         .kube
         .merge(
             &path,
@@ -617,108 +632,114 @@ async fn a_pause_stops_everything(stage: &Stage) {
         .unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(
-        stage.kube.get(service).await.unwrap().is_none(),
-        "it was made again under a pause"
+        harness.kube.get(service).await.unwrap().is_none(),
+        "the Service was recreated during a pause"
     );
-    stage
+    harness
         .kube
         .merge(&path, json!({"spec": {"paused": null}}))
         .await
         .unwrap();
-    stage.wait("main", "Ready", "True").await;
-    assert!(stage.kube.get(service).await.unwrap().is_some());
+    harness.wait("main", "Ready", "True").await;
+    assert!(harness.kube.get(service).await.unwrap().is_some());
     assert_eq!(
-        condition(&stage.cluster("main").await, "Paused").0,
+        condition(&harness.cluster("main").await, "Paused").0,
         "",
-        "it is there only while it is true"
+        "the Paused condition is listed only while it is true"
     );
 }
 
-async fn a_pause_by_annotation_is_the_same(stage: &Stage) {
+async fn an_annotation_also_pauses(harness: &Harness) {
     let path = format!("{CLUSTERS}/main");
     let pause = |value: Value| json!({"metadata": {"annotations": {"tracing.vivace.dev/paused": value}}});
-    stage.kube.merge(&path, pause(json!("true"))).await.unwrap();
-    stage.wait("main", "Paused", "True").await;
-    let status = stage.cluster("main").await;
+    harness.kube.merge(&path, pause(json!("true"))).await.unwrap();
+    harness.wait("main", "Paused", "True").await;
+    let status = harness.cluster("main").await;
     assert_eq!(status["status"]["phase"], "Paused");
-    stage.kube.merge(&path, pause(Value::Null)).await.unwrap();
-    stage
+    harness.kube.merge(&path, pause(Value::Null)).await.unwrap();
+    harness
         .kube
-        .until(LONG, "the end of the pause", async || {
-            let found = stage.cluster("main").await;
+        .until(LONG_TIMEOUT, "the end of the pause", async || {
+            let found = harness.cluster("main").await;
             Ok(condition(&found, "Paused").0.is_empty() && condition(&found, "Ready").0 == "True")
         })
         .await
         .unwrap();
 }
 
-async fn a_tenant_that_goes_with_its_spans_waits_for_them(stage: &Stage) {
+async fn a_tenant_with_policy_delete_waits_for_its_spans_to_expire(harness: &Harness) {
     const TENANTS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingtenants";
     let tenants = json!({"spec": {"auth": {"mode": "Header"}}});
-    stage.kube.merge(&format!("{CLUSTERS}/other"), tenants).await.unwrap();
+    harness.kube.merge(&format!("{CLUSTERS}/other"), tenants).await.unwrap();
     let tenant = |name: &str, policy: &str| {
         json!({
             "apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingTenant", "metadata": {"name": name},
             "spec": {"clusterRef": {"name": "other"}, "deletionPolicy": policy, "retention": {"default": "2d"}},
         })
     };
-    stage.kube.apply(&tenant("stays", "Retain")).await.unwrap();
-    stage.kube.apply(&tenant("goes", "Delete")).await.unwrap();
+    harness.kube.apply(&tenant("stays", "Retain")).await.unwrap();
+    harness.kube.apply(&tenant("goes", "Delete")).await.unwrap();
     let get = async |name: &str| {
-        stage
+        harness
             .kube
             .get(&format!("{TENANTS}/{name}"))
             .await
             .unwrap()
             .unwrap_or_default()
     };
-    stage
+    harness
         .kube
-        .until(LONG, "tenants that are synced", async || {
+        .until(LONG_TIMEOUT, "tenants that are synced", async || {
             let (stays, goes) = (get("stays").await, get("goes").await);
-            let is_held = goes["metadata"]["finalizers"]
+            let has_finalizer = goes["metadata"]["finalizers"]
                 .as_array()
                 .is_some_and(|held| !held.is_empty());
-            Ok(condition(&stays, "Ready").0 == "True" && condition(&goes, "Ready").0 == "True" && is_held)
+            Ok(condition(&stays, "Ready").0 == "True" && condition(&goes, "Ready").0 == "True" && has_finalizer)
         })
         .await
         .unwrap();
     for name in ["stays", "goes"] {
-        stage
+        harness
             .kube
             .delete(&format!("{TENANTS}/{name}"), json!({}))
             .await
             .unwrap();
     }
-    stage
+    harness
         .kube
-        .until(LONG, "the shortest retention for the one that goes", async || {
-            let goes = get("goes").await;
-            Ok(get("stays").await.is_null() && goes["status"]["effective"]["retention"] == "1h")
-        })
+        .until(
+            LONG_TIMEOUT,
+            "the minimum retention for the tenant being deleted",
+            async || {
+                let goes = get("goes").await;
+                Ok(get("stays").await.is_null() && goes["status"]["effective"]["retention"] == "1h")
+            },
+        )
         .await
         .unwrap();
     // Changing the policy releases the tenant at once.
     let kept = json!({"spec": {"deletionPolicy": "Retain"}});
-    stage.kube.merge(&format!("{TENANTS}/goes"), kept).await.unwrap();
-    stage
+    harness.kube.merge(&format!("{TENANTS}/goes"), kept).await.unwrap();
+    harness
         .kube
-        .until(LONG, "the tenant's end", async || Ok(get("goes").await.is_null()))
+        .until(LONG_TIMEOUT, "the tenant is deleted", async || {
+            Ok(get("goes").await.is_null())
+        })
         .await
         .unwrap();
 }
 
 /// The HorizontalPodAutoscaler reads and writes /scale. Without metrics it requests its minimum, which suffices to test
 /// the subresource.
-async fn an_autoscaler_of_kubernetes_sets_the_number_of_nodes(stage: &Stage) {
-    let mut scaled = minimal("scaled", &stage.s3);
+async fn an_hpa_sets_the_replica_count(harness: &Harness) {
+    let mut scaled = minimal("scaled", &harness.s3);
     scaled["spec"]["size"] = json!("small");
     scaled["spec"]["autoscaling"] = json!({"mode": "External", "minReplicas": 3, "maxReplicas": 9});
-    stage.kube.apply(&scaled).await.unwrap();
-    stage
+    harness.kube.apply(&scaled).await.unwrap();
+    harness
         .kube
-        .until(LONG, "a number of replicas and a selector to begin with", async || {
-            let found = stage.cluster("scaled").await;
+        .until(LONG_TIMEOUT, "the initial replica count and selector", async || {
+            let found = harness.cluster("scaled").await;
             Ok(found["spec"]["replicas"] == 3 && !found["status"]["selector"].is_null())
         })
         .await
@@ -731,55 +752,55 @@ async fn an_autoscaler_of_kubernetes_sets_the_number_of_nodes(stage: &Stage) {
             "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 65}}}],
         },
     });
-    stage.kube.apply(&autoscaler).await.unwrap();
+    harness.kube.apply(&autoscaler).await.unwrap();
     let path = "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers/scaled";
-    let waited = stage
+    let waited = harness
         .kube
-        .until(LONG, "five replicas", async || {
-            let found = stage.cluster("scaled").await;
+        .until(LONG_TIMEOUT, "five replicas", async || {
+            let found = harness.cluster("scaled").await;
             Ok(found["spec"]["replicas"] == 5 && found["status"]["effective"]["replicas"] == 5)
         })
         .await;
     if let Err(error) = waited {
         panic!(
             "{error:#}: {:#}",
-            stage.kube.get(path).await.unwrap().unwrap_or_default()["status"]
+            harness.kube.get(path).await.unwrap().unwrap_or_default()["status"]
         );
     }
-    let found = stage.kube.get(path).await.unwrap().unwrap();
+    let found = harness.kube.get(path).await.unwrap().unwrap();
     assert_eq!(condition(&found, "AbleToScale").0, "True", "{found:#}");
-    // The operator has seeded the number once and leaves it alone.
-    stage.kube.delete(path, json!({})).await.unwrap();
+    // The operator sets the replica count only once and then leaves it alone.
+    harness.kube.delete(path, json!({})).await.unwrap();
     let everything = json!({"spec": {"deletionPolicy": "DeletePVCs"}});
-    stage
+    harness
         .kube
         .merge(&format!("{CLUSTERS}/scaled"), everything)
         .await
         .unwrap();
-    stage
+    harness
         .kube
         .delete(&format!("{CLUSTERS}/scaled"), json!({}))
         .await
         .unwrap();
-    stage
+    harness
         .kube
-        .until(LONG, "the end of the scaled one", async || {
-            Ok(stage.cluster("scaled").await.is_null())
+        .until(LONG_TIMEOUT, "the scaled cluster is deleted", async || {
+            Ok(harness.cluster("scaled").await.is_null())
         })
         .await
         .unwrap();
 }
 
 /// The names of the blocks of "main" in the bucket.
-fn blocks_of_main(stage: &Stage) -> Vec<String> {
-    let objects = stage.s3.memory().objects(stage.s3.bucket(), "default/main/");
+fn blocks_of_main(harness: &Harness) -> Vec<String> {
+    let objects = harness.s3.memory().objects(harness.s3.bucket(), "default/main/");
     objects.into_iter().map(|(name, _)| name).collect()
 }
 
-async fn what_goes_with_the_resource(stage: &Stage, ledger: &Ledger) {
+async fn the_deletion_policy_decides_about_volumes(harness: &Harness, ledger: &Ledger) {
     let claim = |name: &str| format!("/api/v1/namespaces/default/persistentvolumeclaims/data-{name}-node-0");
-    // Volumes go with this one.
-    stage
+    // With DeletePVCs, the volumes are deleted with the cluster.
+    harness
         .kube
         .merge(
             &format!("{CLUSTERS}/other"),
@@ -787,29 +808,33 @@ async fn what_goes_with_the_resource(stage: &Stage, ledger: &Ledger) {
         )
         .await
         .unwrap();
-    stage
+    harness
         .kube
         .delete(&format!("{CLUSTERS}/other"), json!({}))
         .await
         .unwrap();
-    // And stay with this one.
-    stage.kube.delete(&format!("{CLUSTERS}/main"), json!({})).await.unwrap();
-    stage
+    // With the default policy, they are retained.
+    harness
         .kube
-        .until(LONG, "both are gone with their pods", async || {
-            let pods = stage.kube.items(PODS).await?;
-            let others = stage.kube.items(CLUSTERS).await?;
-            let claim = stage.kube.get(&claim("other")).await?;
-            // The protection of claims in use is lifted by a controller; that it is asked to go is enough.
-            let is_going = claim.is_none_or(|claim| !claim["metadata"]["deletionTimestamp"].is_null());
-            Ok(pods.is_empty() && others.is_empty() && is_going)
+        .delete(&format!("{CLUSTERS}/main"), json!({}))
+        .await
+        .unwrap();
+    harness
+        .kube
+        .until(LONG_TIMEOUT, "both clusters and their pods are deleted", async || {
+            let pods = harness.kube.items(PODS).await?;
+            let others = harness.kube.items(CLUSTERS).await?;
+            let claim = harness.kube.get(&claim("other")).await?;
+            // A controller lifts the protection of claims in use later; a deletion timestamp is enough here.
+            let is_deleting = claim.is_none_or(|claim| !claim["metadata"]["deletionTimestamp"].is_null());
+            Ok(pods.is_empty() && others.is_empty() && is_deleting)
         })
         .await
         .unwrap();
-    let kept = stage.kube.get(&claim("main")).await.unwrap().unwrap();
+    let kept = harness.kube.get(&claim("main")).await.unwrap().unwrap();
     assert!(kept["metadata"]["deletionTimestamp"].is_null());
     // The same manifest adopts the retained volumes.
-    stage.kube.apply(&minimal("main", &stage.s3)).await.unwrap();
-    stage.wait("main", "Ready", "True").await;
-    send_and_read(stage, ledger, 100).await;
+    harness.kube.apply(&minimal("main", &harness.s3)).await.unwrap();
+    harness.wait("main", "Ready", "True").await;
+    send_and_read(harness, ledger, 100).await;
 }

@@ -1,4 +1,4 @@
-//! Prometheus takes our metrics by remote write, and the queries that Grafana makes find them.
+//! Tests of remote write to a real Prometheus: it accepts our span metrics, and Grafana's queries find them.
 
 pub(crate) mod receiver;
 
@@ -15,7 +15,7 @@ use receiver::{PASSWORD, PASSWORD_HASH, Prometheus, USER};
 
 const TRACE: &str = "5b8efff798038103d269b633813fc60c";
 
-/// One request through several services, a database, a queue and a service that sends no spans.
+/// Sends one trace through several services, a database, a queue and an uninstrumented service.
 async fn send_trace(node: &Node, trace_state: &str) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_nanos() as u64;
     let start = now - 2_000_000_000;
@@ -80,8 +80,8 @@ async fn send_trace(node: &Node, trace_state: &str) {
         .collect();
     let url = format!("{}/v1/traces", node.otlp_http_url());
     let body = json!({"resourceSpans": resources});
-    let answer = http_client().unwrap().post(url).json(&body).send().await.unwrap();
-    assert!(answer.status().is_success(), "{answer:?}");
+    let response = http_client().unwrap().post(url).json(&body).send().await.unwrap();
+    assert!(response.status().is_success(), "{response:?}");
 }
 
 async fn grafana_finds_everything(test: &str, tool: Tool, message: &str) {
@@ -106,7 +106,7 @@ async fn grafana_finds_everything(test: &str, tool: Tool, message: &str) {
     send_trace(&node, "").await;
     spans_are_counted(&prometheus).await;
     edges_are_counted(&prometheus).await;
-    the_queries_of_grafana_find_them(&prometheus).await;
+    grafanas_queries_find_the_series(&prometheus).await;
 
     let range = [
         ("query", "traces_spanmetrics_latency_bucket{service=\"stock\"}"),
@@ -116,14 +116,14 @@ async fn grafana_finds_everything(test: &str, tool: Tool, message: &str) {
     let exemplars = prometheus.get("query_exemplars", &range).await;
     assert_eq!(exemplars[0]["exemplars"][0]["labels"]["traceID"], TRACE, "{exemplars}");
 
-    // Three of four such requests were not sampled. Calls and durations stand for them, bytes do not.
+    // The trace state says that one request in four is sampled. Calls and durations are scaled up, bytes are not.
     const SIZE: &str = "sum(traces_spanmetrics_size_total)";
     let size = prometheus.query(SIZE).await[""];
     send_trace(&node, "ot=th:c").await;
     node.stop().await.unwrap();
     for metric in ["calls_total", "latency_count"] {
         let sum = format!("sum(traces_spanmetrics_{metric})");
-        prometheus.finds(&sum, &[("", 7.0 + 4.0 * 7.0)]).await;
+        prometheus.assert_query(&sum, &[("", 7.0 + 4.0 * 7.0)]).await;
     }
     let trace_states = prometheus.query(SIZE).await[""] - 2.0 * size;
     assert!((0.0..100.0).contains(&trace_states), "{trace_states} bytes more");
@@ -141,11 +141,13 @@ async fn spans_are_counted(prometheus: &Prometheus) {
         ("stock SPAN_KIND_CLIENT SELECT STATUS_CODE_ERROR", 1.0),
         ("stock SPAN_KIND_SERVER GET /stock STATUS_CODE_UNSET", 1.0),
     ];
-    prometheus.finds(calls, &expected).await;
+    prometheus.assert_query(calls, &expected).await;
     let buckets = "sum by (le) (traces_spanmetrics_latency_bucket{span_name=\"GET stock\",le=~\"0.032|0.064\"})";
-    prometheus.finds(buckets, &[("0.032", 0.0), ("0.064", 1.0)]).await;
+    prometheus
+        .assert_query(buckets, &[("0.032", 0.0), ("0.064", 1.0)])
+        .await;
     let sum = "sum by (service) (traces_spanmetrics_latency_sum{span_name=\"GET stock\"})";
-    prometheus.finds(sum, &[("shop", 0.04)]).await;
+    prometheus.assert_query(sum, &[("shop", 0.04)]).await;
 }
 
 async fn edges_are_counted(prometheus: &Prometheus) {
@@ -157,9 +159,11 @@ async fn edges_are_counted(prometheus: &Prometheus) {
         ("stock database items", 1.0),
         ("user virtual_node shop client", 1.0),
     ];
-    prometheus.finds(edges, &expected).await;
+    prometheus.assert_query(edges, &expected).await;
     let of = |metric: &str| format!("sum by (client, server) (traces_service_graph_request_{metric})");
-    prometheus.finds(&of("failed_total"), &[("stock items", 1.0)]).await;
+    prometheus
+        .assert_query(&of("failed_total"), &[("stock items", 1.0)])
+        .await;
     let server = [
         ("shop bank", 0.0),
         ("shop mail", 0.005),
@@ -167,7 +171,7 @@ async fn edges_are_counted(prometheus: &Prometheus) {
         ("stock items", 0.01),
         ("user shop", 0.1),
     ];
-    prometheus.finds(&of("server_seconds_sum"), &server).await;
+    prometheus.assert_query(&of("server_seconds_sum"), &server).await;
     let client = [
         ("shop bank", 0.02),
         ("shop mail", 0.002),
@@ -175,13 +179,13 @@ async fn edges_are_counted(prometheus: &Prometheus) {
         ("stock items", 0.01),
         ("user shop", 0.0),
     ];
-    prometheus.finds(&of("client_seconds_sum"), &client).await;
+    prometheus.assert_query(&of("client_seconds_sum"), &client).await;
     let waited = "sum by (le) (traces_service_graph_request_messaging_system_seconds_bucket{le=~\"0.8|1.6\"})";
-    prometheus.finds(waited, &[("0.8", 0.0), ("1.6", 1.0)]).await;
+    prometheus.assert_query(waited, &[("0.8", 0.0), ("1.6", 1.0)]).await;
 }
 
 /// The queries as Grafana's data source writes them, over the user's time range.
-async fn the_queries_of_grafana_find_them(prometheus: &Prometheus) {
+async fn grafanas_queries_find_the_series(prometheus: &Prometheus) {
     let mut queries = Vec::new();
     for (metric, edges) in [
         ("traces_service_graph_request_server_seconds_sum", 5),
@@ -229,25 +233,25 @@ async fn the_queries_of_grafana_find_them(prometheus: &Prometheus) {
         ("stock items", 1.0),
         ("user shop eu", 1.0),
     ];
-    prometheus.finds(namespaces, &expected).await;
-    // By this it tells native histograms from classic ones.
+    prometheus.assert_query(namespaces, &expected).await;
+    // Grafana tells native histograms from classic ones by this request.
     let classic = [("match[]", "traces_service_graph_request_server_seconds")];
     assert_eq!(prometheus.get("series", &classic).await, json!([]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_packaged_one_shows_the_service_graph() {
+async fn debians_prometheus_shows_the_service_graph() {
     grafana_finds_everything("prometheus::packaged", Tool::PackagedPrometheus, "v1").await;
 }
 
-/// The packaged Prometheus does not know 2.0, and is sent 1.0.
+/// Debian's Prometheus does not support remote write 2.0, so the node falls back to 1.0.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_packaged_one_is_sent_what_it_understands() {
+async fn remote_write_falls_back_to_v1() {
     grafana_finds_everything("prometheus::packaged_v2", Tool::PackagedPrometheus, "v2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newest_one_shows_the_service_graph() {
+async fn the_newest_prometheus_shows_the_service_graph() {
     for message in ["v1", "v2"] {
         grafana_finds_everything(&format!("prometheus::newest_{message}"), Tool::Prometheus, message).await;
     }
@@ -276,9 +280,9 @@ async fn native(test: &str, message: &str) {
     send_trace(&node, "").await;
     const OF_ONE: &str = "traces_spanmetrics_latency{span_name=\"GET stock\"}";
     let of = |function: &str| format!("sum by (service) ({function}({OF_ONE}))");
-    prometheus.finds(&of("histogram_count"), &[("shop", 1.0)]).await;
-    prometheus.finds(&of("histogram_sum"), &[("shop", 0.04)]).await;
-    // Bucket -37 of schema 3 alone.
+    prometheus.assert_query(&of("histogram_count"), &[("shop", 1.0)]).await;
+    prometheus.assert_query(&of("histogram_sum"), &[("shop", 0.04)]).await;
+    // Only bucket -37 of schema 3 is filled.
     let data = prometheus.get("query", &[("query", OF_ONE)]).await;
     let buckets = &data["result"][0]["histogram"][1]["buckets"];
     let bound = |at: usize| -> f64 { buckets[0][at].as_str().unwrap().parse().unwrap() };
@@ -299,9 +303,9 @@ async fn native(test: &str, message: &str) {
     node.stop().await.unwrap();
 }
 
-/// Nothing is sent before: there is no longer interval than this.
+/// The interval is the maximum, so nothing is sent before the shutdown.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_has_written_all_that_it_counted() {
+async fn a_node_writes_its_final_counts_on_shutdown() {
     let test = "prometheus::last_values";
     let Some(mut fixture) = fixture(test, json!({})) else {
         return;
@@ -313,17 +317,17 @@ async fn a_node_that_stops_has_written_all_that_it_counted() {
         "interval": "5m",
         "remote_write": [{"url": prometheus.write_url()}],
     });
-    for lives in 1..3 {
+    for starts in 1..3 {
         let node = fixture.start().await;
         send_trace(&node, "").await;
         node.stop().await.unwrap();
         let growth = prometheus.growth("traces_spanmetrics_calls_total").await;
-        assert_eq!(growth, f64::from(7 * lives));
+        assert_eq!(growth, f64::from(7 * starts));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_protected_one_is_shown_certificate_and_password() {
+async fn remote_write_uses_a_client_certificate_and_basic_auth() {
     let test = "prometheus::protected";
     let Some(mut fixture) = fixture(test, json!({})) else {
         return;
@@ -370,7 +374,7 @@ async fn a_protected_one_is_shown_certificate_and_password() {
     let node = fixture.start().await;
     send_trace(&node, "").await;
     prometheus
-        .finds("sum(traces_spanmetrics_calls_total)", &[("", 7.0)])
+        .assert_query("sum(traces_spanmetrics_calls_total)", &[("", 7.0)])
         .await;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     let writes = async |target: &str, outcome: &str| {
@@ -378,7 +382,7 @@ async fn a_protected_one_is_shown_certificate_and_password() {
             format!("vivace_span_metrics_writes_total{{target=\"{target}\",tenant=\"\",outcome=\"{outcome}\"}}");
         tempo.metric(&series).await.unwrap().unwrap_or_default()
     };
-    eventually("failures of the others", 30, async || {
+    eventually("failed writes to the misconfigured receivers", 30, async || {
         writes("guesses", "failed").await > 0.0 && writes("nameless", "failed").await > 0.0
     })
     .await;
@@ -388,13 +392,13 @@ async fn a_protected_one_is_shown_certificate_and_password() {
     );
     // The problem is reported in the next round.
     let mut status = String::new();
-    eventually("what is wrong with one of them", 30, async || {
+    eventually("the status reports the wrong password", 30, async || {
         status = tempo.get("/status", "*/*").await.unwrap().text().await.unwrap();
         status.contains("guesses: ") && status.contains("401 Unauthorized")
     })
     .await;
     assert!(!status.contains("known: "), "{status}");
-    // No spans came since. Without a staleness marker the series would be found for five minutes.
-    prometheus.finds("traces_spanmetrics_calls_total", &[]).await;
+    // No more spans arrived. Without a staleness marker the series would be found for five minutes.
+    prometheus.assert_query("traces_spanmetrics_calls_total", &[]).await;
     node.stop().await.unwrap();
 }

@@ -1,7 +1,6 @@
-//! `vivace query` against a node, as a user with only the binary runs it.
+//! Tests of the `vivace query` command against a node.
 //!
-//! How trees and tables are drawn is tested beside their code; these tests check that the command and the node
-//! understand each other.
+//! The rendering of trees and tables has unit tests. These tests check that the command and the node work together.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
@@ -15,7 +14,7 @@ use crate::fixture::{Fixture, fixture};
 
 const TRACE: [u8; 16] = [0xab; 16];
 
-/// An order in a shop, which asks a database.
+/// A trace of a shop order with one database call.
 fn order() -> ExportTraceServiceRequest {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let start = u64::try_from(now.unwrap().as_nanos()).unwrap() - 1_000_000_000;
@@ -53,17 +52,17 @@ fn order() -> ExportTraceServiceRequest {
 }
 
 /// The output of `vivace query`.
-async fn printed(fixture: &Fixture, node: &Node, words: &[&str]) -> String {
+async fn run_query(fixture: &Fixture, node: &Node, args: &[&str]) -> String {
     let mut command = tokio::process::Command::new(&fixture.options.bin);
-    command.args(["query", "--url", &node.http_url()]).args(words);
+    command.args(["query", "--url", &node.http_url()]).args(args);
     let output = command.output().await.unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    let (said, complaints) = (text(output.stdout), text(output.stderr));
-    assert!(output.status.success(), "{words:?}: {said}{complaints}");
-    said
+    let (stdout, stderr) = (text(output.stdout), text(output.stderr));
+    assert!(output.status.success(), "{args:?}: {stdout}{stderr}");
+    stdout
 }
 
-/// The line that holds all of these.
+/// Whether one line contains all these words.
 fn has_line(text: &str, words: &[&str]) -> bool {
     text.lines().any(|line| words.iter().all(|word| line.contains(word)))
 }
@@ -79,12 +78,12 @@ async fn a_trace_is_found_drawn_and_explained() {
     let id = hex(&TRACE);
     let query = "{ resource.service.name = \"db\" }";
 
-    let table = printed(&fixture, &node, &[query]).await;
+    let table = run_query(&fixture, &node, &[query]).await;
     assert!(has_line(&table, &["TRACE", "DURATION", "SPANS"]), "{table}");
     assert!(has_line(&table, &[&id, "500ms", "shop", "GET /order"]), "{table}");
     assert!(has_line(&table, &["SELECT orders"]), "{table}");
 
-    let tree = printed(&fixture, &node, &[&id]).await;
+    let tree = run_query(&fixture, &node, &[&id]).await;
     assert!(
         has_line(&tree, &["trace", &id, "2 spans", "2 services", "500ms"]),
         "{tree}"
@@ -92,11 +91,11 @@ async fn a_trace_is_found_drawn_and_explained() {
     assert!(has_line(&tree, &["shop", "GET /order", "500ms", "█"]), "{tree}");
     assert!(has_line(&tree, &["db", "└ SELECT orders", "100ms"]), "{tree}");
 
-    let answer: Value = serde_json::from_str(&printed(&fixture, &node, &["-o", "json", query]).await).unwrap();
-    assert_eq!(answer["traces"][0]["traceID"], *id, "{answer}");
-    assert_eq!(answer["traces"][0]["spanSets"][0]["matched"], 1, "{answer}");
+    let response: Value = serde_json::from_str(&run_query(&fixture, &node, &["-o", "json", query]).await).unwrap();
+    assert_eq!(response["traces"][0]["traceID"], *id, "{response}");
+    assert_eq!(response["traces"][0]["spanSets"][0]["matched"], 1, "{response}");
 
-    let plan = printed(&fixture, &node, &["explain", query]).await;
+    let plan = run_query(&fixture, &node, &["explain", query]).await;
     let words = "resource.service.name = \"db\": resource table";
     assert!(
         has_line(&plan, &[words]) && has_line(&plan, &["found: 1 traces"]),

@@ -1,4 +1,5 @@
-//! The drill: every disk is lost, and flushed spans come back from the object store alone.
+//! Disaster recovery tests: after all disks are lost, flushed spans are recovered from the object store alone. Also
+//! tests `vivace fsck`.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -18,7 +19,7 @@ use crate::fixture::{Fixture, eventually, fixture, read_everything, send};
 const TENANT: &str = "single-tenant";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_the_bucket_alone() {
+async fn flushed_spans_are_recovered_from_the_bucket_alone() {
     let settings = json!({
         "compaction": {"interval": "1s", "window": "1m"},
         "retention": {"interval": "1s"},
@@ -36,7 +37,7 @@ async fn from_the_bucket_alone() {
     eventually("the catalog is in the bucket", 30, async || roots.exists()).await;
     node.stop().await.unwrap();
 
-    // From here on the catalog in the bucket grows old.
+    // From here on the catalog in the bucket becomes stale.
     fixture.options.settings["retention"] = json!({"interval": "1h"});
     let mut node = fixture.start().await;
     flush(&node, &ledger, 2).await;
@@ -50,24 +51,24 @@ async fn from_the_bucket_alone() {
 
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
     let refused = vivace(&fixture, &["standalone"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        !refused.status.success() && said.contains("vivace catalog rebuild"),
+        !refused.status.success() && text.contains("vivace catalog rebuild"),
         "{refused:?}"
     );
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
 
-    let tried = vivace(&fixture, &["catalog", "rebuild", "--dry-run"]);
+    let dry_run = vivace(&fixture, &["catalog", "rebuild", "--dry-run"]);
     assert!(
-        tried.status.success() && !fixture.options.data_dir.exists(),
-        "{tried:?}"
+        dry_run.status.success() && !fixture.options.data_dir.exists(),
+        "{dry_run:?}"
     );
     let rebuilt = vivace(&fixture, &["catalog", "rebuild"]);
-    let said = String::from_utf8_lossy(&rebuilt.stdout).into_owned();
-    assert!(rebuilt.status.success() && said.contains("spans: 200"), "{rebuilt:?}");
+    let text = String::from_utf8_lossy(&rebuilt.stdout).into_owned();
+    assert!(rebuilt.status.success() && text.contains("spans: 200"), "{rebuilt:?}");
     let again = vivace(&fixture, &["catalog", "rebuild"]);
-    let said = String::from_utf8_lossy(&again.stdout).into_owned();
-    assert!(again.status.success() && said.contains("nothing to do"), "{again:?}");
+    let text = String::from_utf8_lossy(&again.stdout).into_owned();
+    assert!(again.status.success() && text.contains("nothing to do"), "{again:?}");
 
     // The node continues normally: old and new spans are found, and no object is missing.
     fixture.options.settings["retention"] = json!({"interval": "1s"});
@@ -95,16 +96,16 @@ async fn from_the_bucket_alone() {
     let checked = vivace(&fixture, &["fsck", "--deep"]);
     assert!(checked.status.success(), "{checked:?}");
 
-    spoil(&objects);
+    corrupt_blocks(&objects);
     let checked = vivace(&fixture, &["fsck", "--deep"]);
     assert_eq!(checked.status.code(), Some(1), "{checked:?}");
-    let said = String::from_utf8_lossy(&checked.stdout).into_owned();
-    assert!(said.contains("checksum"), "{said}");
+    let text = String::from_utf8_lossy(&checked.stdout).into_owned();
+    assert!(text.contains("checksum"), "{text}");
 }
 
-/// No listing of objects shows them.
+/// Unfinished multipart uploads appear in no object listing.
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_that_were_never_finished_are_counted() {
+async fn fsck_counts_unfinished_uploads() {
     let Some(mut fixture) = fixture("rebuild::uploads", json!({})) else {
         return;
     };
@@ -134,9 +135,9 @@ async fn uploads_that_were_never_finished_are_counted() {
         let mut upload = client.put_multipart(&"blocks/a%2Ab/1.parquet".into()).await.unwrap();
         upload.put_part(vec![7; 6 << 20].into()).await.unwrap();
         count(1);
-        let said = vivace(&fixture, &["fsck"]).stdout;
-        let said = String::from_utf8_lossy(&said).into_owned();
-        assert!(said.contains("1 uploads are not finished"), "{name}: {said}");
+        let text = vivace(&fixture, &["fsck"]).stdout;
+        let text = String::from_utf8_lossy(&text).into_owned();
+        assert!(text.contains("1 uploads are not finished"), "{name}: {text}");
         upload.abort().await.unwrap();
         count(0);
     }
@@ -144,7 +145,7 @@ async fn uploads_that_were_never_finished_are_counted() {
 
 /// After all disks were lost, the founder must not adopt the bucket without approval.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_founder_makes_its_lost_cluster_again_when_it_is_told() {
+async fn a_founder_rebuilds_a_lost_cluster_only_when_configured_to() {
     let settings = json!({
         "listen": {"peer": "127.0.0.1:0"},
         "cluster": {"plaintext": true, "name": "first", "founder": "first", "join": ["127.0.0.1:1"]},
@@ -161,11 +162,11 @@ async fn a_founder_makes_its_lost_cluster_again_when_it_is_told() {
     std::fs::remove_dir_all(&fixture.options.data_dir).unwrap();
 
     let refused = vivace(&fixture, &["standalone"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
         !refused.status.success()
-            && said.contains("no node of that cluster answers")
-            && said.contains("cluster.rebuild"),
+            && text.contains("no node of that cluster answers")
+            && text.contains("cluster.rebuild"),
         "{refused:?}"
     );
     fixture.options.settings["cluster"]["rebuild"] = json!(true);
@@ -186,18 +187,18 @@ async fn flush(node: &Node, ledger: &Ledger, batch: u64) {
     .await;
 }
 
-/// Runs a command of the binary on the node's settings.
-fn vivace(fixture: &Fixture, words: &[&str]) -> Output {
+/// Runs a `vivace` subcommand with the node's settings.
+fn vivace(fixture: &Fixture, args: &[&str]) -> Output {
     let config = fixture.scratch.path().join("tool.yaml");
     let mut settings = fixture.options.settings.clone();
     settings["node"] = json!({"data_dir": fixture.options.data_dir});
-    let nowhere = json!("127.0.0.1:0");
+    let any_port = json!("127.0.0.1:0");
     for port in ["otlp_grpc", "otlp_http", "http"] {
-        settings["listen"][port].clone_from(&nowhere);
+        settings["listen"][port].clone_from(&any_port);
     }
     std::fs::write(&config, settings.to_string()).unwrap();
     Command::new(&fixture.options.bin)
-        .args(words)
+        .args(args)
         .arg("--config")
         .arg(&config)
         .output()
@@ -205,11 +206,11 @@ fn vivace(fixture: &Fixture, words: &[&str]) -> Output {
 }
 
 /// Flips a bit in the middle of every block.
-fn spoil(folder: &Path) {
+fn corrupt_blocks(folder: &Path) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            spoil(&path);
+            corrupt_blocks(&path);
         } else if path.extension().is_some_and(|suffix| suffix == "parquet") {
             let mut bytes = std::fs::read(&path).unwrap();
             let middle = bytes.len() / 2;

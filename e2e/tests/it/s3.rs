@@ -1,4 +1,4 @@
-//! The S3 server's own behaviour where it matters: each toxic has its intended effect, seen through object_store.
+//! Tests of our S3 server through an object_store client, mainly that each toxic has its intended effect.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +16,8 @@ async fn server() -> S3Server {
     S3Server::start(S3Options::default()).await.unwrap()
 }
 
-/// A client that asks once, so that the test sees the fault and not the cure.
-fn once(server: &S3Server) -> AmazonS3 {
+/// A client without retries, so that the test sees the fault.
+fn non_retrying_client(server: &S3Server) -> AmazonS3 {
     let retry = RetryConfig {
         max_retries: 0,
         ..RetryConfig::default()
@@ -25,8 +25,8 @@ fn once(server: &S3Server) -> AmazonS3 {
     build(server.client().with_retry(retry))
 }
 
-/// A client that tries again, quickly.
-fn stubborn(server: &S3Server) -> AmazonS3 {
+/// A client that retries with a short backoff.
+fn retrying_client(server: &S3Server) -> AmazonS3 {
     let backoff = BackoffConfig {
         init_backoff: Duration::from_millis(2),
         ..BackoffConfig::default()
@@ -43,7 +43,7 @@ fn payload(text: &'static str) -> PutPayload {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failures_before_the_deed_leave_no_trace() {
+async fn failed_requests_store_nothing() {
     let server = server().await;
     let path = Path::from("x");
     for toxic in [
@@ -54,13 +54,13 @@ async fn failures_before_the_deed_leave_no_trace() {
         Toxic::DropRequest,
     ] {
         server.toxics().set(vec![Rule::times(&[Op::Put], 1, toxic.clone())]);
-        let error = once(&server).put(&path, payload("x")).await.unwrap_err();
+        let error = non_retrying_client(&server).put(&path, payload("x")).await.unwrap_err();
         assert!(server.memory().objects("traces", "").is_empty(), "{toxic:?}: {error}");
         if toxic == Toxic::forbidden() {
             assert!(matches!(error, Error::PermissionDenied { .. }), "{error:?}");
         }
     }
-    // 429, 500, 503 and a broken connection are tried again by the client.
+    // The client retries after 429, 500, 503 and a broken connection.
     for toxic in [
         Toxic::slow_down(),
         Toxic::internal(),
@@ -68,7 +68,7 @@ async fn failures_before_the_deed_leave_no_trace() {
         Toxic::DropRequest,
     ] {
         server.toxics().set(vec![Rule::times(&[Op::Put], 2, toxic.clone())]);
-        stubborn(&server)
+        retrying_client(&server)
             .put(&path, payload("x"))
             .await
             .unwrap_or_else(|error| panic!("{toxic:?}: {error}"));
@@ -76,17 +76,17 @@ async fn failures_before_the_deed_leave_no_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dropped_reply_hides_a_deed() {
+async fn a_dropped_reply_hides_a_successful_write() {
     let server = server().await;
     server.toxics().set(vec![Rule::times(&[Op::Put], 1, Toxic::DropReply)]);
-    once(&server)
+    non_retrying_client(&server)
         .put_opts(&Path::from("x"), payload("mine"), PutMode::Create.into())
         .await
         .unwrap_err();
-    assert_eq!(server.memory().objects("traces", "x").len(), 1, "it was stored");
-    // The trap of put-if-absent: the retry meets its own first try.
+    assert_eq!(server.memory().objects("traces", "x").len(), 1, "the object was stored");
+    // The pitfall of put-if-absent: the retry conflicts with its own first attempt.
     server.toxics().set(vec![Rule::times(&[Op::Put], 1, Toxic::DropReply)]);
-    let retried = stubborn(&server)
+    let retried = retrying_client(&server)
         .put_opts(&Path::from("y"), payload("mine"), PutMode::Create.into())
         .await;
     assert!(!matches!(retried, Ok(_) | Err(Error::NotFound { .. })), "{retried:?}");
@@ -94,10 +94,10 @@ async fn a_dropped_reply_hides_a_deed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_are_cut_and_bits_are_flipped() {
+async fn bodies_are_truncated_and_bits_are_flipped() {
     let server = server().await;
     let data = Bytes::from(vec![0_u8; 200_000]);
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     let path = Path::from("x");
     client.put(&path, PutPayload::from_bytes(data.clone())).await.unwrap();
 
@@ -115,14 +115,14 @@ async fn bodies_are_cut_and_bits_are_flipped() {
     assert_eq!(
         client.get(&path).await.unwrap().bytes().await.unwrap(),
         data,
-        "the object itself is well"
+        "the stored object is intact"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slowness_is_slow() {
+async fn latency_and_bandwidth_toxics_delay_requests() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     let path = Path::from("x");
     client.put(&path, PutPayload::from(vec![7_u8; 64 << 10])).await.unwrap();
     server.toxics().set(vec![
@@ -140,7 +140,7 @@ async fn slowness_is_slow() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_list_lags_behind() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     for key in ["a", "b", "c"] {
         client.put(&Path::from(key), payload("x")).await.unwrap();
     }
@@ -162,9 +162,9 @@ async fn a_stale_list_lags_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_can_be_away() {
+async fn an_outage_fails_requests_and_keeps_objects() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     let path = Path::from("x");
     client.put(&path, payload("x")).await.unwrap();
 
@@ -179,15 +179,15 @@ async fn it_can_be_away() {
     assert_eq!(
         client.get(&path).await.unwrap().bytes().await.unwrap(),
         "x",
-        "nothing was forgotten"
+        "the object survives the outage"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_right_keys_are_let_in() {
+async fn wrong_keys_are_refused() {
     let server = server().await;
-    let stranger = build(server.client().with_secret_access_key("wrong"));
-    let error = stranger.put(&Path::from("x"), payload("x")).await.unwrap_err();
+    let unauthorized = build(server.client().with_secret_access_key("wrong"));
+    let error = unauthorized.put(&Path::from("x"), payload("x")).await.unwrap_err();
     assert!(matches!(error, Error::PermissionDenied { .. }), "{error:?}");
     assert!(server.memory().objects("traces", "").is_empty());
 }
@@ -197,14 +197,14 @@ async fn checksums_are_checked() {
     let server = server().await;
     let client = build(server.client().with_checksum_algorithm(Checksum::SHA256));
     client.put(&Path::from("x"), payload("right")).await.unwrap();
-    // A client that signs one body and sends another, as a broken network card would.
+    // A body that does not match its checksum, as after corruption by a faulty network card.
     let crc32c_of_right = "OFKvfQ==";
     assert_eq!(put_with_crc32c(&server, "x", "right", crc32c_of_right).await, 200);
     assert_eq!(put_with_crc32c(&server, "x", "wrong", crc32c_of_right).await, 400);
     assert_eq!(server.memory().objects("traces", "x")[0].1.data, "right");
 }
 
-/// A presigned PUT with a checksum of its own.
+/// Sends a presigned PUT with the given checksum and returns the status.
 async fn put_with_crc32c(server: &S3Server, key: &str, body: &'static str, crc32c: &str) -> u16 {
     use object_store::signer::Signer as _;
     let client = build(server.client());
@@ -223,7 +223,7 @@ async fn put_with_crc32c(server: &S3Server, key: &str, body: &'static str, crc32
 #[tokio::test(flavor = "multi_thread")]
 async fn small_parts_are_refused_as_in_s3() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     let mut upload = client.put_multipart(&Path::from("x")).await.unwrap();
     for part in [vec![1_u8; 100], vec![2; 100]] {
         upload.put_part(PutPayload::from(part)).await.unwrap();
@@ -233,7 +233,7 @@ async fn small_parts_are_refused_as_in_s3() {
     assert_eq!(
         server.memory().open_uploads("traces").len(),
         1,
-        "it waits to be aborted"
+        "the upload stays open until it is aborted"
     );
     upload.abort().await.unwrap();
     assert!(server.memory().open_uploads("traces").is_empty());
@@ -242,7 +242,7 @@ async fn small_parts_are_refused_as_in_s3() {
 #[tokio::test(flavor = "multi_thread")]
 async fn copies_can_be_conditional() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     client.put(&Path::from("a"), payload("a")).await.unwrap();
     client.put(&Path::from("b"), payload("b")).await.unwrap();
     let error = client
@@ -264,7 +264,7 @@ async fn copies_can_be_conditional() {
 #[tokio::test(flavor = "multi_thread")]
 async fn traffic_is_counted_by_operation_and_prefix() {
     let server = server().await;
-    let client = once(&server);
+    let client = non_retrying_client(&server);
     for key in ["blocks/1", "blocks/2", "wal/1"] {
         client.put(&Path::from(key), payload("12345")).await.unwrap();
     }

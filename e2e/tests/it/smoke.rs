@@ -1,8 +1,8 @@
-//! The first five minutes of a user: start, send, look, restart, look again.
+//! Smoke tests of a user's first five minutes: start a node, send spans, query them, restart and query again.
 
 use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply, Tempo, hex};
-use vivace_e2e::ledger::{Ledger, Reading};
+use vivace_e2e::ledger::{Ledger, ReadResult};
 use vivace_e2e::spans::{SpanKey, Workload, flatten};
 
 use crate::fixture::{Fixture, eventually, fixture, read_everything, send};
@@ -19,7 +19,7 @@ fn ledger(fixture: &Fixture) -> Ledger {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn spans_are_there_when_acknowledged_and_after_restarts() {
+async fn acknowledged_spans_are_readable_at_once_and_after_a_restart() {
     let Some(fixture) = fixture("smoke::restart", json!({})) else {
         return;
     };
@@ -47,7 +47,7 @@ async fn spans_are_there_when_acknowledged_and_after_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_form_of_a_trace_says_the_same() {
+async fn all_trace_formats_return_the_same_spans() {
     let Some(fixture) = fixture("smoke::forms", json!({})) else {
         return;
     };
@@ -66,7 +66,7 @@ async fn every_form_of_a_trace_says_the_same() {
         ];
         for (form, resource_spans) in forms {
             let traces = Some([id].into());
-            let reading = Reading {
+            let reading = ReadResult {
                 floor: ledger.floor(),
                 tenant: TENANT,
                 traces,
@@ -83,13 +83,13 @@ async fn every_form_of_a_trace_says_the_same() {
     assert_eq!(
         tempo.trace_v1([7; 16]).await.unwrap(),
         None,
-        "v1 answers 404 for an unknown trace"
+        "v1 returns 404 for an unknown trace"
     );
     node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_needle_is_found_live_and_flushed() {
+async fn a_unique_attribute_is_found_in_live_spans_and_blocks() {
     let Some(fixture) = fixture("smoke::search", json!({})) else {
         return;
     };
@@ -106,8 +106,8 @@ async fn a_needle_is_found_live_and_flushed() {
         }
         for seq in [0, 123, 399] {
             let query = format!("{{ span.e2e.key = \"0-{seq}\" }}");
-            let answer = tempo.search(&query, &[]).await.unwrap();
-            let found: Vec<String> = answer.traces.iter().map(|trace| trace.full_id()).collect();
+            let response = tempo.search(&query, &[]).await.unwrap();
+            let found: Vec<String> = response.traces.iter().map(|trace| trace.full_id()).collect();
             assert_eq!(
                 found,
                 [hex(&workload.trace_id(SpanKey { client: 0, seq }))],
@@ -128,7 +128,7 @@ async fn a_needle_is_found_live_and_flushed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ready_says_so_and_metrics_are_served() {
+async fn readiness_and_metrics_are_served() {
     let Some(fixture) = fixture("smoke::ready", json!({})) else {
         return;
     };

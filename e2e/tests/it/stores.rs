@@ -1,8 +1,7 @@
-//! One conformance suite over every object store that can be had: the behaviour that the product relies on, and nothing
-//! else.
+//! A conformance suite for every available object store, limited to the behaviour that the product relies on.
 //!
-//! A store that fails here cannot hold the catalog; a store of ours that passes here and behaves otherwise than the
-//! others teaches the product wrong things.
+//! A store that fails here cannot hold the catalog. Our own S3 server runs the same suite, so that tests on it do not
+//! rely on behaviour that real stores lack.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +34,7 @@ async fn our_own_server_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn our_own_server_conforms_in_googles_words() {
+async fn our_own_server_conforms_with_the_gcs_api() {
     let server = S3Server::start(S3Options {
         dialect: Dialect::Gcs,
         ..S3Options::default()
@@ -55,44 +54,49 @@ async fn a_local_folder_conforms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn minio_conforms() {
-    other(Kind::Minio, true).await;
+    third_party_store_conforms(Kind::Minio, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moto_conforms() {
-    other(Kind::Moto, true).await;
+    third_party_store_conforms(Kind::Moto, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn azurite_conforms() {
-    other(Kind::Azurite, true).await;
+    third_party_store_conforms(Kind::Azurite, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fake_gcs_server_conforms() {
-    other(Kind::FakeGcs, true).await;
+    third_party_store_conforms(Kind::FakeGcs, true).await;
 }
 
-async fn other(kind: Kind, swaps: bool) {
+async fn third_party_store_conforms(kind: Kind, has_compare_and_swap: bool) {
     let name = kind.tool().name();
     let scratch = Scratch::new(&format!("stores-{name}")).unwrap();
     match start(kind, scratch.path()).await {
         Ok(store) => {
             let store = store.unwrap();
-            conforms(store.name, store.settings.client().unwrap().as_ref(), swaps).await;
+            conforms(
+                store.name,
+                store.settings.client().unwrap().as_ref(),
+                has_compare_and_swap,
+            )
+            .await;
         }
         Err(reason) => skipped(&format!("stores::{name}"), &reason),
     }
 }
 
-async fn conforms(name: &str, store: &dyn ObjectStore, swaps: bool) {
+async fn conforms(name: &str, store: &dyn ObjectStore, has_compare_and_swap: bool) {
     whole_objects(name, store).await;
     put_if_absent(name, store).await;
-    // moto looks for the object and writes it in two steps, between which another writer may come.
+    // moto's put-if-absent is not atomic: another writer can come between its check and its write.
     if name != "moto" {
         one_of_many_creates_wins(name, store).await;
     }
-    if swaps {
+    if has_compare_and_swap {
         put_if_unchanged(name, store).await;
     }
     ranges(name, store).await;
@@ -196,7 +200,7 @@ async fn ranges(name: &str, store: &dyn ObjectStore) {
         [data.slice(5..6), data.slice(99_990..), data.slice(50_000..60_000)],
         "{name}"
     );
-    // Azure alone has no suffix ranges; the product must not need them there.
+    // Only Azure lacks suffix ranges, so the product must not need them there.
     if name != "azurite" {
         let options = GetOptions {
             range: Some(GetRange::Suffix(7)),
@@ -221,7 +225,7 @@ async fn ranges(name: &str, store: &dyn ObjectStore) {
 
 async fn multipart(name: &str, store: &dyn ObjectStore) {
     let path = Path::from("multipart/x");
-    // 5 MiB is the smallest part that S3 takes when another follows.
+    // S3 requires at least 5 MiB for every part but the last.
     let parts = [vec![1_u8; 5 << 20], vec![2; 5 << 20], vec![3; 1_000]];
     let mut upload = store
         .put_multipart_opts(&path, PutMultipartOptions::default())
@@ -233,7 +237,7 @@ async fn multipart(name: &str, store: &dyn ObjectStore) {
     let before = store.head(&path).await;
     assert!(
         matches!(before, Err(Error::NotFound { .. })),
-        "{name}: not there until completed, {before:?}"
+        "{name}: the object must be absent until the upload completes, {before:?}"
     );
     upload.complete().await.unwrap();
     assert_eq!(store.head(&path).await.unwrap().size, (10 << 20) + 1_000, "{name}");
@@ -263,7 +267,7 @@ async fn listing(name: &str, store: &dyn ObjectStore) {
         .put(&Path::from("list/top"), PutPayload::from_static(b"xyz"))
         .await
         .unwrap();
-    // Not under the prefix `list/`, though its name begins alike.
+    // This key starts with `list` but is not under the prefix `list/`.
     store
         .put(&Path::from("listing"), PutPayload::from_static(b"x"))
         .await
@@ -272,7 +276,7 @@ async fn listing(name: &str, store: &dyn ObjectStore) {
     let prefix = Path::from("list");
     let listed: Vec<_> = store.list(Some(&prefix)).try_collect().await.unwrap();
     let mut keys: BTreeSet<String> = listed.iter().map(|meta| meta.location.to_string()).collect();
-    assert_eq!(listed.len(), keys.len(), "{name}: nothing twice");
+    assert_eq!(listed.len(), keys.len(), "{name}: no key is listed twice");
     assert!(keys.remove("list/top"), "{name}");
     assert_eq!(keys, names, "{name}");
     let size = listed
@@ -308,7 +312,7 @@ async fn deletion(name: &str, store: &dyn ObjectStore) {
         matches!(store.head(&Path::from("list/top")).await, Err(Error::NotFound { .. })),
         "{name}"
     );
-    // Deleting a missing object may be an error (Azure, Google, folders) or not (S3), but never more than that.
+    // Deleting a missing object either returns NotFound (Azure, Google, folders) or succeeds (S3).
     match store.delete(&Path::from("list/top")).await {
         Ok(()) | Err(Error::NotFound { .. }) => {}
         Err(error) => panic!("{name}: {error:?}"),
@@ -319,8 +323,8 @@ async fn deletion(name: &str, store: &dyn ObjectStore) {
         .try_collect()
         .await
         .unwrap();
-    let gone = futures::stream::iter(left.into_iter().map(Ok));
-    let deleted: Vec<Path> = store.delete_stream(Box::pin(gone)).try_collect().await.unwrap();
+    let to_delete = futures::stream::iter(left.into_iter().map(Ok));
+    let deleted: Vec<Path> = store.delete_stream(Box::pin(to_delete)).try_collect().await.unwrap();
     assert_eq!(deleted.len(), 12, "{name}");
     let left: Vec<_> = store.list(Some(&prefix)).try_collect().await.unwrap();
     assert!(left.is_empty(), "{name}: {left:?}");

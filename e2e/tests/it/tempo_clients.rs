@@ -1,7 +1,7 @@
-//! The requests of Tempo's own clients and of Grafana's data source, in their exact form, against one node.
+//! Replays the exact requests of Tempo's own clients and of Grafana's data source against one node.
 //!
-//! The programs themselves cannot be had from a package registry. Their requests and checks are public; nothing of them
-//! is here.
+//! The programs themselves are in no package registry. Their requests and checks are public; none of their code is
+//! included here.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue, any_value};
@@ -17,7 +17,7 @@ use vivace_e2e::strict;
 use crate::fixture::{Fixture, eventually, fixture};
 
 const TENANT: &str = "canary";
-/// A name with everything that has to survive two encodings.
+/// An attribute name with characters that must survive double URL encoding.
 const ODD_NAME: &str = "odd/name-100%";
 
 /// A trace as a canary writes it: several batches, each with a resource of its own, some of them late.
@@ -46,7 +46,7 @@ impl Canary {
             .duration_since(std::time::UNIX_EPOCH)
             .unwrap()
             .as_secs();
-        // The first half is zero: shown in full or trimmed, it must be found.
+        // The id's first half is zero; the trace must be found whether the id is padded or trimmed.
         let mut trace_id = [0; 16];
         trace_id[8..].copy_from_slice(&(now << 8 | u64::from(number)).to_be_bytes());
         let batches = (1..=4u8).map(|batch| {
@@ -108,7 +108,7 @@ impl Canary {
     }
 }
 
-/// The order in which a canary compares.
+/// Sorts batches, spans and attributes as a canary does before it compares them.
 fn sorted(mut batches: Vec<ResourceSpans>) -> Vec<ResourceSpans> {
     let by_key = |attributes: &mut Vec<KeyValue>| attributes.sort_by(|a, b| a.key.cmp(&b.key));
     for batch in &mut batches {
@@ -130,12 +130,12 @@ fn sorted(mut batches: Vec<ResourceSpans>) -> Vec<ResourceSpans> {
     batches
 }
 
-struct Asker {
+struct TempoClient {
     client: reqwest::Client,
     url: String,
 }
 
-impl Asker {
+impl TempoClient {
     fn of(node: &Node) -> Self {
         Self {
             client: http_client().unwrap(),
@@ -181,51 +181,51 @@ async fn started(test: &str) -> Option<(Fixture, Node)> {
     Some((fixture, node))
 }
 
-/// A node that was told one canary.
-struct Told {
+/// A node that has ingested one canary trace.
+struct NodeWithCanary {
     _fixture: Fixture,
     node: Node,
-    asker: Asker,
+    tempo: TempoClient,
     canary: Canary,
 }
 
-async fn told(test: &str) -> Option<Told> {
+async fn node_with_canary(test: &str) -> Option<NodeWithCanary> {
     let (fixture, node) = started(test).await?;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
     let canary = Canary::new(1);
     write(&mut otlp, &canary.batches).await;
-    Some(Told {
+    Some(NodeWithCanary {
         _fixture: fixture,
-        asker: Asker::of(&node),
+        tempo: TempoClient::of(&node),
         node,
         canary,
     })
 }
 
-fn ids_of(answer: &Value) -> Vec<String> {
-    let traces = answer["traces"].as_array().cloned().unwrap_or_default();
+fn ids_of(response: &Value) -> Vec<String> {
+    let traces = response["traces"].as_array().cloned().unwrap_or_default();
     let id = |trace: &Value| format!("{:0>32}", trace["traceID"].as_str().unwrap());
     traces.iter().map(id).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_canary_writes_it_reads_back() {
+async fn a_canary_reads_back_its_traces() {
     let Some((fixture, node)) = started("tempo_clients::canary").await else {
         return;
     };
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
-    let asker = Asker::of(&node);
+    let tempo = TempoClient::of(&node);
     for number in 1..=3u8 {
         let canary = Canary::new(number);
         let (start, end) = canary.window();
-        // The last batch comes when the others have been flushed.
+        // The last batch arrives after the others have been flushed.
         write(&mut otlp, &canary.batches[..3]).await;
         let blocks = fixture.parquet_files().len();
         eventually("a block", 60, async || fixture.parquet_files().len() > blocks).await;
         write(&mut otlp, &canary.batches[3..]).await;
 
         let path = format!("/api/traces/{}?start={start}&end={end}", canary.hex());
-        let (status, body) = asker.get(&path, "application/protobuf").await;
+        let (status, body) = tempo.get(&path, "application/protobuf").await;
         assert_eq!(status, StatusCode::OK);
         let found = TracesData::decode(body).unwrap().resource_spans;
         assert_eq!(sorted(found), sorted(canary.batches.clone()));
@@ -234,43 +234,43 @@ async fn what_a_canary_writes_it_reads_back() {
         let needle = format!("needle-{number}-4-2");
         let tag = format!("canary-0={needle}");
         let by_tags = [&within[..], &[("tags", &*tag)]].concat();
-        assert_eq!(ids_of(&asker.json("/api/search", &by_tags).await), [canary.hex()]);
+        assert_eq!(ids_of(&tempo.json("/api/search", &by_tags).await), [canary.hex()]);
         let filter = format!("{{.canary-0=\"{needle}\"}}");
         let by_query = [&within[..], &[("q", &*filter)]].concat();
-        let found = asker.json("/api/search", &by_query).await;
+        let found = tempo.json("/api/search", &by_query).await;
         assert_eq!(ids_of(&found), [canary.hex()]);
 
         let filter = format!("{{.canary-process=\"process-{number}-2\"}}");
-        let found = asker
+        let found = tempo
             .json("/api/search", &[&within[..], &[("q", &*filter)]].concat())
             .await;
         let sets = found["traces"][0]["spanSets"].as_array().unwrap();
         let matched: u64 = sets.iter().map(|set| set["matched"].as_u64().unwrap()).sum();
         let counted = format!("{filter} | count_over_time()");
         let range = [&within[..], &[("q", &*counted), ("step", "10s")]].concat();
-        let series = asker.json("/api/metrics/query_range", &range).await;
+        let series = tempo.json("/api/metrics/query_range", &range).await;
         assert_eq!(series["series"].as_array().unwrap().len(), 1);
         let samples = series["series"][0]["samples"].as_array().unwrap();
         let sum: f64 = samples.iter().filter_map(|sample| sample["value"].as_f64()).sum();
         assert_eq!((sum, matched), (3.0, 3));
     }
-    let (status, body) = asker.get("/api/traces/abc", "application/protobuf").await;
+    let (status, body) = tempo.get("/api/traces/abc", "application/protobuf").await;
     assert_eq!((status, body.len()), (StatusCode::NOT_FOUND, 0));
     node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_grafana_asks_is_answered() {
-    let Some(told) = told("tempo_clients::grafana").await else {
+async fn grafanas_requests_are_served() {
+    let Some(setup) = node_with_canary("tempo_clients::grafana").await else {
         return;
     };
-    let (asker, canary) = (&told.asker, &told.canary);
+    let (tempo, canary) = (&setup.tempo, &setup.canary);
     let (start, end) = canary.window();
 
-    let (_, echo) = asker.get("/api/echo", "*/*").await;
+    let (_, echo) = tempo.get("/api/echo", "*/*").await;
     assert_eq!(echo, "echo");
-    assert!(asker.json("/api/status/buildinfo", &[]).await["version"].is_string());
-    let (status, body) = asker
+    assert!(tempo.json("/api/status/buildinfo", &[]).await["version"].is_string());
+    let (status, body) = tempo
         .get(
             &format!("/api/v2/traces/{}?start={start}&end={end}", canary.hex()),
             "application/protobuf",
@@ -281,7 +281,7 @@ async fn what_grafana_asks_is_answered() {
     // The query builder. Names are encoded twice.
     let within = [("start", &*start), ("end", &*end)];
     let limited = [&within[..], &[("limit", "5000")]].concat();
-    let tags = asker.json("/api/v2/search/tags", &limited).await.to_string();
+    let tags = tempo.json("/api/v2/search/tags", &limited).await.to_string();
     assert!(tags.contains("canary-int") && tags.contains(ODD_NAME), "{tags}");
     assert!(tags.contains("trace:rootService"), "{tags}");
     for (name, expected) in [
@@ -297,17 +297,17 @@ async fn what_grafana_asks_is_answered() {
         ("event%253Aname", Value::Null),
     ] {
         let path = format!("/api/v2/search/tag/{name}/values?limit=5000&q=%7B%7D&start={start}&end={end}");
-        let (status, body) = asker.get(&path, "application/json").await;
+        let (status, body) = tempo.get(&path, "application/json").await;
         assert!(status.is_success(), "{path}: {}", String::from_utf8_lossy(&body));
-        let answer: Value = serde_json::from_slice(&body).unwrap();
-        let found = answer.get("tagValues").cloned().unwrap_or(Value::Null);
+        let response: Value = serde_json::from_slice(&body).unwrap();
+        let found = response.get("tagValues").cloned().unwrap_or(Value::Null);
         assert_eq!(found, expected, "{path}");
     }
-    let status = asker.json("/api/v2/search/tag/status/values", &limited).await;
+    let status = tempo.json("/api/v2/search/tag/status/values", &limited).await;
     assert_eq!(status["tagValues"][0]["type"], "keyword");
 
     // Explore, and the tabs of Traces Drilldown.
-    let ask = |query: &str| {
+    let parameters_for = |query: &str| {
         let query = query.to_owned();
         let parameters = [("limit", "200"), ("spss", "10"), ("start", &*start), ("end", &*end)];
         let mut parameters: Vec<(String, String)> = parameters.map(|(k, v)| (k.to_owned(), v.to_owned())).into();
@@ -318,10 +318,10 @@ async fn what_grafana_asks_is_answered() {
         "{nestedSetParent<0 && true && resource.service.name != nil}",
         "{nestedSetParent<0} &>> { kind = client } | select(status, resource.service.name, name, nestedSetParent, nestedSetLeft, nestedSetRight)",
     ] {
-        let parameters = ask(query);
+        let parameters = parameters_for(query);
         let parameters: Vec<(&str, &str)> = parameters.iter().map(|(k, v)| (&**k, &**v)).collect();
         assert_eq!(
-            ids_of(&asker.json("/api/search", &parameters).await),
+            ids_of(&tempo.json("/api/search", &parameters).await),
             [canary.hex()],
             "{query}"
         );
@@ -338,25 +338,25 @@ async fn what_grafana_asks_is_answered() {
             ("/api/metrics/query", "q"),
         ] {
             let parameters = [&within[..], &[(name, query), ("step", "60s"), ("exemplars", "100")]].concat();
-            let series = asker.json(path, &parameters).await;
+            let series = tempo.json(path, &parameters).await;
             assert!(
                 !series["series"].as_array().unwrap().is_empty(),
                 "{path} {query}: {series}"
             );
         }
     }
-    told.node.stop().await.unwrap();
+    setup.node.stop().await.unwrap();
 }
 
-/// Grafana's data source and tempo-cli refuse an answer for one field that they do not know. [`strict`] does so for every test;
-/// here it sees every kind of answer, of live spans and of blocks.
+/// Grafana's data source and tempo-cli reject a response with an unknown field. [`strict`] checks that in every test;
+/// this test covers every kind of response, from live spans and from blocks.
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_hold_no_field_that_clients_do_not_know() {
+async fn responses_have_no_field_unknown_to_clients() {
     let Some((fixture, node)) = started("tempo_clients::fields").await else {
         return;
     };
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
-    let (asker, canary) = (Asker::of(&node), Canary::new(1));
+    let (tempo, canary) = (TempoClient::of(&node), Canary::new(1));
     write(&mut otlp, &canary.batches).await;
     let (start, end) = canary.window();
     let within = [("start", &*start), ("end", &*end)];
@@ -377,8 +377,8 @@ async fn bodies_hold_no_field_that_clients_do_not_know() {
     ];
     for state in ["live", "flushed"] {
         for (path, name, value) in &queries {
-            let answer = asker.json(path, &[&within[..], &[(name, value)]].concat()).await;
-            assert!(answer.is_object(), "{state} {path}: {answer}");
+            let response = tempo.json(path, &[&within[..], &[(name, value)]].concat()).await;
+            assert!(response.is_object(), "{state} {path}: {response}");
         }
         eventually("blocks", 60, async || !fixture.parquet_files().is_empty()).await;
     }
@@ -390,7 +390,7 @@ async fn bodies_hold_no_field_that_clients_do_not_know() {
     .unwrap();
     let request = http_client().unwrap().get(format!("{}{path}", node.http_url()));
     let request = request.header(TENANT_HEADER, TENANT).header("x-vivace-fields", "all");
-    let whole: Value = request.send().await.unwrap().json().await.unwrap();
-    assert!(whole["metrics"]["backendBytes"].is_string(), "{whole}");
+    let all_fields: Value = request.send().await.unwrap().json().await.unwrap();
+    assert!(all_fields["metrics"]["backendBytes"].is_string(), "{all_fields}");
     node.stop().await.unwrap();
 }

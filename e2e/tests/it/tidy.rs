@@ -1,7 +1,6 @@
-//! Rules about the repository that a machine can check: which crate may know which, how a file opens and is called, and
-//! that no file names the machine it was written on.
+//! Repository lints: the allowed dependencies between crates, file headers and names, and no machine-specific paths.
 //!
-//! The crates' arrows come from what cargo itself reads. When a rule makes a piece worse, change the rule here, with its
+//! The crate graph comes from `cargo metadata`. When a rule makes the code worse, change the rule here and give the
 //! reason.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,23 +9,23 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// Direct dependencies between the crates of the workspace, tests aside: exactly these. A new crate needs a place here.
-const ARROWS: &[(&str, &[&str])] = &[
+/// The exact direct dependencies between workspace crates, without dev-dependencies. Every new crate needs an entry.
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Bugs that the simulation switches on; compiled out of everything else.
     ("vivace-seeded-bugs", &[]),
     ("vivace-model", &[]),
     ("vivace-settings", &[]),
     ("vivace-wire", &["model"]),
-    // The log does not know spans.
+    // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
-    // Neither knows the other: `search` introduces them.
+    // `block` and `query` are independent of each other; `search` combines them.
     ("vivace-block", &["model", "seeded-bugs"]),
     ("vivace-query", &["model"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-span-metrics", &["model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
-    // Storage does not know queries.
+    // Storage is independent of queries.
     (
         "vivace-shard",
         &["block", "catalog", "model", "seeded-bugs", "settings", "wire"],
@@ -48,7 +47,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "shard",
         ],
     ),
-    // Raft replicates the catalog and knows nothing of storage.
+    // Raft replicates the catalog and is independent of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
     (
         "vivace-server",
@@ -86,7 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wal",
         ],
     ),
-    // The page for browsers: files and nothing else.
+    // The web UI: static files only.
     ("vivace-ui", &[]),
     ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
@@ -96,19 +95,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("vivace-e2e", &["image"]),
 ];
 
-/// Names that gather what belongs elsewhere.
-const JUNK_DRAWERS: &[&str] = &[
+/// Vague file names that attract unrelated code.
+const VAGUE_NAMES: &[&str] = &[
     "utils", "util", "common", "helpers", "types", "models", "manager", "misc",
 ];
 
-/// Folders that are not ours to judge.
-const FOREIGN: &[&str] = &["target", ".git", "node_modules"];
+/// Folders that the lints skip.
+const SKIPPED_FOLDERS: &[&str] = &["target", ".git", "node_modules"];
 
 pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
 }
 
-/// Every file of the repository that git would take, in order.
+/// Every tracked or untracked file of the repository that git does not ignore.
 pub(crate) fn files() -> Vec<PathBuf> {
     let root = workspace();
     let listed = Command::new("git")
@@ -125,17 +124,17 @@ pub(crate) fn files() -> Vec<PathBuf> {
             .filter(|path| path.is_file())
             .collect();
     }
-    // An unpacked archive has no history; its files are all there is.
+    // An unpacked archive is not a git repository, so walk its files.
     let mut found = Vec::new();
     let mut folders = vec![root];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            let foreign = path
+            let is_skipped = path
                 .file_name()
                 .and_then(|name| name.to_str())
-                .is_some_and(|name| FOREIGN.contains(&name));
-            match (path.is_dir(), foreign) {
+                .is_some_and(|name| SKIPPED_FOLDERS.contains(&name));
+            match (path.is_dir(), is_skipped) {
                 (true, false) => folders.push(path),
                 (false, _) => found.push(path),
                 (true, true) => {}
@@ -153,12 +152,12 @@ pub(crate) fn rust_files() -> Vec<PathBuf> {
         .collect()
 }
 
-pub(crate) fn shown(path: &Path) -> String {
+pub(crate) fn relative_path(path: &Path) -> String {
     path.strip_prefix(workspace()).unwrap_or(path).display().to_string()
 }
 
-/// Workspace crates and the workspace crates that each needs to be built (tests aside).
-fn arrows() -> BTreeMap<String, BTreeSet<String>> {
+/// The direct workspace dependencies of each workspace crate, without dev-dependencies.
+fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
         .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
@@ -183,9 +182,9 @@ fn arrows() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// `cargo deny` is for where advisories can be fetched; that it would not stumble over the crates themselves is seen here.
+/// `cargo deny` runs only where advisories can be fetched. This test checks its rule on duplicate crates offline.
 #[test]
-fn the_policy_knows_every_crate_that_is_there_twice() {
+fn deny_toml_lists_every_duplicate_crate() {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
         .args(["tree", "--workspace", "--offline", "--locked", "--prefix", "none"])
@@ -222,24 +221,24 @@ fn the_policy_knows_every_crate_that_is_there_twice() {
                     .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         })
     };
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for (name, versions) in &versions {
         let counted: Vec<_> = versions.iter().filter(|version| !is_skipped(name, version)).collect();
         if counted.len() > 1 {
-            wrong.push(format!(
-                "{name} is there as {counted:?}: bring them together or say who holds them"
+            problems.push(format!(
+                "{name} has versions {counted:?}: unify them, or add a skip entry that names the dependent crate"
             ));
         }
     }
     for (name, start) in &skipped {
         if versions.get(name).is_none_or(|versions| versions.len() < 2) {
-            wrong.push(format!("{name}:{start} is skipped, but is not there twice"));
+            problems.push(format!("{name}:{start} is skipped, but has only one version"));
         }
     }
-    assert!(wrong.is_empty(), "deny.toml:\n{}", wrong.join("\n"));
+    assert!(problems.is_empty(), "deny.toml:\n{}", problems.join("\n"));
 }
 
-/// Crates name each other by path alone, which the policy allows to those only that are not published.
+/// Our crates depend on each other by path only, which `deny.toml` allows only for unpublished crates.
 #[test]
 fn no_crate_is_published_by_accident() {
     for path in files() {
@@ -249,32 +248,35 @@ fn no_crate_is_published_by_accident() {
             assert!(
                 manifest.contains("\npublish = false\n"),
                 "{} lacks publish = false",
-                shown(&path)
+                relative_path(&path)
             );
         }
     }
 }
 
 #[test]
-fn arrows_point_down() {
-    let mut wrong = Vec::new();
-    for (name, needs) in arrows() {
-        let Some((_, allowed)) = ARROWS.iter().find(|(known, _)| *known == name) else {
-            wrong.push(format!("{name} has no place in ARROWS yet"));
+fn crate_dependencies_match_the_allowed_list() {
+    let mut problems = Vec::new();
+    for (name, needs) in crate_dependencies() {
+        let Some((_, allowed)) = ALLOWED_DEPENDENCIES.iter().find(|(known, _)| *known == name) else {
+            problems.push(format!("{name} has no entry in ALLOWED_DEPENDENCIES"));
             continue;
         };
         let allowed: BTreeSet<String> = allowed.iter().map(|short| format!("vivace-{short}")).collect();
         let new = needs.difference(&allowed);
-        wrong.extend(new.map(|need| format!("{name} must not depend on {need}")));
+        problems.extend(new.map(|need| format!("{name} must not depend on {need}")));
         let unused = allowed.difference(&needs);
-        wrong.extend(unused.map(|need| format!("{name} does not depend on {need} any more: take it out of ARROWS")));
+        problems.extend(
+            unused
+                .map(|need| format!("{name} does not depend on {need} any more: remove it from ALLOWED_DEPENDENCIES")),
+        );
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(problems.is_empty(), "{problems:#?}");
 }
 
 #[test]
 fn dependencies_are_declared_once() {
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for path in files()
         .into_iter()
         .filter(|path| path.ends_with("Cargo.toml") && *path != workspace().join("Cargo.toml"))
@@ -293,32 +295,36 @@ fn dependencies_are_declared_once() {
             if line.starts_with('[') {
                 inside = line.ends_with("dependencies]");
             } else if inside && line.contains('=') && !line.contains("workspace = true") {
-                wrong.push(format!("{}: {line}", shown(&path)));
+                problems.push(format!("{}: {line}", relative_path(&path)));
             }
         }
     }
     assert!(
-        wrong.is_empty(),
-        "say `x.workspace = true` and declare x in the root: {wrong:#?}"
+        problems.is_empty(),
+        "write `x.workspace = true` and declare x in the root: {problems:#?}"
     );
 }
 
-/// Tests ask nodes through `strict`, which reads answers as the strictest clients do. What remains are posts.
+/// Tests must query nodes through `strict`, which validates responses as the strictest clients do. POSTs are not
+/// covered.
 #[test]
-fn answers_in_tests_are_read_strictly() {
-    let around = ["reqwest", "::get("].concat();
+fn tests_validate_responses_strictly() {
+    let unchecked_get = ["reqwest", "::get("].concat();
     let tests = |path: &PathBuf| path.components().any(|part| part.as_os_str() == "tests");
-    let wrong: Vec<String> = rust_files()
+    let problems: Vec<String> = rust_files()
         .into_iter()
         .filter(tests)
-        .filter(|path| std::fs::read_to_string(path).unwrap().contains(&around))
-        .map(|path| shown(&path))
+        .filter(|path| std::fs::read_to_string(path).unwrap().contains(&unchecked_get))
+        .map(|path| relative_path(&path))
         .collect();
-    assert!(wrong.is_empty(), "use strict::get, not {around}…): {wrong:?}");
+    assert!(
+        problems.is_empty(),
+        "use strict::get, not {unchecked_get}…): {problems:?}"
+    );
 }
 
 #[test]
-fn files_open_with_what_they_are_for() {
+fn every_file_has_a_module_header() {
     let headless: Vec<String> = rust_files()
         .into_iter()
         .filter(|path| {
@@ -326,26 +332,30 @@ fn files_open_with_what_they_are_for() {
             let first = text.lines().next().unwrap_or_default();
             !first.starts_with("//!") && !first.contains("generated")
         })
-        .map(|path| shown(&path))
+        .map(|path| relative_path(&path))
         .collect();
     assert!(headless.is_empty(), "no `//!` on the first line: {headless:#?}");
 }
 
 #[test]
-fn files_are_named_after_their_noun() {
-    let junk = |path: &PathBuf| {
+fn no_file_has_a_vague_name() {
+    let vague = |path: &PathBuf| {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-        JUNK_DRAWERS.contains(&stem) || stem.ends_with("_v2")
+        VAGUE_NAMES.contains(&stem) || stem.ends_with("_v2")
     };
-    let junk: Vec<String> = rust_files().into_iter().filter(junk).map(|path| shown(&path)).collect();
-    assert!(junk.is_empty(), "{junk:#?}");
+    let vague: Vec<String> = rust_files()
+        .into_iter()
+        .filter(vague)
+        .map(|path| relative_path(&path))
+        .collect();
+    assert!(vague.is_empty(), "{vague:#?}");
 }
 
 #[test]
-fn no_file_knows_a_machine() {
-    // Written in pieces, or this file would find itself.
+fn no_file_contains_a_machine_specific_path() {
+    // The underscores keep this file from matching itself.
     let paths = ["/ro_ot/", "/ho_me/", "/Us_ers/", "/wo_rk/"].map(|path| path.replace('_', ""));
-    let mut wrong = Vec::new();
+    let mut problems = Vec::new();
     for path in files() {
         // Binary files are skipped.
         let Ok(text) = std::fs::read_to_string(&path) else {
@@ -353,40 +363,40 @@ fn no_file_knows_a_machine() {
         };
         for (number, line) in text.lines().enumerate() {
             if paths.iter().any(|machine| line.contains(machine.as_str())) {
-                wrong.push(format!("{}:{}: {}", shown(&path), number + 1, line.trim()));
+                problems.push(format!("{}:{}: {}", relative_path(&path), number + 1, line.trim()));
             }
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(problems.is_empty(), "{problems:#?}");
 }
 
-/// The page on conformance names tests as `file::function` and golden rows as `file.txt: Section`.
+/// CONFORMANCE.md names tests as `file::function` and golden rows as `file.txt: Section`.
 #[test]
 fn tests_that_conformance_names_exist() {
     let page = std::fs::read_to_string(workspace().join("CONFORMANCE.md")).unwrap();
     let sources: Vec<(Vec<String>, String)> = rust_files()
         .into_iter()
         .map(|path| {
-            let rooms = shown(&path)
+            let modules = relative_path(&path)
                 .trim_end_matches(".rs")
                 .split('/')
                 .map(str::to_owned)
                 .collect();
-            (rooms, std::fs::read_to_string(&path).unwrap())
+            (modules, std::fs::read_to_string(&path).unwrap())
         })
         .collect();
-    let is_test = |(room, function): (&str, &str)| {
+    let is_test = |(module, function): (&str, &str)| {
         let opening = format!("fn {function}(");
         sources
             .iter()
-            .any(|(rooms, text)| rooms.iter().any(|known| known == room) && text.contains(&opening))
+            .any(|(modules, text)| modules.iter().any(|known| known == module) && text.contains(&opening))
     };
     let is_section = |(file, section): (&str, &str)| {
         let path = workspace().join("node/query/testdata").join(file);
         let heading = format!("# {}", section.replace("\\|", "|"));
         std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line == heading))
     };
-    let (mut named, mut wrong) = (0, Vec::new());
+    let (mut named, mut problems) = (0, Vec::new());
     for quoted in page.split('`').skip(1).step_by(2) {
         let holds = match (quoted.split_once(".txt: "), quoted.split_once("::")) {
             (Some((stem, section)), _) => is_section((&format!("{stem}.txt"), section)),
@@ -395,8 +405,11 @@ fn tests_that_conformance_names_exist() {
         };
         named += 1;
         if !holds {
-            wrong.push(quoted);
+            problems.push(quoted);
         }
     }
-    assert!(wrong.is_empty() && named > 80, "{named} named, not there: {wrong:#?}");
+    assert!(
+        problems.is_empty() && named > 80,
+        "{named} tests are named; missing: {problems:#?}"
+    );
 }

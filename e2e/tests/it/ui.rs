@@ -1,6 +1,7 @@
-//! The page for browsers as people use it: the frame, home, search and status in a real Chromium, on a real node.
+//! Tests of the web UI's frame, home, search and status screens, in a real Chromium on a real node.
 //!
-//! Conditions are waited for; no time is asserted. After each test the browser's log has no error and no violation of the policy.
+//! Tests wait for conditions and assert no timings. After each test the browser's console must have no error and no
+//! Content Security Policy violation.
 
 use std::process::Command;
 use std::time::SystemTime;
@@ -16,7 +17,8 @@ use vivace_e2e::skip::skipped;
 
 use crate::fixture::{Fixture, binary, fixture, token};
 
-/// A node with these settings and a browser, whose log lies beside the node's; `None`, after saying so, where a program is missing.
+/// Starts a node with these settings and a browser, with both logs in one folder. If a program is missing, reports the
+/// test as skipped and returns `None`.
 pub(crate) async fn open_node(test: &str, settings: Value, options: Options) -> Option<(Node, Browser, Fixture)> {
     if let Err(reason) = browser::installed() {
         skipped(test, &reason);
@@ -28,14 +30,14 @@ pub(crate) async fn open_node(test: &str, settings: Value, options: Options) -> 
     Some((node, browser, fixture))
 }
 
-/// The same with the shop.
+/// Like [`open_node`], with the shop's traces loaded.
 pub(crate) async fn open_shop(test: &str, options: Options) -> Option<(Node, Browser, Fixture)> {
     let opened = open_node(test, json!({}), options).await?;
     send_shop(&opened.0, None).await;
     Some(opened)
 }
 
-/// Sends the shop, whose newest order is seconds old.
+/// Sends the shop's traces, the newest of which is seconds old.
 pub(crate) async fn send_shop(node: &Node, tenant: Option<&str>) {
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), tenant).unwrap();
     assert_eq!(otlp.export(shop_now()).await, Reply::Accepted);
@@ -43,7 +45,7 @@ pub(crate) async fn send_shop(node: &Node, tenant: Option<&str>) {
 
 /// Clicks the highest point of a chart's line.
 pub(crate) async fn click_peak(browser: &Browser, line: &str) {
-    // The error groups above the charts move them when they arrive.
+    // Wait for the error groups, which shift the charts when they load.
     browser
         .until("document.querySelector('.overview[aria-busy=false]')")
         .await
@@ -64,7 +66,7 @@ fn shop_now() -> ExportTraceServiceRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_node_shows_how_to_send_and_then_what_came() {
+async fn an_empty_node_shows_setup_instructions_until_spans_arrive() {
     let Some((node, browser, _fixture)) = open_node("ui::empty", json!({}), Options::default()).await else {
         return;
     };
@@ -121,14 +123,14 @@ async fn the_peak_of_the_errors_leads_to_failed_traces() {
         .until("document.activeElement.matches('.rows') && document.querySelector('.row .errors .error')")
         .await
         .unwrap();
-    let whole = browser
+    let all_failed = browser
         .run(
             "return [...document.querySelectorAll('.row .errors')].every((cell) => cell.innerText.includes('!'))",
             &[],
         )
         .await
         .unwrap();
-    assert_eq!(whole, json!(true));
+    assert_eq!(all_failed, json!(true));
     browser.keys(key::ENTER).await.unwrap();
     browser.until("location.search.includes('trace=')").await.unwrap();
     browser.text("POST /charge").await.unwrap();
@@ -168,7 +170,7 @@ async fn a_query_is_completed_from_the_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_query_is_underlined_where_it_is_wrong() {
+async fn a_syntax_error_is_underlined_at_its_position() {
     let Some((node, browser, _fixture)) = open_shop("ui::wrong", Options::default()).await else {
         return;
     };
@@ -180,17 +182,17 @@ async fn a_wrong_query_is_underlined_where_it_is_wrong() {
     let marked = "(() => { const mark = document.querySelector('.wrong u'); \
                   return mark && `${mark.previousSibling.data.length + 1}${mark.innerText}` })()";
     assert_eq!(browser.until(marked).await.unwrap(), json!("8}"));
-    // The browser complains only about the refused request.
-    let complaints = browser.complaints().await.unwrap();
+    // The only console error is the refused request.
+    let console_errors = browser.console_errors().await.unwrap();
     assert!(
-        complaints.iter().all(|line| line.contains("status of 400")),
-        "{complaints:?}"
+        console_errors.iter().all(|line| line.contains("status of 400")),
+        "{console_errors:?}"
     );
     browser.end().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_different_in_the_slow_ones_is_the_insert() {
+async fn the_differences_of_slow_traces_name_the_insert() {
     let Some((node, browser, _fixture)) = open_shop("ui::different", Options::default()).await else {
         return;
     };
@@ -215,7 +217,7 @@ async fn what_is_different_in_the_slow_ones_is_the_insert() {
         .iter()
         .map(|part| part.as_f64().unwrap())
         .collect();
-    // The slow orders take ten times as long as the others: the upper third has them alone.
+    // The slow orders take ten times as long as the others, so only they are in the upper third.
     let at = |x: f64, y: f64| (plot[0] + plot[2] * x, plot[1] + plot[3] * y);
     browser.drag(at(0.06, 0.01), at(0.999, 0.3)).await.unwrap();
     browser
@@ -240,7 +242,7 @@ async fn what_is_different_in_the_slow_ones_is_the_insert() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_slowest_are_right_where_there_are_more_traces_than_the_node_compares() {
+async fn the_slowest_traces_are_correct_beyond_the_series_limit() {
     let settings = json!({"limits": {"defaults": {"metrics_series_max": 50}}});
     let Some((node, browser, _fixture)) = open_node("ui::slowest", settings, Options::default()).await else {
         return;
@@ -257,7 +259,7 @@ async fn the_slowest_are_right_where_there_are_more_traces_than_the_node_compare
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_works_behind_a_prefix() {
+async fn every_screen_works_behind_a_path_prefix() {
     let Some((node, browser, _fixture)) = open_node(
         "ui::prefix",
         json!({"query": {"path_prefix": "/tempo"}}),
@@ -271,14 +273,14 @@ async fn all_works_behind_a_prefix() {
     browser.open(&format!("{}/tempo", node.http_url())).await.unwrap();
     browser.text("Newest traces").await.unwrap();
     browser.until("document.querySelector('.traces a')").await.unwrap();
-    for (screen, seen) in [
+    for (screen, expected) in [
         ("search", "document.querySelector('.row.found')"),
         ("map", "document.body.innerText.includes('pricing')"),
         ("status", "document.body.innerText.includes('OTLP over gRPC')"),
         ("home", "document.querySelector('.services tbody tr')"),
     ] {
         browser.click(&format!("nav [data-screen={screen}]")).await.unwrap();
-        browser.until(seen).await.unwrap();
+        browser.until(expected).await.unwrap();
     }
     browser
         .until("document.querySelector('.overview[aria-busy=false]')")
@@ -292,7 +294,7 @@ async fn all_works_behind_a_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tenant_is_asked_for_once_and_sees_its_own() {
+async fn the_tenant_is_prompted_for_once_and_sees_only_its_spans() {
     let Some((node, browser, _fixture)) = open_node(
         "ui::tenant",
         json!({"tenancy": {"multitenancy_enabled": true}}),
@@ -305,11 +307,11 @@ async fn the_tenant_is_asked_for_once_and_sees_its_own() {
     send_shop(&node, Some("acme")).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.click(".problem input").await.unwrap();
-    // Asked without a tenant, the node has said 401.
-    let complaints = browser.complaints().await.unwrap();
+    // The requests without a tenant got 401.
+    let console_errors = browser.console_errors().await.unwrap();
     assert!(
-        complaints.iter().all(|line| line.contains("status of 401")),
-        "{complaints:?}"
+        console_errors.iter().all(|line| line.contains("status of 401")),
+        "{console_errors:?}"
     );
     browser.keys("acme").await.unwrap();
     browser.keys(key::ENTER).await.unwrap();
@@ -331,7 +333,7 @@ async fn the_tenant_is_asked_for_once_and_sees_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_asked_for_until_it_is_right() {
+async fn the_token_prompt_repeats_until_the_token_is_valid() {
     let Some(bin) = binary("ui::token") else { return };
     let (token, grant) = token(&bin, &["--role", "write,read"]);
     let settings = json!({"access": {"mode": "required", "grants": [grant]}});
@@ -349,43 +351,43 @@ async fn a_token_is_asked_for_until_it_is_right() {
         .unwrap();
     assert_eq!(sent.status(), 200);
     browser.open(&node.http_url()).await.unwrap();
-    for (said, typed) in [
+    for (prompt, typed) in [
         ("A token is needed here.", "wrong"),
         ("credential is not valid here", token.as_str()),
     ] {
-        browser.text(said).await.unwrap();
+        browser.text(prompt).await.unwrap();
         browser.click(".problem input").await.unwrap();
         browser.keys(typed).await.unwrap();
         browser.keys(key::ENTER).await.unwrap();
     }
     let shown = "document.querySelector('.services tbody tr')";
     browser.until(shown).await.unwrap();
-    // Asked without a token and with the wrong one, the node has said 401.
-    let complaints = browser.complaints().await.unwrap();
+    // The requests without a token and with the wrong token got 401.
+    let console_errors = browser.console_errors().await.unwrap();
     assert!(
-        complaints.iter().all(|line| line.contains("status of 401")),
-        "{complaints:?}"
+        console_errors.iter().all(|line| line.contains("status of 401")),
+        "{console_errors:?}"
     );
-    // The tab keeps it.
+    // The tab keeps the token across page loads.
     browser.open(&node.http_url()).await.unwrap();
     browser.until(shown).await.unwrap();
-    // A new tab, as after Ctrl+click, gets it from this one.
+    // A new tab, as after Ctrl+click, gets the token from the first tab.
     browser.new_tab().await.unwrap();
     browser
         .open(&format!("{}/?trace={}", node.http_url(), hex(&shop::trace_id(3))))
         .await
         .unwrap();
     browser.text("INSERT orders").await.unwrap();
-    let complaints = browser.complaints().await.unwrap();
+    let console_errors = browser.console_errors().await.unwrap();
     assert!(
-        complaints.iter().all(|line| line.contains("status of 401")),
-        "{complaints:?}"
+        console_errors.iter().all(|line| line.contains("status of 401")),
+        "{console_errors:?}"
     );
     browser.end().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_went_away_is_asked_until_it_is_back() {
+async fn the_page_reconnects_to_a_restarted_node() {
     let Some((mut node, browser, fixture)) = open_shop("ui::away", Options::default()).await else {
         return;
     };
@@ -410,20 +412,20 @@ async fn a_node_that_went_away_is_asked_until_it_is_back() {
         command.arg("--http-listen").arg(address.to_string());
         let name = format!("again-{}", page.len());
         let again = Process::start(&name, command, fixture.scratch.path()).await.unwrap();
-        node = Node::announced(again).await.unwrap();
+        node = Node::from_process(again).await.unwrap();
         browser
             .until(&format!("!document.querySelector('.problem') && {drawn}"))
             .await
             .unwrap();
     }
     // Requests made in between failed, and the browser logged those failures.
-    browser.complaints().await.unwrap();
+    browser.console_errors().await.unwrap();
     browser.end().await.unwrap();
     node.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_spans_are_told_with_what_to_do() {
+async fn the_status_screen_shows_refused_spans_with_a_remedy() {
     let Some((node, browser, _fixture)) = open_shop("ui::refused", Options::default()).await else {
         return;
     };
@@ -451,8 +453,8 @@ async fn refused_spans_are_told_with_what_to_do() {
     browser.end().await.unwrap();
 }
 
-/// Texts on the page whose contrast with their background is under 4.5 to 1.
-pub(crate) const PALE: &str = r"
+/// A script that lists the texts whose contrast with their background is under 4.5 to 1.
+pub(crate) const LOW_CONTRAST_TEXTS: &str = r"
 const lit = (colour) => {
   const canvas = new OffscreenCanvas(1, 1).getContext('2d');
   canvas.fillStyle = colour;
@@ -479,7 +481,7 @@ for (const element of document.querySelectorAll('body *')) {
 return pale;";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn texts_can_be_read_in_light_and_dark_and_times_say_their_zone() {
+async fn both_themes_have_enough_contrast_and_the_time_zone_is_shown() {
     for dark in [false, true] {
         let options = Options { dark, size: None };
         let Some((node, browser, _fixture)) = open_shop("ui::contrast", options).await else {
@@ -504,7 +506,7 @@ async fn texts_can_be_read_in_light_and_dark_and_times_say_their_zone() {
             .until("document.querySelector('#zone').innerText === 'UTC'")
             .await
             .unwrap();
-        for (address, seen) in [
+        for (address, expected) in [
             ("/", ".services tbody tr"),
             ("/?q=%7B+%7D", ".row.found"),
             ("/?q=%7B+.nothing+%3D+1+%7D", ".nothing p"),
@@ -513,11 +515,11 @@ async fn texts_can_be_read_in_light_and_dark_and_times_say_their_zone() {
         ] {
             browser.open(&format!("{}{address}", node.http_url())).await.unwrap();
             browser
-                .until(&format!("document.querySelector('{seen}')"))
+                .until(&format!("document.querySelector('{expected}')"))
                 .await
                 .unwrap();
             assert_eq!(
-                browser.run(PALE, &[]).await.unwrap(),
+                browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(),
                 json!([]),
                 "{address}, dark: {dark}"
             );

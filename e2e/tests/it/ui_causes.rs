@@ -1,4 +1,5 @@
-//! The page's answers to "what is broken, since when, for whom, why", in a real Chromium over traces with known faults.
+//! Tests of root cause analysis in the web UI (what is broken, since when, for whom and why), in a real Chromium on
+//! traces with known faults.
 
 use std::ops::Range;
 
@@ -12,25 +13,25 @@ use vivace_e2e::client::{Otlp, Reply, hex};
 use vivace_e2e::process::Node;
 use vivace_e2e::shop::{self, of_service, text};
 
-use crate::ui::{PALE, click_peak, open_node, open_shop};
+use crate::ui::{LOW_CONTRAST_TEXTS, click_peak, open_node, open_shop};
 use crate::ui_trace::{MILLI, SELECTED, TRACE, now, send, span};
 
 async fn visit(node: &Node, browser: &Browser, query: &str) {
     browser.open(&format!("{}/?{query}", node.http_url())).await.unwrap();
 }
 
-/// An expression for the first element of the selector that contains the text.
+/// A JavaScript expression for the first element that matches the selector and contains the text.
 fn element(selector: &str, text: &str) -> String {
     format!("[...document.querySelectorAll({selector:?})].find((one) => one.innerText.includes({text:?}))")
 }
 
-/// Waits for such an element and returns all its text, with single spaces.
-async fn seen(browser: &Browser, selector: &str, text: &str) -> String {
+/// Waits for that [`element`] and returns all its text, with whitespace collapsed.
+async fn text_of(browser: &Browser, selector: &str, text: &str) -> String {
     let script = format!(r"{}?.innerText.replace(/\s+/g, ' ').trim()", element(selector, text));
     browser.until(&script).await.unwrap().as_str().unwrap().to_owned()
 }
 
-/// Waits for such an element and clicks it.
+/// Waits for that [`element`] and clicks it.
 async fn press(browser: &Browser, selector: &str, text: &str) {
     let script = format!("((one) => one && !one.click())({})", element(selector, text));
     browser.until(&script).await.unwrap();
@@ -40,8 +41,8 @@ async fn value(browser: &Browser, expression: &str) -> Value {
     browser.run(&format!("return {expression}"), &[]).await.unwrap()
 }
 
-/// Requests to `catalog`, one every 250 ms from `start` on. Each queries a database `queries` times and calls an outside
-/// service, which fails for the tenth of the requests that come from the customer `globex`.
+/// Sends traces of requests to `catalog`, one every 250 ms from `start`. Each queries a database `queries` times and
+/// calls an external service, which fails for the tenth of the requests that come from the customer `globex`.
 async fn send_catalog(node: &Node, version: &str, start: u64, requests: Range<u64>, queries: u32) {
     let mut spans = Vec::new();
     for request in requests {
@@ -81,21 +82,21 @@ async fn send_catalog(node: &Node, version: &str, start: u64, requests: Range<u6
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minute_after_the_first_span_home_says_what_is_broken_and_for_whom() {
+async fn home_shows_errors_and_affected_customers_after_a_minute() {
     let Some((node, browser, _fixture)) = open_node("ui::broken", json!({}), Options::default()).await else {
         return;
     };
     send_catalog(&node, "1.0", now() - 60_000 * MILLI, 0..200, 1).await;
     visit(&node, &browser, "").await;
-    let group = seen(&browser, ".error-groups tbody", "").await;
+    let group = text_of(&browser, ".error-groups tbody", "").await;
     assert!(
         group.starts_with("catalog GET /rates no rate for order … 20 "),
         "{group}"
     );
     // Averaged over the hour, the rate would be 0.06.
-    let rate = seen(&browser, ".card strong", "/s").await;
+    let rate = text_of(&browser, ".card strong", "/s").await;
     assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() > 0.2, "{rate}");
-    seen(&browser, ".slowest", "100 of 100").await;
+    text_of(&browser, ".slowest", "100 of 100").await;
     assert_eq!(
         value(&browser, "document.querySelectorAll('.traces li').length").await,
         2
@@ -105,9 +106,9 @@ async fn a_minute_after_the_first_span_home_says_what_is_broken_and_for_whom() {
     browser.text("20 traces").await.unwrap();
 
     visit(&node, &browser, "service=catalog").await;
-    seen(&browser, ".neighbours", "mysql database").await;
+    text_of(&browser, ".neighbours", "mysql database").await;
     assert_eq!(
-        seen(&browser, ".neighbours tr", "outside").await,
+        text_of(&browser, ".neighbours tr", "outside").await,
         "rates.example outside 200 10 % 1 ms"
     );
     press(&browser, ".error-groups a", "For whom?").await;
@@ -122,16 +123,16 @@ async fn a_minute_after_the_first_span_home_says_what_is_broken_and_for_whom() {
         .await
         .unwrap();
     assert!(
-        seen(&browser, ".breakdown tr", "globex")
+        text_of(&browser, ".breakdown tr", "globex")
             .await
             .starts_with("globex 20 of 20")
     );
     assert!(
-        seen(&browser, ".breakdown tr", "acme")
+        text_of(&browser, ".breakdown tr", "acme")
             .await
             .starts_with("acme 0 of 180")
     );
-    assert_eq!(browser.run(PALE, &[]).await.unwrap(), json!([]));
+    assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
 
     // Two requests that differ in their threads only.
     visit(&node, &browser, "trace=10000000000000001&with=10000000000000002").await;
@@ -140,7 +141,7 @@ async fn a_minute_after_the_first_span_home_says_what_is_broken_and_for_whom() {
         .await
         .unwrap();
     press(&browser, "label", "Changed only").await;
-    seen(&browser, ".row.pair-row", "thread.id 2 → 1").await;
+    text_of(&browser, ".row.pair-row", "thread.id 2 → 1").await;
     browser.end().await.unwrap();
 }
 
@@ -152,17 +153,17 @@ async fn differences_name_the_cause_with_both_counts() {
     visit(&node, &browser, "service=frontend").await;
     click_peak(&browser, ".line.p99").await;
     press(&browser, "button", "What is different here?").await;
-    let first = seen(&browser, ".findings li", "").await;
+    let first = text_of(&browser, ".findings li", "").await;
     assert!(first.starts_with("orders INSERT orders ×"), "{first}");
 
     visit(&node, &browser, "q=status%3Derror&panel=differences").await;
-    let first = seen(&browser, ".findings li", "").await;
+    let first = text_of(&browser, ".findings li", "").await;
     assert!(
         first.contains("card declined 8 of 8 traces of POST /checkout; others 0 of 192"),
         "{first}"
     );
-    // Two of the eight also have the slow INSERT, which is chance.
-    assert!(!seen(&browser, ".findings", "").await.contains("INSERT"));
+    // By coincidence, two of the eight also have the slow INSERT.
+    assert!(!text_of(&browser, ".findings", "").await.contains("INSERT"));
     browser.end().await.unwrap();
 }
 
@@ -176,20 +177,20 @@ async fn a_finding_about_a_version_shows_a_request_of_each_side() {
     send_catalog(&node, "2.0", start, 240..1000, 6).await;
     visit(&node, &browser, "service=catalog").await;
     press(&browser, "a", "Compare versions").await;
-    assert_eq!(seen(&browser, ".verdict", "").await, "FAIL");
+    assert_eq!(text_of(&browser, ".verdict", "").await, "FAIL");
     for (side, queries) in [("1.0 (old)", 1), ("2.0 (new)", 6)] {
-        let request = seen(&browser, ".findings section", side).await;
+        let request = text_of(&browser, ".findings section", side).await;
         assert_eq!(request.matches("SELECT prices").count(), queries, "{request}");
     }
-    seen(&browser, ".versions td", "2 → 7").await;
-    assert_eq!(browser.run(PALE, &[]).await.unwrap(), json!([]));
+    text_of(&browser, ".versions td", "2 → 7").await;
+    assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
     visit(&node, &browser, "versions=unknown").await;
-    assert_eq!(seen(&browser, ".verdict", "").await, "INCONCLUSIVE");
+    assert_eq!(text_of(&browser, ".verdict", "").await, "INCONCLUSIVE");
     browser.end().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_means_the_requests_looked_at_in_the_whole_window() {
+async fn slowest_lists_cover_the_selected_requests_in_the_whole_window() {
     let Some((node, browser, _fixture)) = open_shop("ui::slow", Options::default()).await else {
         return;
     };
@@ -227,13 +228,13 @@ async fn slow_means_the_requests_looked_at_in_the_whole_window() {
     visit(&node, &browser, "").await;
     browser.keys(&format!("/service=checkout{}", key::ENTER)).await.unwrap();
     browser.text("200 traces, more on scrolling").await.unwrap();
-    // The batch is not among these, but has a dot at the left edge of the plot.
+    // The batch trace is not among the listed traces, but has a dot at the left edge of the plot.
     browser
         .until(r"/M\d\.\d /.test(document.querySelector('.dot.accent')?.getAttribute('d'))")
         .await
         .unwrap();
     press(&browser, "button", "Slowest first").await;
-    seen(&browser, ".row[aria-rowindex='2']", "batch").await;
+    text_of(&browser, ".row[aria-rowindex='2']", "batch").await;
     press(&browser, "button", "Slower than p95").await;
     browser
         .until(&format!(r"/trace:duration >= 1\.\d+s/.test({query})"))
@@ -250,7 +251,7 @@ async fn slow_means_the_requests_looked_at_in_the_whole_window() {
         .unwrap();
     visit(&node, &browser, "").await;
     browser.keys("/").await.unwrap();
-    seen(&browser, ".proposals li", "service=checkout").await;
+    text_of(&browser, ".proposals li", "service=checkout").await;
     browser.end().await.unwrap();
 }
 
@@ -264,7 +265,7 @@ async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
     };
     let start = now() - 10_000 * MILLI;
     let mut spans = vec![span((1, 0), "List", start, (0, 122))];
-    // The node truncates it, so that it is no valid JSON any more.
+    // The node truncates this value, which makes it invalid JSON.
     let prompt = json!([{"role": "user", "content": "Lorem ipsum.\n".repeat(22_000)}]);
     spans[0].attributes = vec![text("gen_ai.input.messages", &prompt.to_string())];
     spans.extend((2..26).map(|id| {
@@ -278,20 +279,20 @@ async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
     }));
     send(&node, "a&b", spans).await;
     visit(&node, &browser, &format!("trace={}", hex(&TRACE))).await;
-    seen(&browser, ".row", "23 × SELECT prices").await;
-    assert_eq!(seen(&browser, ".row", "93 ms").await, "SELECT prices 93 ms");
+    text_of(&browser, ".row", "23 × SELECT prices").await;
+    assert_eq!(text_of(&browser, ".row", "93 ms").await, "SELECT prices 93 ms");
     assert_eq!(
         value(&browser, "document.querySelector('.logs').getAttribute('href')").await,
         "https://logs.example/?q={app=a%26b}&span=0000000000000001&pod=a%26b-0"
     );
     press(&browser, "button", "Read all").await;
-    seen(&browser, ".reader", "content: Lorem ipsum.\nLorem").await;
+    text_of(&browser, ".reader", "content: Lorem ipsum.\nLorem").await;
     let fits = "((one) => one.clientWidth > 1000 && one.scrollHeight < 2000)(document.querySelector('.reader .value'))";
     assert_eq!(value(&browser, fits).await, true);
     browser.keys(key::ESCAPE).await.unwrap();
     press(&browser, "button", "Statistics").await;
     assert_eq!(
-        seen(&browser, ".row.statistics-row", "").await,
+        text_of(&browser, ".row.statistics-row", "").await,
         "a&b SELECT prices 24 – 116 ms 116 ms 93 ms"
     );
     browser.end().await.unwrap();
@@ -314,7 +315,7 @@ async fn screens_fit_a_phone() {
         ("map", ".calls"),
     ] {
         visit(&node, &browser, query).await;
-        seen(&browser, drawn, "").await;
+        text_of(&browser, drawn, "").await;
         let overflowing = "[...document.querySelectorAll('html, header, main, .rows')]\
                            .filter((one) => one.scrollWidth > one.clientWidth).map((one) => one.tagName)";
         assert_eq!(value(&browser, overflowing).await, json!([]), "{query}");
@@ -327,7 +328,7 @@ async fn screens_fit_a_phone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn thirty_days_are_shown_by_service_and_the_rest_says_its_range() {
+async fn panels_that_cannot_cover_thirty_days_state_their_range() {
     let Some((node, browser, _fixture)) = open_shop("ui::long_range", Options::default()).await else {
         return;
     };
@@ -346,10 +347,10 @@ async fn thirty_days_are_shown_by_service_and_the_rest_says_its_range() {
         ("map", ".calls", "Calls: only the newest 1 d"),
     ] {
         visit(&node, &browser, &format!("{query}&since=30d")).await;
-        seen(&browser, drawn, "").await;
+        text_of(&browser, drawn, "").await;
         browser.text(note).await.unwrap();
     }
-    // A refused query would be in the browser's log.
+    // A refused query would appear as a console error.
     browser.end().await.unwrap();
 }
 
@@ -362,7 +363,7 @@ async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
     visit(&node, &browser, &format!("trace={id}&since=6h")).await;
     press(&browser, "button", "Keep").await;
     assert_eq!(
-        seen(&browser, "dialog .command code", "").await,
+        text_of(&browser, "dialog .command code", "").await,
         format!("- '{{ trace:id = \"{id}\" }}'")
     );
     browser.keys(key::ESCAPE).await.unwrap();

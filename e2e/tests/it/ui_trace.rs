@@ -1,5 +1,5 @@
-//! The page for browsers around traces: the timeline with its details, the comparison and the map in a real Chromium, on a
-//! real node.
+//! Tests of the web UI's trace timeline, span details, trace comparison and service map, in a real Chromium on a real
+//! node.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,11 +12,11 @@ use vivace_e2e::client::{Otlp, Reply, Tempo, hex};
 use vivace_e2e::process::Node;
 use vivace_e2e::shop::{self, of_service, text};
 
-use crate::ui::{PALE, open_node, open_shop};
+use crate::ui::{LOW_CONTRAST_TEXTS, open_node, open_shop};
 
 pub(crate) const TRACE: [u8; 16] = [0xab; 16];
 pub(crate) const MILLI: u64 = 1_000_000;
-/// The row of the timeline that is selected, as a screen reader says it.
+/// A JavaScript expression for the selected row of the timeline, as a screen reader finds it.
 pub(crate) const SELECTED: &str =
     "document.getElementById(document.querySelector('.rows')?.getAttribute('aria-activedescendant'))";
 
@@ -25,7 +25,7 @@ pub(crate) fn now() -> u64 {
     u64::try_from(now.as_nanos()).unwrap()
 }
 
-/// A span of [`TRACE`]: numbers are span ids, times are milliseconds after `start`.
+/// A span of [`TRACE`], from span numbers and from times in milliseconds after `start`.
 pub(crate) fn span((id, parent): (u32, u32), name: &str, start: u64, (from, to): (u64, u64)) -> Span {
     let id_of = |id: u32| {
         if id == 0 {
@@ -96,7 +96,7 @@ async fn fifty_thousand_spans_are_scrolled_folded_and_searched() {
         let at = u64::from(id);
         match id {
             1 => span((1, 0), "root", start, (0, 50_001)),
-            // Names differ, or they would be one row.
+            // Spans with equal names would be grouped into one row.
             _ => span((id, 1), &format!("step {id}"), start, (at, at + 1)),
         }
     });
@@ -130,7 +130,7 @@ async fn fifty_thousand_spans_are_scrolled_folded_and_searched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_users_send_stays_text() {
+async fn html_in_spans_is_shown_as_text() {
     let Some((node, browser, _fixture)) = open_node("ui::hostile", json!({}), Options::default()).await else {
         return;
     };
@@ -146,14 +146,14 @@ async fn what_users_send_stays_text() {
     for view in ["", "&view=flame", "&view=events"] {
         let address = format!("{}/?trace={}{view}", node.http_url(), hex(&TRACE));
         browser.open(&address).await.unwrap();
-        for seen in [name, "<u>shop</u>", "<b>key</b>", "javascript:document.title='run'"] {
-            browser.text(seen).await.unwrap();
+        for expected in [name, "<u>shop</u>", "<b>key</b>", "javascript:document.title='run'"] {
+            browser.text(expected).await.unwrap();
         }
         let links = "return [...document.querySelectorAll('.details a')].map((link) => link.getAttribute('href'))";
         let links = browser.run(links, &[]).await.unwrap();
         assert_eq!(links, json!(["https://example.com/?a=<b>"]));
-        let made = "return document.querySelectorAll('main img, main script, main b b, main u').length";
-        assert_eq!(browser.run(made, &[]).await.unwrap(), json!(0));
+        let injected = "return document.querySelectorAll('main img, main script, main b b, main u').length";
+        assert_eq!(browser.run(injected, &[]).await.unwrap(), json!(0));
     }
     browser.end().await.unwrap();
 }
@@ -166,7 +166,7 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
     browser.open(&node.http_url()).await.unwrap();
     browser.until("document.querySelector('.traces a')").await.unwrap();
     // Focus must be visible: by the element's outline, or in a list by that of the selected row.
-    let is_seen = "return (() => { const one = document.activeElement; \
+    let is_focus_visible = "return (() => { const one = document.activeElement; \
                    const row = document.getElementById(one.getAttribute('aria-activedescendant')); \
                    return [one, row].some((each) => each && getComputedStyle(each).outlineStyle !== 'none'); })()";
     let mut steps = 0;
@@ -181,7 +181,7 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
     {
         browser.keys(key::TAB).await.unwrap();
         assert_eq!(
-            browser.run(is_seen, &[]).await.unwrap(),
+            browser.run(is_focus_visible, &[]).await.unwrap(),
             json!(true),
             "after {steps} steps"
         );
@@ -193,7 +193,7 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
         .until("document.activeElement.matches('[role=treegrid]')")
         .await
         .unwrap();
-    // A failed span would be selected.
+    // Go to the first row, because a failed span would be selected initially.
     browser.keys(key::HOME).await.unwrap();
     browser.keys(key::DOWN).await.unwrap();
     let row = browser
@@ -204,13 +204,13 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
         .unwrap();
     assert_eq!(row[0], json!("row"));
     assert_eq!(row[1], json!("2"), "{row}");
-    assert_eq!(browser.run(is_seen, &[]).await.unwrap(), json!(true));
+    assert_eq!(browser.run(is_focus_visible, &[]).await.unwrap(), json!(true));
     browser.keys(key::ENTER).await.unwrap();
     browser
         .until("document.activeElement.matches('.attribute')")
         .await
         .unwrap();
-    assert_eq!(browser.run(is_seen, &[]).await.unwrap(), json!(true));
+    assert_eq!(browser.run(is_focus_visible, &[]).await.unwrap(), json!(true));
     browser.keys(key::ESCAPE).await.unwrap();
     browser
         .until("document.activeElement.matches('[role=treegrid]')")
@@ -222,14 +222,14 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_is_said() {
+async fn an_incomplete_trace_explains_its_gaps() {
     let settings = json!({"limits": {"defaults": {"trace_bytes_max": "64KB"}}});
     let Some((node, browser, _fixture)) = open_node("ui::missing", settings, Options::default()).await else {
         return;
     };
     let start = now() - 10_000 * MILLI;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
-    // Each half is under the limit, and stored before the other comes.
+    // Each half is under the limit, and is flushed before the other arrives.
     for half in 0..2 {
         let spans = (0..40).map(|at| {
             let mut one = span((half * 100 + at + 2, 1), &format!("part {half} {at}"), start, (0, 5));
@@ -288,7 +288,7 @@ async fn the_map_leads_to_neighbours_and_then_to_traces() {
     };
     let address = format!("{}/?map=rootName+%3D+%22POST+/checkout%22&since=1h", node.http_url());
     browser.open(&address).await.unwrap();
-    // Frontend, checkout, the four that it asks, and a database.
+    // Frontend, checkout, the four services that checkout calls, and a database.
     browser
         .until("document.querySelectorAll('.service-node').length === 7")
         .await
@@ -308,7 +308,7 @@ async fn the_map_leads_to_neighbours_and_then_to_traces() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn traces_can_be_read_in_light_and_dark() {
+async fn trace_screens_have_enough_contrast_in_both_themes() {
     for dark in [false, true] {
         let options = Options { dark, size: None };
         let Some((node, browser, _fixture)) = open_shop("ui::trace_contrast", options).await else {
@@ -320,7 +320,7 @@ async fn traces_can_be_read_in_light_and_dark() {
             hex(&shop::trace_id(0)),
             hex(&shop::trace_id(24)),
         );
-        for (address, seen) in [
+        for (address, expected) in [
             (format!("?trace={slow}&find=orders"), ".note:not(:empty)"),
             (format!("?trace={failed}"), ".row.failed"),
             (format!("?trace={slow}&with={usual}"), ".pair-row.row"),
@@ -329,11 +329,11 @@ async fn traces_can_be_read_in_light_and_dark() {
         ] {
             browser.open(&format!("{}/{address}", node.http_url())).await.unwrap();
             browser
-                .until(&format!("document.querySelector('{seen}')"))
+                .until(&format!("document.querySelector('{expected}')"))
                 .await
                 .unwrap();
             assert_eq!(
-                browser.run(PALE, &[]).await.unwrap(),
+                browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(),
                 json!([]),
                 "{address}, dark: {dark}"
             );

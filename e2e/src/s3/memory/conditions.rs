@@ -1,4 +1,4 @@
-//! Conditions on writes and reads, decided under the bucket's lock.
+//! Preconditions of writes and reads (`If-Match` and others), evaluated under the bucket's lock.
 
 use std::time::SystemTime;
 
@@ -9,7 +9,7 @@ use super::{Conditions, IfGeneration, State, StoredObject};
 
 impl Conditions {
     /// The conditions of a write that this store honours.
-    pub(super) fn taken(
+    pub(super) fn effective(
         self,
         if_match: Option<ETagCondition>,
         if_none_match: Option<ETagCondition>,
@@ -38,7 +38,7 @@ impl State {
         }
         if let Some(condition) = if_none_match {
             match condition {
-                // S3 takes nothing but `*` here.
+                // S3 accepts only `*` here.
                 ETagCondition::Any if current.is_some() => return Err(s3_error!(PreconditionFailed)),
                 ETagCondition::Any => {}
                 ETagCondition::ETag(_) => return Err(s3_error!(NotImplemented)),

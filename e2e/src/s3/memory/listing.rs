@@ -1,4 +1,4 @@
-//! LIST: pages, common prefixes, and how the bucket stood some mutations ago.
+//! ListObjectsV2: pagination, common prefixes and stale listings.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl State {
 }
 
 impl Memory {
-    /// One page.
+    /// Lists one page.
     pub(super) fn list(&self, req: S3Request<ListObjectsV2Input>) -> S3Result<ListObjectsV2Output> {
         if !self.rules.may_list {
             return Err(s3_error!(AccessDenied));
@@ -35,11 +35,11 @@ impl Memory {
         let input = req.input;
         let objects = self.lock().listing(&input.bucket, stale_by)?;
         let prefix = input.prefix.clone().unwrap_or_default();
-        let asked = input
+        let requested = input
             .max_keys
             .map_or(self.rules.list_page_max, |max| usize::try_from(max).unwrap_or(0));
-        let page_max = asked.min(self.rules.list_page_max);
-        // The token is the last key or common prefix already given, so a page can resume after deletions.
+        let page_max = requested.min(self.rules.list_page_max);
+        // The token is the last key or common prefix returned, so that a listing can resume after deletions.
         let after = input
             .continuation_token
             .clone()

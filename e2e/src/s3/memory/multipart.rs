@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result, s3_error};
 
-use super::sums::{check_md5, check_sums, md5, take_trailing};
+use super::checksums::{check_checksums, check_md5, md5, read_trailers};
 use super::{IfGeneration, Memory, State, StoredObject, collect, source_object, to_usize, versioned};
 use crate::client::hex;
 
@@ -60,7 +60,10 @@ impl Memory {
         Ok(S3Response::new(output))
     }
 
-    pub(super) async fn take_part(&self, req: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
+    pub(super) async fn put_uploaded_part(
+        &self,
+        req: S3Request<UploadPartInput>,
+    ) -> S3Result<S3Response<UploadPartOutput>> {
         let trailers = req.trailing_headers;
         let input = req.input;
         let data = collect(input.body, input.content_length).await?;
@@ -72,9 +75,9 @@ impl Memory {
             checksum_sha256: input.checksum_sha256,
             ..Default::default()
         };
-        take_trailing(&mut sent, trailers.as_ref());
+        read_trailers(&mut sent, trailers.as_ref());
         check_md5(&data, input.content_md5.as_deref())?;
-        check_sums(&data, &sent)?;
+        check_checksums(&data, &sent)?;
         let part = StoredPart {
             md5: md5(&data),
             data,
@@ -140,7 +143,7 @@ impl Memory {
             .and_then(|upload| upload.parts)
             .unwrap_or_default();
         let object = self.assemble(&state, &input.bucket, &input.key, &input.upload_id, &listed)?;
-        let (if_match, if_none_match) = self.rules.conditions.taken(input.if_match, input.if_none_match)?;
+        let (if_match, if_none_match) = self.rules.conditions.effective(input.if_match, input.if_none_match)?;
         state.check_write(
             &input.bucket,
             &input.key,

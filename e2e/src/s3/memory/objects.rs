@@ -1,5 +1,5 @@
-//! The S3 server's operations: buckets and whole objects here, pages of [`super::listing`] and parts of
-//! [`super::multipart`] by name.
+//! The `S3` trait for [`Memory`]: bucket and object operations. Listings are delegated to [`super::listing`] and
+//! multipart uploads to [`super::multipart`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
@@ -7,8 +7,8 @@ use std::time::SystemTime;
 use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result, s3_error};
 
+use super::checksums::{check_checksums, check_md5, md5, read_trailers};
 use super::conditions::check_read;
-use super::sums::{check_md5, check_sums, md5, take_trailing};
 use super::{IfGeneration, Memory, StoredObject, collect, source_object, to_usize, versioned};
 use crate::client::hex;
 
@@ -62,9 +62,9 @@ impl S3 for Memory {
             checksum_sha256: input.checksum_sha256,
             ..Default::default()
         };
-        take_trailing(&mut sent, trailers.as_ref());
+        read_trailers(&mut sent, trailers.as_ref());
         check_md5(&data, input.content_md5.as_deref())?;
-        check_sums(&data, &sent)?;
+        check_checksums(&data, &sent)?;
         let object = StoredObject {
             etag: hex(&md5(&data)),
             data,
@@ -84,7 +84,7 @@ impl S3 for Memory {
             ..Default::default()
         };
         let mut state = self.lock();
-        let (if_match, if_none_match) = self.rules.conditions.taken(input.if_match, input.if_none_match)?;
+        let (if_match, if_none_match) = self.rules.conditions.effective(input.if_match, input.if_none_match)?;
         state.check_write(
             &input.bucket,
             &input.key,
@@ -116,7 +116,7 @@ impl S3 for Memory {
             Some(range) => object.data.slice(to_usize(range.start)?..to_usize(range.end)?),
             None => object.data.clone(),
         };
-        let whole = range.is_none();
+        let is_full_object = range.is_none();
         let output = GetObjectOutput {
             accept_ranges: Some("bytes".to_owned()),
             content_length: i64::try_from(data.len()).ok(),
@@ -125,10 +125,10 @@ impl S3 for Memory {
             e_tag: Some(ETag::Strong(object.etag)),
             last_modified: Some(object.modified.into()),
             metadata: Some(object.metadata),
-            // A checksum of the whole object must not be sent with a piece of it.
-            checksum_sha256: object.checksum.checksum_sha256.filter(|_| whole),
-            checksum_crc64nvme: object.checksum.checksum_crc64nvme.filter(|_| whole),
-            checksum_crc32c: object.checksum.checksum_crc32c.filter(|_| whole),
+            // A checksum of the whole object must not be sent with a range of it.
+            checksum_sha256: object.checksum.checksum_sha256.filter(|_| is_full_object),
+            checksum_crc64nvme: object.checksum.checksum_crc64nvme.filter(|_| is_full_object),
+            checksum_crc32c: object.checksum.checksum_crc32c.filter(|_| is_full_object),
             body: Some(StreamingBlob::from(s3s::Body::from(data))),
             ..Default::default()
         };
@@ -227,7 +227,7 @@ impl S3 for Memory {
     }
 
     async fn upload_part(&self, req: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
-        self.take_part(req).await
+        self.put_uploaded_part(req).await
     }
 
     async fn upload_part_copy(

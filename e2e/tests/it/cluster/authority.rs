@@ -1,4 +1,4 @@
-//! The cluster's own certificates: one authority, a key and a name for each node, and a client for the admin API.
+//! A certificate authority for a test cluster: it issues the nodes' certificates and builds a client for the admin API.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ impl Authority {
         Self { issuer, folder }
     }
 
-    /// The `cluster.tls` section of one node.
+    /// Issues a node's certificate and returns its `cluster.tls` section.
     pub(crate) fn sign(&self, node: usize) -> Value {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![NAME.to_owned(), "localhost".to_owned()]).unwrap();

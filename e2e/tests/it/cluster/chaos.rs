@@ -1,18 +1,19 @@
-//! One fault after the other on three nodes under load, each on its own link, with a store that can be broken.
+//! Chaos test: a sequence of faults on three nodes under load, each in its own network namespace, with a faulty object
+//! store.
 //!
-//! While a fault lasts, writers send and a reader queries acknowledged spans; after it everything of that round is read
-//! back. A line for each fault gives the spans acknowledged, those lost, doubled or altered, and the longest time
-//! without an acknowledgement and without a complete answer, each with its bound ([`Nemesis::gap_max`]). Then every
-//! node takes about as much of its machine as before the first fault ([`Footprint`]).
+//! During a fault, writers send spans and a reader queries acknowledged ones. Afterwards all spans of the round are
+//! read back. Each round prints the spans acknowledged, lost, doubled or altered, and the longest waits for an
+//! acknowledgement and for a complete response, with their bounds ([`Nemesis::gap_max`]). Each node's resource usage
+//! must then return to about its level before the first fault ([`Footprint`]).
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `VIVACE_CHAOS` | the only faults to try: together with `+`, one after the other with a comma |
-//! | `VIVACE_CHAOS_SAMPLE` | `6@1a2b3c`: six rounds of all, chosen by that hexadecimal number |
-//! | `VIVACE_CHAOS_MINUTES` | goes on for so long with pairs of faults drawn from `VIVACE_SEED` |
-//! | `VIVACE_SECOND_BIN` | the program of a rolling restart |
+//! | `VIVACE_CHAOS` | the faults to run: `+` combines faults, a comma separates rounds |
+//! | `VIVACE_CHAOS_SAMPLE` | `6@1a2b3c`: six of the rounds, chosen by that hexadecimal seed |
+//! | `VIVACE_CHAOS_MINUTES` | continues for that long with pairs of faults drawn from `VIVACE_SEED` |
+//! | `VIVACE_SECOND_BIN` | the binary for a rolling restart |
 //!
-//! Needs root: network namespaces, a small file system, strace for the calls of the disk, and iptables.
+//! Needs root for network namespaces, a small tmpfs, strace (to inject fdatasync faults) and iptables.
 
 mod footprint;
 mod nemesis;
@@ -29,27 +30,27 @@ use vivace_e2e::stores::Settings;
 use super::members::Cluster;
 use super::namespaces::Namespaces;
 use super::reader::Reader;
-use super::{BUSY, Load, SOON};
+use super::{GAP_SLACK, Load, SETTLE_SECONDS};
 use crate::fixture::eventually;
 use crate::full_disk::Disk;
 use footprint::Footprint;
 use nemesis::Nemesis;
 
 const TEST: &str = "cluster::chaos";
-/// The node on a small disk.
-const SMALL: usize = 2;
-/// Room for its log with its quota, and no more.
-const SMALL_MIB: u32 = 320;
+/// The number of the node with a small disk.
+const SMALL_DISK_NODE: usize = 2;
+/// Just enough space for the node's WAL quota.
+const SMALL_DISK_MIB: u32 = 320;
 /// A client's timeout before it tries another node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A cluster that can be hurt.
-struct Stage {
-    /// Let go of first, so that the folder it is in can be removed.
-    small: Disk,
+/// The cluster, object store and disk into which faults are injected.
+struct Harness {
+    /// Dropped first, because the scratch directory cannot be removed while this is mounted.
+    small_disk: Disk,
     cluster: Cluster,
     store: S3Server,
-    /// The most that a node took of its machine before the first fault.
+    /// The nodes' maximum resource usage before the first fault.
     before: Footprint,
     seed: u64,
     round: u64,
@@ -57,19 +58,19 @@ struct Stage {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_fault_loses_nothing() {
-    let Some(mut stage) = Stage::set().await else {
+    let Some(mut harness) = Harness::start().await else {
         return;
     };
     match std::env::var("VIVACE_CHAOS") {
         Ok(names) => {
             for round in names.split(',') {
                 let faults: Vec<Nemesis> = round.split('+').map(Nemesis::named).collect();
-                stage.suffer(&faults).await;
+                harness.run_round(&faults).await;
             }
         }
         Err(_) => {
             for round in rounds() {
-                stage.suffer(&round).await;
+                harness.run_round(&round).await;
             }
         }
     }
@@ -78,23 +79,23 @@ async fn each_fault_loses_nothing() {
     let until = Instant::now() + Duration::from_secs(60 * minutes);
     while Instant::now() < until {
         let draw = |salt: u64| {
-            let drawn = mix(stage.seed, stage.round * 2 + salt);
+            let drawn = mix(harness.seed, harness.round * 2 + salt);
             Nemesis::ALL[(drawn % Nemesis::ALL.len() as u64) as usize]
         };
         let pair = [draw(0), draw(1)];
-        if pair[0].goes_with(pair[1]) {
-            stage.suffer(&pair).await;
+        if pair[0].combines_with(pair[1]) {
+            harness.run_round(&pair).await;
         } else {
-            stage.suffer(&pair[..1]).await;
+            harness.run_round(&pair[..1]).await;
         }
     }
 }
 
-/// Every fault alone and one pair, or the sample of them that `VIVACE_CHAOS_SAMPLE` asks for.
+/// Every single fault and one pair, or the sample of these that `VIVACE_CHAOS_SAMPLE` selects.
 fn rounds() -> Vec<Vec<Nemesis>> {
     let mut rounds: Vec<Vec<Nemesis>> = Nemesis::ALL.into_iter().map(|fault| vec![fault]).collect();
-    // Spans in neither a block nor memory must be recovered from the log.
-    rounds.push(vec![Nemesis::StoreAway, Nemesis::KillAll]);
+    // Spans that are neither in a block nor in memory must be recovered from the WAL.
+    rounds.push(vec![Nemesis::StoreUnavailable, Nemesis::KillAll]);
     if let Ok(sample) = std::env::var("VIVACE_CHAOS_SAMPLE") {
         let (count, seed) = sample.split_once('@').expect("VIVACE_CHAOS_SAMPLE is COUNT@SEED");
         let (count, seed) = (count.parse().unwrap(), u64::from_str_radix(seed, 16).unwrap());
@@ -106,19 +107,19 @@ fn rounds() -> Vec<Vec<Nemesis>> {
     rounds
 }
 
-impl Stage {
-    async fn set() -> Option<Self> {
+impl Harness {
+    async fn start() -> Option<Self> {
         let mut cluster = Cluster::new(TEST)?;
-        let no = |why: &str| {
+        let skip = |why: &str| {
             skipped(TEST, &Unavailable(why.to_owned()));
             None
         };
-        let Some(namespaces) = Namespaces::make(3) else {
-            return no("network namespaces cannot be made here");
+        let Some(namespaces) = Namespaces::create(3) else {
+            return skip("network namespaces cannot be created on this machine");
         };
         for program in ["strace", "iptables"] {
             if std::process::Command::new(program).arg("-V").output().is_err() {
-                return no(&format!("there is no {program}"));
+                return skip(&format!("{program} is not installed"));
             }
         }
         let listen = SocketAddr::new(namespaces.gateway().parse().unwrap(), 0);
@@ -130,13 +131,13 @@ impl Stage {
         let store = store.await.unwrap();
         let secrets = cluster.scratch.path().join("store");
         cluster.storage = Settings::of(&store).for_node(&secrets).unwrap();
-        // Makes reads hit the store's faults, and lets failures end while a request waits.
+        // Without a cache, reads hit the store's faults. Short timeouts end the retries while a request still waits.
         cluster.storage["read_cache"] = serde_json::json!("0B");
         cluster.storage["request_timeout"] = serde_json::json!("3s");
         cluster.storage["retry_budget"] = serde_json::json!("3s");
-        let folder = cluster.scratch.dir(&format!("node-{SMALL}/data")).unwrap();
-        let small = match Disk::mount(&folder, SMALL_MIB) {
-            Ok(small) => small,
+        let folder = cluster.scratch.dir(&format!("node-{SMALL_DISK_NODE}/data")).unwrap();
+        let small_disk = match Disk::mount(&folder, SMALL_DISK_MIB) {
+            Ok(small_disk) => small_disk,
             Err(reason) => {
                 skipped(TEST, &reason);
                 return None;
@@ -151,20 +152,20 @@ impl Stage {
         if let Ok(bin) = std::env::var("VIVACE_SECOND_BIN") {
             cluster.second = Some(PathBuf::from(bin));
         }
-        let mut stage = Self {
-            small,
+        let mut harness = Self {
+            small_disk,
             cluster,
             store,
             before: Footprint::default(),
             seed,
             round: 0,
         };
-        stage.before = stage.footprint();
-        println!("chaos: before, a node takes at most {}", stage.before);
-        Some(stage)
+        harness.before = harness.footprint();
+        println!("chaos: before, a node uses at most {}", harness.before);
+        Some(harness)
     }
 
-    /// The most that a node takes of its machine, of each thing.
+    /// The maximum usage of each resource over the running nodes.
     fn footprint(&self) -> Footprint {
         let nodes = self.cluster.running();
         let taken = nodes.map(|(number, node)| {
@@ -174,40 +175,36 @@ impl Stage {
         taken.fold(Footprint::default(), Footprint::max)
     }
 
-    /// One round: faults, then healing, then everything of this round is read.
-    async fn suffer(&mut self, faults: &[Nemesis]) {
+    /// Runs one round: injects the faults, heals them, and verifies all spans of the round.
+    async fn run_round(&mut self, faults: &[Nemesis]) {
         let names: Vec<&str> = faults.iter().map(|fault| fault.name()).collect();
         let name = names.join(" + ");
         self.round += 1;
-        let mut load = Load::of(&self.cluster, mix(self.seed, self.round), PATIENCE);
-        load.goes_on(10).await;
+        let mut load = Load::of(&self.cluster, mix(self.seed, self.round), REQUEST_TIMEOUT);
+        load.wait_for_acks(10).await;
         let reader = Reader::start(&self.cluster, &load);
         load.gap();
         for fault in faults {
-            fault.strike(self, &load, &reader).await;
+            fault.inject(self, &load, &reader).await;
         }
         for fault in faults {
             fault.heal(self).await;
         }
-        let keep_from_reading = faults
+        let blocks_reads = faults
             .iter()
-            .any(|fault| fault.is_of_the_store() || !fault.leaves_a_majority());
-        let excused = if keep_from_reading {
-            reader.gap()
-        } else {
-            Duration::ZERO
-        };
-        load.now_at(&self.cluster);
-        reader.now_at(&self.cluster);
+            .any(|fault| fault.is_store_fault() || !fault.leaves_a_majority());
+        let gap_during_fault = if blocks_reads { reader.gap() } else { Duration::ZERO };
+        load.update_endpoints(&self.cluster);
+        reader.update_endpoints(&self.cluster);
         self.cluster.settled(3, 3).await;
-        load.goes_on(10).await;
+        load.wait_for_acks(10).await;
         let write_gap = load.gap();
         load.end().await;
         let read_gap = reader.gap();
-        let complaints = reader.end().await;
+        let violations = reader.end().await;
         let verdict = self.cluster.read_once(&load, &name).await;
         let leaves_a_majority = faults.iter().all(|fault| fault.leaves_a_majority());
-        let gap_max: Duration = faults.iter().map(|fault| fault.gap_max() + BUSY).sum();
+        let gap_max: Duration = faults.iter().map(|fault| fault.gap_max() + GAP_SLACK).sum();
         // Without any leader, writes may wait for the whole fault and the following election.
         let write_gap_max = leaves_a_majority.then_some(gap_max);
         let read_gap_max = if leaves_a_majority { gap_max } else { 2 * gap_max };
@@ -220,11 +217,11 @@ impl Stage {
             verdict.altered.len(),
             write_gap.as_secs_f64(),
             write_gap_max.map_or("not bounded".to_owned(), |max| format!("at most {} s", max.as_secs())),
-            read_gap.max(excused).as_secs_f64(),
+            read_gap.max(gap_during_fault).as_secs_f64(),
             read_gap_max.as_secs(),
-            if keep_from_reading { " once it is over" } else { "" },
+            if blocks_reads { " once it is over" } else { "" },
         );
-        assert_eq!(complaints, Vec::<String>::new(), "{name}");
+        assert_eq!(violations, Vec::<String>::new(), "{name}");
         assert!(verdict.is_clean(), "{name}: {verdict}");
         assert!(
             write_gap_max.is_none_or(|max| write_gap < max),
@@ -232,12 +229,14 @@ impl Stage {
         );
         assert!(
             read_gap < read_gap_max,
-            "{name}: {read_gap:?} without a complete answer"
+            "{name}: {read_gap:?} without a complete response"
         );
-        eventually(&format!("nodes take what they took before {name}"), SOON, async || {
-            self.footprint().is_back_at(self.before)
-        })
+        eventually(
+            &format!("resource usage is back at its level before {name}"),
+            SETTLE_SECONDS,
+            async || self.footprint().is_within_allowance_of(self.before),
+        )
         .await;
-        println!("chaos: {name}: afterwards, a node takes at most {}", self.footprint());
+        println!("chaos: {name}: afterwards, a node uses at most {}", self.footprint());
     }
 }

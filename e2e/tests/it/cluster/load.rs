@@ -1,4 +1,4 @@
-//! Writers that send to whichever node answers, and record acknowledgements and latencies.
+//! Writers that send to any node that responds, and record acknowledgements and latencies.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,17 +9,17 @@ use vivace_e2e::client::{Otlp, Reply};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::spans::Workload;
 
-use super::SOON;
+use super::SETTLE_SECONDS;
 use super::members::{Cluster, TENANT};
 use crate::fixture::{eventually, send};
 
 const WRITERS: u16 = 3;
-/// Spans of one request.
+/// Spans per request.
 const BATCH: u64 = 40;
-/// Spans that are sent and not answered at one moment, at most.
+/// The maximum number of spans in flight.
 pub(super) const IN_FLIGHT_MAX: usize = WRITERS as usize * BATCH as usize;
-/// For an answer, before it is sent again to another node.
-pub(super) const WITHIN: Duration = Duration::from_secs(12);
+/// How long a writer waits for a response before it retries on another node.
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(12);
 /// One in this many acknowledged batches is resent to another node.
 const RESEND_EVERY: u64 = 7;
 
@@ -29,24 +29,24 @@ pub(super) struct Load {
     endpoints: Arc<std::sync::Mutex<Vec<String>>>,
     acknowledged: Arc<AtomicU64>,
     gap_millis: Arc<AtomicU64>,
-    orders: Arc<Orders>,
+    control: Arc<Control>,
     writers: JoinSet<()>,
 }
 
 /// Control flags for the writers.
 #[derive(Default)]
-struct Orders {
-    is_over: AtomicBool,
+struct Control {
+    is_stopped: AtomicBool,
     /// Acknowledged batches are not resent.
-    repeats_nothing: AtomicBool,
+    is_resend_disabled: AtomicBool,
 }
 
 impl Load {
     pub(super) fn start(cluster: &Cluster) -> Self {
-        Self::of(cluster, 20_261_122, WITHIN)
+        Self::of(cluster, 20_261_122, WRITE_TIMEOUT)
     }
 
-    /// Writers of spans of their own, less or more patient.
+    /// Starts writers with their own workload seed and request timeout.
     pub(super) fn of(cluster: &Cluster, seed: u64, within: Duration) -> Self {
         let workload = Workload::starting_now(seed);
         let tenants = (0..WRITERS).map(|client| (client, TENANT.to_owned()));
@@ -58,7 +58,7 @@ impl Load {
             endpoints: Arc::new(std::sync::Mutex::new(cluster.endpoints())),
             acknowledged: Arc::default(),
             gap_millis: Arc::default(),
-            orders: Arc::default(),
+            control: Arc::default(),
             writers: JoinSet::new(),
         };
         for client in 0..WRITERS {
@@ -67,7 +67,7 @@ impl Load {
                 Arc::clone(&load.endpoints),
                 Arc::clone(&load.acknowledged),
                 Arc::clone(&load.gap_millis),
-                Arc::clone(&load.orders),
+                Arc::clone(&load.control),
                 client,
                 within,
             ));
@@ -76,18 +76,18 @@ impl Load {
     }
 
     /// Stops resending acknowledged batches.
-    pub(super) fn repeat_nothing(&self) {
-        self.orders.repeats_nothing.store(true, Ordering::Relaxed);
+    pub(super) fn disable_resends(&self) {
+        self.control.is_resend_disabled.store(true, Ordering::Relaxed);
     }
 
-    pub(super) fn now_at(&self, cluster: &Cluster) {
+    pub(super) fn update_endpoints(&self, cluster: &Cluster) {
         *self.endpoints.lock().unwrap() = cluster.endpoints();
     }
 
-    /// Waits until so many more requests were acknowledged.
-    pub(super) async fn goes_on(&self, requests: u64) {
+    /// Waits until this many more requests are acknowledged.
+    pub(super) async fn wait_for_acks(&self, requests: u64) {
         let until = self.acknowledged.load(Ordering::Relaxed) + requests;
-        eventually("writes go on", SOON, async || {
+        eventually("more writes are acknowledged", SETTLE_SECONDS, async || {
             self.acknowledged.load(Ordering::Relaxed) >= until
         })
         .await;
@@ -99,7 +99,7 @@ impl Load {
     }
 
     pub(super) async fn end(&mut self) {
-        self.orders.is_over.store(true, Ordering::Relaxed);
+        self.control.is_stopped.store(true, Ordering::Relaxed);
         while let Some(writer) = self.writers.join_next().await {
             writer.unwrap();
         }
@@ -112,26 +112,26 @@ async fn write(
     endpoints: Arc<std::sync::Mutex<Vec<String>>>,
     acknowledged: Arc<AtomicU64>,
     gap_millis: Arc<AtomicU64>,
-    orders: Arc<Orders>,
+    control: Arc<Control>,
     client: u16,
     within: Duration,
 ) {
-    let (mut turn, mut first) = (usize::from(client), 0);
+    let (mut node_index, mut first) = (usize::from(client), 0);
     let mut last = Instant::now();
-    let connect = |turn: usize| {
+    let connect = |node_index: usize| {
         let endpoints = endpoints.lock().unwrap();
-        let url = endpoints.get(turn % endpoints.len().max(1))?;
+        let url = endpoints.get(node_index % endpoints.len().max(1))?;
         Otlp::grpc(url, None).ok()
     };
-    let mut otlp = connect(turn);
-    while !orders.is_over.load(Ordering::Relaxed) {
+    let mut otlp = connect(node_index);
+    while !control.is_stopped.load(Ordering::Relaxed) {
         let reply = match &mut otlp {
-            // A node that died may have stored it: the same again, to another, must not count twice.
+            // A node may have stored the batch before it died; the retry on another node must not duplicate it.
             Some(otlp) => match tokio::time::timeout(within, send(otlp, &ledger, client, first, BATCH)).await {
                 Ok(reply) => reply,
-                Err(_) => Reply::Broken("no answer".to_owned()),
+                Err(_) => Reply::Broken("no response".to_owned()),
             },
-            None => Reply::Broken("nobody is there".to_owned()),
+            None => Reply::Broken("no node is running".to_owned()),
         };
         match reply {
             Reply::Accepted => {
@@ -140,8 +140,8 @@ async fn write(
                 last = Instant::now();
                 let count = acknowledged.fetch_add(1, Ordering::Relaxed);
                 if count.is_multiple_of(RESEND_EVERY)
-                    && !orders.repeats_nothing.load(Ordering::Relaxed)
-                    && let Some(mut other) = connect(turn + 1)
+                    && !control.is_resend_disabled.load(Ordering::Relaxed)
+                    && let Some(mut other) = connect(node_index + 1)
                 {
                     let again = send(&mut other, &ledger, client, first, BATCH);
                     let _ = tokio::time::timeout(within, again).await;
@@ -150,8 +150,8 @@ async fn write(
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             Reply::Broken(_) | Reply::Busy(_) => {
-                turn += 1;
-                otlp = connect(turn);
+                node_index += 1;
+                otlp = connect(node_index);
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
             refused @ (Reply::Refused(_) | Reply::Partial { .. }) => panic!("client {client} at {first}: {refused:?}"),

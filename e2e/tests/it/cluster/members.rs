@@ -1,4 +1,4 @@
-//! A cluster's nodes across restarts, and their status in the admin API.
+//! The nodes of a test cluster: starting, stopping and reconfiguring them, and reading their status from the admin API.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use serde_json::{Value, json};
 use vivace_e2e::ledger::Verdict;
 use vivace_e2e::process::{Node, Process, Scratch, free_addr};
 
-use super::SOON;
+use super::SETTLE_SECONDS;
 use super::authority::Authority;
 use super::load::Load;
 use super::namespaces::Namespaces;
 use crate::fixture::{binary, read_everything};
 
 pub(super) const TENANT: &str = "single-tenant";
-/// As many as a cluster begins with.
+/// The initial number of shards.
 const SHARDS: u64 = 4;
 
-/// One node of several: kept over its lives.
+/// One node's identity and settings, which persist across restarts.
 pub(super) struct Member {
     name: String,
     ip: String,
@@ -37,13 +37,13 @@ pub(super) struct Cluster {
     authority: Authority,
     pub(super) members: Vec<Member>,
     pub(super) namespaces: Option<Namespaces>,
-    /// Copies of each shard, and voters of the ring, where there are enough nodes.
+    /// The replication factor of shards, and the number of ring voters, given enough nodes.
     pub(super) copies: u64,
     /// The `storage` section of every node.
     pub(super) storage: Value,
-    /// The `span_metrics` section of nodes that are made from now on; null: none.
+    /// The `span_metrics` section of nodes added from now on; null for none.
     pub(super) span_metrics: Value,
-    /// The program that nodes run from their next start on in place of `bin`.
+    /// If set, the binary that replaces `bin` at each node's next start.
     pub(super) second: Option<PathBuf>,
 }
 
@@ -66,19 +66,19 @@ impl Cluster {
         })
     }
 
-    /// Three nodes that have settled, with a load that has begun.
+    /// Starts three nodes, waits until they settle, and starts a load.
     pub(super) async fn three_under_load(&mut self) -> Load {
         for _ in 0..3 {
             self.grow().await;
         }
         self.settled(3, 3).await;
         let load = Load::start(self);
-        load.goes_on(20).await;
+        load.wait_for_acks(20).await;
         load.gap();
         load
     }
 
-    /// Adds a node that joins those there are, and starts it.
+    /// Adds and starts a node that joins the existing ones.
     pub(super) async fn grow(&mut self) {
         let number = self.members.len();
         let folder = self.scratch.dir(&format!("node-{number}")).unwrap();
@@ -143,13 +143,13 @@ impl Cluster {
         self.members[number].settings[section] = value;
     }
 
-    /// Changes a section that a node reads again while it runs.
+    /// Changes a section of a running node's settings, which the node reloads.
     pub(super) fn reload(&mut self, number: usize, section: &str, value: Value) {
         self.set(number, section, value);
         self.members[number].write_settings();
     }
 
-    /// The program of all nodes.
+    /// The nodes' binary.
     pub(super) fn bin(&self) -> &Path {
         &self.bin
     }
@@ -158,20 +158,22 @@ impl Cluster {
         self.members[number].running.as_ref().unwrap()
     }
 
-    /// Where a node keeps its log.
     pub(super) fn data_dir(&self, number: usize) -> PathBuf {
         self.members[number].folder.join("data")
     }
 
-    /// New certificates for all, in place of the old ones.
+    /// Replaces the certificate files of all nodes.
     pub(super) fn renew_certificates(&self) {
         (0..self.members.len()).for_each(|number| drop(self.authority.sign(number)));
     }
 
-    /// The node has ended by itself.
-    pub(super) async fn ended(&mut self, number: usize) {
+    /// Waits until the node exits by itself.
+    pub(super) async fn wait_for_exit(&mut self, number: usize) {
         let mut node = self.members[number].running.take().unwrap();
-        node.process.ended(Duration::from_secs(SOON)).await.unwrap();
+        node.process
+            .wait_for_exit(Duration::from_secs(SETTLE_SECONDS))
+            .await
+            .unwrap();
     }
 
     /// A node's member id, if the cluster knows it.
@@ -207,19 +209,19 @@ impl Cluster {
         Ok(client.get(url).send().await?.error_for_status()?.json().await?)
     }
 
-    pub(super) async fn tell(&self, number: usize, command: Value) -> (u16, String) {
+    pub(super) async fn admin_command(&self, number: usize, command: Value) -> (u16, String) {
         let url = format!(
             "https://localhost:{}/admin/v1/command",
             self.members[number].admin.port()
         );
-        let answer = self.admin_client(number).post(url).json(&command).send().await.unwrap();
-        let code = answer.status().as_u16();
-        let said = answer.text().await.unwrap();
-        (code, if code == 200 { String::new() } else { said })
+        let response = self.admin_client(number).post(url).json(&command).send().await.unwrap();
+        let code = response.status().as_u16();
+        let message = response.text().await.unwrap();
+        (code, if code == 200 { String::new() } else { message })
     }
 
     pub(super) fn admin_client(&self, number: usize) -> reqwest::Client {
-        // The certificates are for a name; where it is differs.
+        // The certificates are for `localhost`, which the client resolves to this node's address.
         let at = SocketAddr::new(self.members[number].admin.ip(), 0);
         self.authority.client(at)
     }
@@ -236,7 +238,8 @@ impl Cluster {
         None
     }
 
-    /// Waits until `nodes` members are in, every shard has `copies` whole copies, all of them answer, and nothing moves.
+    /// Waits until the cluster has `nodes` reachable members, every shard has `copies` caught-up replicas, and no shard
+    /// is moving.
     pub(super) async fn settled(&self, nodes: usize, copies: u64) {
         let what = format!("{nodes} nodes with {copies} copies of each shard, and nothing moving");
         let last = std::sync::Mutex::new(Value::Null);
@@ -248,7 +251,7 @@ impl Cluster {
             let members = view["members"].as_array().unwrap();
             let held: u64 = members.iter().map(|member| member["shards"].as_u64().unwrap()).sum();
             let shards = view["shards"]["total"].as_u64().unwrap();
-            // A shard that has fewer copies than the settings want is not healthy, however whole these are.
+            // A shard with fewer replicas than configured is never healthy, even if all of them are caught up.
             let is_healthy = copies < self.copies || view["shards"]["healthy"] == view["shards"]["total"];
             let is_settled = members.len() == nodes
                 && members
@@ -261,9 +264,13 @@ impl Cluster {
             *last.lock().unwrap() = view.clone();
             is_settled
         };
-        let deadline = Instant::now() + Duration::from_secs(SOON);
+        let deadline = Instant::now() + Duration::from_secs(SETTLE_SECONDS);
         while !settled().await {
-            assert!(Instant::now() < deadline, "not yet: {what}: {}", last.lock().unwrap());
+            assert!(
+                Instant::now() < deadline,
+                "timed out waiting for {what}: {}",
+                last.lock().unwrap()
+            );
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }
@@ -272,39 +279,39 @@ impl Cluster {
         self.running().map(|(_, node)| node.otlp_grpc_url()).collect()
     }
 
-    /// Where queries go.
-    pub(super) fn queries(&self) -> Vec<String> {
+    /// The query URLs of the running nodes.
+    pub(super) fn query_urls(&self) -> Vec<String> {
         self.running().map(|(_, node)| node.http_url()).collect()
     }
 
-    /// Everything, through one node.
+    /// Reads all spans of the load through one node.
     pub(super) async fn read_once(&self, load: &Load, when: &str) -> Verdict {
         let (_, node) = self.running().next().unwrap();
-        let last = std::sync::Mutex::new("no answer".to_owned());
+        let last = std::sync::Mutex::new("no response".to_owned());
         let reading = async {
             loop {
                 match read_everything(node, &load.ledger, TENANT).await {
                     Ok(verdict) => return verdict,
-                    // Answers may be incomplete while an election is on, but not for long.
+                    // Responses may be partial for a short time during an election.
                     Err(error) => *last.lock().unwrap() = format!("{error:#}"),
                 }
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
         };
-        let verdict = tokio::time::timeout(Duration::from_secs(SOON), reading).await;
+        let verdict = tokio::time::timeout(Duration::from_secs(SETTLE_SECONDS), reading).await;
         verdict.unwrap_or_else(|_| {
             panic!(
-                "{when}: nothing complete to read within {SOON} s: {}",
+                "{when}: no complete read within {SETTLE_SECONDS} s: {}",
                 last.lock().unwrap()
             )
         })
     }
 
-    /// Everything, through every node that runs.
+    /// Asserts that every running node returns all acknowledged spans.
     pub(super) async fn assert_everything(&self, load: &Load, when: &str) {
         for (number, node) in self.running() {
             let mut verdict = Ok(Verdict::default());
-            // Answers may be incomplete while an election is on, but not for long.
+            // Responses may be partial for a short time during an election.
             for _ in 0..3 {
                 verdict = read_everything(node, &load.ledger, TENANT).await;
                 if verdict.is_ok() {
@@ -324,11 +331,11 @@ impl Member {
         self.folder.join("vivace.yaml")
     }
 
-    /// At once, as an editor or Kubernetes does it: a node may be reading.
+    /// Replaces the file atomically, as Kubernetes does, because the node may be reading it.
     fn write_settings(&self) {
-        let fresh = self.folder.join("vivace.fresh");
-        std::fs::write(&fresh, serde_json::to_vec_pretty(&self.settings).unwrap()).unwrap();
-        std::fs::rename(fresh, self.settings_file()).unwrap();
+        let temporary = self.folder.join("vivace.fresh");
+        std::fs::write(&temporary, serde_json::to_vec_pretty(&self.settings).unwrap()).unwrap();
+        std::fs::rename(temporary, self.settings_file()).unwrap();
     }
 }
 
@@ -350,5 +357,5 @@ async fn launch(bin: &Path, member: &Member) -> Node {
         .arg("--config")
         .arg(member.settings_file());
     let process = Process::start(&member.name, command, &member.folder).await.unwrap();
-    Node::announced(process).await.unwrap()
+    Node::from_process(process).await.unwrap()
 }

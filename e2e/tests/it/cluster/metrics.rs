@@ -1,5 +1,5 @@
-//! Metrics from spans while nodes are restarted, shards are split and moved, settings change and nodes are killed:
-//! every acknowledged span is counted once. Prometheus takes them, which also checks that it understands them.
+//! Tests that span metrics count every acknowledged span once while nodes restart or are killed, shards split and move,
+//! and settings change. A real Prometheus receives the metrics, which also validates their format.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 use vivace_e2e::client::{Tempo, http_client};
 use vivace_e2e::tools::Tool;
 
-use super::SOON;
-use super::load::{IN_FLIGHT_MAX, Load, WITHIN};
+use super::SETTLE_SECONDS;
+use super::load::{IN_FLIGHT_MAX, Load, WRITE_TIMEOUT};
 use super::members::Cluster;
 use crate::fixture::eventually;
 use crate::prometheus::receiver::Prometheus;
 
 const CALLS: &str = "traces_spanmetrics_calls_total";
 const STATUS: &str = "http.response.status_code";
-/// As many shards as there are after the split.
+/// The number of shards after the split.
 const SHARDS: u64 = 8;
 
 /// Few series: only the totals matter.
@@ -31,18 +31,18 @@ fn settings(prometheus: &Prometheus, dimensions: &[&str]) -> Value {
 }
 
 /// The spans sent, for comparison with the counts in Prometheus.
-struct Account {
+struct Tally {
     prometheus: Prometheus,
     acknowledged: usize,
-    /// Sent without an answer: it may be stored.
-    open: usize,
+    /// Spans with an unknown outcome, which may be stored.
+    in_doubt: usize,
     /// Spans that nodes may have counted and not written when they were killed.
     unwritten: usize,
     /// Spans that may be stored twice, because they were in flight when their shard began a new generation.
     stored_twice: usize,
 }
 
-impl Account {
+impl Tally {
     async fn counted(&self) -> usize {
         self.prometheus.growth(CALLS).await as usize
     }
@@ -51,16 +51,16 @@ impl Account {
     async fn settle(&mut self, mut load: Load, when: &str) {
         load.end().await;
         self.acknowledged += load.ledger.acknowledged();
-        self.open += load.ledger.open();
+        self.in_doubt += load.ledger.in_doubt();
         let least = self.acknowledged - self.unwritten;
-        eventually(when, SOON, async || self.counted().await >= least).await;
+        eventually(when, SETTLE_SECONDS, async || self.counted().await >= least).await;
         self.check(when).await;
     }
 
     async fn check(&self, when: &str) {
         let counted = self.counted().await;
         let least = self.acknowledged - self.unwritten;
-        let most = self.acknowledged + self.open + self.stored_twice;
+        let most = self.acknowledged + self.in_doubt + self.stored_twice;
         println!("{when}: {counted} spans counted, {least} to {most} expected");
         assert!(
             (least..=most).contains(&counted),
@@ -68,25 +68,25 @@ impl Account {
         );
     }
 
-    /// Nodes were killed: counts not `written` before may be lost with them.
+    /// Accounts for killed nodes: all counts beyond the `written` ones may be lost.
     fn lost(&mut self, written: usize, load: &Load) {
-        let sent = self.acknowledged + load.ledger.acknowledged() + load.ledger.open();
+        let sent = self.acknowledged + load.ledger.acknowledged() + load.ledger.in_doubt();
         self.unwritten += sent.saturating_sub(written);
     }
 }
 
-/// Stops a node in order and starts it again.
+/// Restarts a node gracefully.
 async fn restart(cluster: &mut Cluster, load: &Load, number: usize) {
     cluster.stop(number).await;
-    load.now_at(cluster);
+    load.update_endpoints(cluster);
     cluster.start(number).await;
-    load.now_at(cluster);
+    load.update_endpoints(cluster);
     cluster.settled(cluster.members.len(), 3).await;
-    load.goes_on(10).await;
+    load.wait_for_acks(10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_count_every_span_once_whatever_happens() {
+async fn span_metrics_count_every_span_once_across_restarts_and_moves() {
     let test = "cluster::metrics";
     let Some(mut cluster) = Cluster::new(test) else {
         return;
@@ -95,10 +95,10 @@ async fn metrics_count_every_span_once_whatever_happens() {
         return;
     };
     cluster.span_metrics = settings(&prometheus, &[]);
-    let mut account = Account {
+    let mut tally = Tally {
         prometheus,
         acknowledged: 0,
-        open: 0,
+        in_doubt: 0,
         unwritten: 0,
         stored_twice: 0,
     };
@@ -107,46 +107,47 @@ async fn metrics_count_every_span_once_whatever_happens() {
     for number in 0..3 {
         restart(&mut cluster, &load, number).await;
     }
-    account.settle(load, "all were restarted").await;
+    tally.settle(load, "all were restarted").await;
 
-    let load = Load::of(&cluster, 2, WITHIN);
-    // A batch resent after its shard has changed nodes is stored, and counted, twice. Nodes and clients go on repeating
-    // unanswered batches, which concerns a few spans in flight at a split or a move.
-    load.repeat_nothing();
-    account.stored_twice = 2 * IN_FLIGHT_MAX;
+    let load = Load::of(&cluster, 2, WRITE_TIMEOUT);
+    // A batch resent after its shard has moved is stored, and counted, twice. So acknowledged batches are not resent
+    // here. Nodes and clients still retry unanswered batches, which affects the few spans in flight during a split or a
+    // move.
+    load.disable_resends();
+    tally.stored_twice = 2 * IN_FLIGHT_MAX;
     for number in 0..3 {
         cluster.set(number, "shards", json!({"count": SHARDS}));
         restart(&mut cluster, &load, number).await;
     }
-    eventually("more shards", SOON, async || {
+    eventually("more shards", SETTLE_SECONDS, async || {
         let status = cluster.leader().await;
         status.is_some_and(|(_, status)| status["view"]["shards"]["total"] == SHARDS)
     })
     .await;
     cluster.grow().await;
-    load.now_at(&cluster);
+    load.update_endpoints(&cluster);
     cluster.settled(4, 3).await;
     let moved = cluster.status(3).await.unwrap();
     println!("the fourth node: {}", moved["view"]["members"]);
-    load.goes_on(20).await;
-    account.settle(load, "shards were split and moved").await;
+    load.wait_for_acks(20).await;
+    tally.settle(load, "shards were split and moved").await;
 
-    let load = Load::of(&cluster, 3, WITHIN);
-    load.goes_on(20).await;
-    let more = settings(&account.prometheus, &[STATUS]);
+    let load = Load::of(&cluster, 3, WRITE_TIMEOUT);
+    load.wait_for_acks(20).await;
+    let more = settings(&tally.prometheus, &[STATUS]);
     for number in 0..4 {
         cluster.reload(number, "span_metrics", more.clone());
     }
     let by_status = format!("sum by (http_response_status_code) ({CALLS}{{http_response_status_code!=\"\"}})");
-    eventually("another label", SOON, async || {
-        account.prometheus.query(&by_status).await.len() == 4
+    eventually("another label", SETTLE_SECONDS, async || {
+        tally.prometheus.query(&by_status).await.len() == 4
     })
     .await;
-    load.goes_on(20).await;
-    account.settle(load, "a dimension came").await;
+    load.wait_for_acks(20).await;
+    tally.settle(load, "a dimension was added").await;
 
-    let load = Load::of(&cluster, 4, WITHIN);
-    load.goes_on(20).await;
+    let load = Load::of(&cluster, 4, WRITE_TIMEOUT);
+    load.wait_for_acks(20).await;
     for (of_shard, of_ring) in [(true, false), (false, true), (true, true)] {
         let (ring, _) = cluster.leader().await.unwrap();
         let shard = leads_a_shard(&cluster, ring).await;
@@ -156,37 +157,37 @@ async fn metrics_count_every_span_once_whatever_happens() {
             .filter(|(_, dies)| *dies)
             .map(|(number, _)| number)
             .collect();
-        let written = account.counted().await;
+        let written = tally.counted().await;
         for number in &killed {
             cluster.kill(*number).await;
         }
-        account.lost(written, &load);
-        load.now_at(&cluster);
+        tally.lost(written, &load);
+        load.update_endpoints(&cluster);
         for number in &killed {
             cluster.start(*number).await;
         }
-        load.now_at(&cluster);
+        load.update_endpoints(&cluster);
         cluster.settled(4, 3).await;
-        load.goes_on(20).await;
+        load.wait_for_acks(20).await;
     }
-    account.settle(load, "nodes were killed").await;
+    tally.settle(load, "nodes were killed").await;
 
     for number in 0..4 {
         cluster.stop(number).await;
     }
-    account.check("all were stopped").await;
+    tally.check("all were stopped").await;
 }
 
-/// A node that leads a shard, and not the ring.
+/// Finds a node that leads a shard but not the ring.
 async fn leads_a_shard(cluster: &Cluster, ring: usize) -> usize {
     let mut found = None;
-    eventually("a shard's leader", SOON, async || {
+    eventually("a shard's leader", SETTLE_SECONDS, async || {
         for (number, node) in cluster.running().filter(|(number, _)| *number != ring) {
             let live = Tempo::new(&node.http_url(), None)
                 .unwrap()
                 .metric("vivace_live_spans")
                 .await;
-            // Followers have none in memory.
+            // Followers keep no live spans in memory.
             if live.unwrap().unwrap_or_default() > 0.0 {
                 found = Some(number);
                 return true;
@@ -223,12 +224,12 @@ impl Request {
         let body =
             json!({"resourceSpans": [{"resource": {"attributes": [service]}, "scopeSpans": [{"spans": [span]}]}]});
         let client = http_client().unwrap();
-        // Not at once where a leader is missing.
-        eventually("a shard that takes spans", SOON, async || {
+        // Retry, because the shard may be without a leader.
+        eventually("a shard that accepts spans", SETTLE_SECONDS, async || {
             let (_, node) = cluster.running().next().unwrap();
             let url = format!("{}/v1/traces", node.otlp_http_url());
-            let answer = client.post(url).json(&body).send().await;
-            answer.is_ok_and(|answer| answer.status().is_success())
+            let response = client.post(url).json(&body).send().await;
+            response.is_ok_and(|response| response.status().is_success())
         })
         .await;
     }
@@ -244,7 +245,7 @@ impl Request {
     }
 }
 
-/// Series of a metric that a node shows.
+/// The series of a metric that a node exposes.
 async fn series(cluster: &Cluster, number: usize, metric: &str) -> Vec<String> {
     let tempo = Tempo::new(&cluster.node(number).http_url(), None).unwrap();
     let page = tempo.get("/metrics/spans", "text/plain").await.unwrap();
@@ -253,10 +254,10 @@ async fn series(cluster: &Cluster, number: usize, metric: &str) -> Vec<String> {
     series.map(str::to_owned).collect()
 }
 
-/// The node that shows a series with this label.
+/// Waits until a node exposes a series with this label, and returns that node.
 async fn find(cluster: &Cluster, metric: &str, label: &str) -> usize {
     let mut found = None;
-    eventually(label, SOON, async || {
+    eventually(label, SETTLE_SECONDS, async || {
         for (number, _) in cluster.running() {
             if series(cluster, number, metric)
                 .await
@@ -286,24 +287,27 @@ async fn an_edge_whose_leader_is_killed_between_its_spans_is_not_counted() {
     }
     cluster.settled(3, 3).await;
 
-    let cut = Request { name: "cut", trace: 1 };
-    cut.send(&cluster, "shop").await;
-    let leader = cut.counted(&cluster, "shop").await;
+    let interrupted = Request { name: "cut", trace: 1 };
+    interrupted.send(&cluster, "shop").await;
+    let leader = interrupted.counted(&cluster, "shop").await;
     cluster.kill(leader).await;
-    cut.send(&cluster, "stock").await;
-    cut.counted(&cluster, "stock").await;
+    interrupted.send(&cluster, "stock").await;
+    interrupted.counted(&cluster, "stock").await;
 
-    // One whose leader stays is counted, however long its second span takes.
-    let whole = Request {
+    // An edge whose leader survives is counted, however late its second span arrives.
+    let complete = Request {
         name: "whole",
         trace: 2,
     };
-    whole.send(&cluster, "shop").await;
-    whole.counted(&cluster, "shop").await;
-    whole.send(&cluster, "stock").await;
-    find(&cluster, EDGES, &whole.edge()).await;
+    complete.send(&cluster, "shop").await;
+    complete.counted(&cluster, "shop").await;
+    complete.send(&cluster, "stock").await;
+    find(&cluster, EDGES, &complete.edge()).await;
     for (number, _) in cluster.running() {
         let edges = series(&cluster, number, EDGES).await;
-        assert!(!edges.iter().any(|line| line.contains(&cut.edge())), "{edges:#?}");
+        assert!(
+            !edges.iter().any(|line| line.contains(&interrupted.edge())),
+            "{edges:#?}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Network namespaces, one for each node, and links between them that can be cut one way. Needs root.
+//! One network namespace per node, with links that can be cut in one direction, slowed down or made lossy. Needs root.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -9,20 +9,23 @@ pub(super) struct Namespaces {
 }
 
 impl Namespaces {
-    pub(super) fn make(count: usize) -> Option<Self> {
-        // Tests run beside each other, in one process and in several.
-        static MADE: AtomicU32 = AtomicU32::new(0);
-        let number = std::process::id() + 7 * MADE.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn create(count: usize) -> Option<Self> {
+        // Tests run concurrently, in one process and in several, so each needs its own names and subnet.
+        static INSTANCES: AtomicU32 = AtomicU32::new(0);
+        let number = std::process::id() + 7 * INSTANCES.fetch_add(1, Ordering::Relaxed);
         let tag = format!("vv{}", number % 10_000);
         let net = u8::try_from(number % 200 + 20).unwrap();
-        let made = Self { tag, net };
-        let bridge = format!("{}b", made.tag);
+        let namespaces = Self { tag, net };
+        let bridge = format!("{}b", namespaces.tag);
         let mut is_done = run(&["link", "add", &bridge, "type", "bridge"])
             && run(&["addr", "add", &format!("10.213.{net}.254/24"), "dev", &bridge])
             && run(&["link", "set", &bridge, "up"]);
         for number in 0..count {
-            let (name, ip) = (made.name(number), made.ip(number));
-            let (outer, inner) = (format!("{}o{number}", made.tag), format!("{}i{number}", made.tag));
+            let (name, ip) = (namespaces.name(number), namespaces.ip(number));
+            let (outer, inner) = (
+                format!("{}o{number}", namespaces.tag),
+                format!("{}i{number}", namespaces.tag),
+            );
             is_done = is_done
                 && run(&["netns", "add", &name])
                 && run(&["link", "add", &outer, "type", "veth", "peer", "name", &inner])
@@ -33,7 +36,7 @@ impl Namespaces {
                 && run(&["-n", &name, "link", "set", &inner, "up"])
                 && run(&["-n", &name, "link", "set", "lo", "up"]);
         }
-        is_done.then_some(made)
+        is_done.then_some(namespaces)
     }
 
     pub(super) fn name(&self, number: usize) -> String {
@@ -50,9 +53,9 @@ impl Namespaces {
     }
 
     /// Limits a node's outgoing bandwidth.
-    pub(super) fn slow(&self, number: usize, rate: &str) {
+    pub(super) fn throttle(&self, number: usize, rate: &str) {
         let device = format!("{}i{number}", self.tag);
-        let words = [
+        let args = [
             "-n",
             &self.name(number),
             "qdisc",
@@ -66,12 +69,12 @@ impl Namespaces {
         ];
         assert!(run_as(
             "tc",
-            &[&words[..], &["burst", "32kbit", "latency", "400ms"]].concat()
+            &[&args[..], &["burst", "32kbit", "latency", "400ms"]].concat()
         ));
     }
 
-    /// Again as fast as it can.
-    pub(super) fn hurry(&self, number: usize) {
+    /// Removes the bandwidth limit.
+    pub(super) fn unthrottle(&self, number: usize) {
         let device = format!("{}i{number}", self.tag);
         run_as(
             "tc",
@@ -80,18 +83,21 @@ impl Namespaces {
     }
 
     /// Drops this fraction of a node's incoming packets.
-    pub(super) fn lose(&self, number: usize, part: &str) {
+    pub(super) fn drop_packets(&self, number: usize, fraction: &str) {
         let rule = "-A INPUT -m statistic --mode random -j DROP --probability";
-        assert!(self.filter(number, &[&rule.split(' ').collect::<Vec<_>>()[..], &[part]].concat()));
+        assert!(self.filter(
+            number,
+            &[&rule.split(' ').collect::<Vec<_>>()[..], &[fraction]].concat()
+        ));
     }
 
-    /// All of them arrive again.
-    pub(super) fn lose_nothing(&self, number: usize) {
+    /// Stops dropping packets.
+    pub(super) fn stop_dropping_packets(&self, number: usize) {
         self.filter(number, &["-F", "INPUT"]);
     }
 
-    fn filter(&self, number: usize, words: &[&str]) -> bool {
-        run(&[&["netns", "exec", &self.name(number), "iptables"], words].concat())
+    fn filter(&self, number: usize, args: &[&str]) -> bool {
+        run(&[&["netns", "exec", &self.name(number), "iptables"], args].concat())
     }
 
     /// Drops the traffic from one node to the other, in that direction only.
@@ -121,11 +127,11 @@ impl Drop for Namespaces {
     }
 }
 
-fn run(words: &[&str]) -> bool {
-    run_as("ip", words)
+fn run(args: &[&str]) -> bool {
+    run_as("ip", args)
 }
 
-fn run_as(program: &str, words: &[&str]) -> bool {
-    let output = std::process::Command::new(program).args(words).output();
+fn run_as(program: &str, args: &[&str]) -> bool {
+    let output = std::process::Command::new(program).args(args).output();
     output.is_ok_and(|output| output.status.success())
 }

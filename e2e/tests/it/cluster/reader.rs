@@ -6,30 +6,30 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinHandle;
 use vivace_e2e::client::Tempo;
-use vivace_e2e::ledger::{Ledger, Reading};
+use vivace_e2e::ledger::{Ledger, ReadResult};
 use vivace_e2e::spans::{flatten, mix};
 
 use super::load::Load;
 use super::members::{Cluster, TENANT};
 
 /// The reader's timeout before it tries another node.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Reader {
     urls: Arc<std::sync::Mutex<Vec<String>>>,
-    waits: Arc<std::sync::Mutex<Waits>>,
-    is_over: Arc<AtomicBool>,
+    gaps: Arc<std::sync::Mutex<GapTracker>>,
+    is_stopped: Arc<AtomicBool>,
     task: JoinHandle<Vec<String>>,
 }
 
-/// How long there was no complete answer.
+/// Tracks the time between complete responses.
 #[derive(Debug)]
-struct Waits {
+struct GapTracker {
     last: Instant,
     longest: Duration,
 }
 
-impl Waits {
+impl GapTracker {
     fn begin() -> Self {
         Self {
             last: Instant::now(),
@@ -45,36 +45,37 @@ impl Waits {
 
 impl Reader {
     pub(super) fn start(cluster: &Cluster, load: &Load) -> Self {
-        let urls = Arc::new(std::sync::Mutex::new(cluster.queries()));
-        let waits = Arc::new(std::sync::Mutex::new(Waits::begin()));
-        let is_over = Arc::<AtomicBool>::default();
+        let urls = Arc::new(std::sync::Mutex::new(cluster.query_urls()));
+        let gaps = Arc::new(std::sync::Mutex::new(GapTracker::begin()));
+        let is_stopped = Arc::<AtomicBool>::default();
         let task = tokio::spawn(read(
             Arc::clone(&load.ledger),
             Arc::clone(&urls),
-            Arc::clone(&waits),
-            Arc::clone(&is_over),
+            Arc::clone(&gaps),
+            Arc::clone(&is_stopped),
         ));
         Self {
             urls,
-            waits,
-            is_over,
+            gaps,
+            is_stopped,
             task,
         }
     }
 
-    pub(super) fn now_at(&self, cluster: &Cluster) {
-        *self.urls.lock().unwrap() = cluster.queries();
+    pub(super) fn update_endpoints(&self, cluster: &Cluster) {
+        *self.urls.lock().unwrap() = cluster.query_urls();
     }
 
-    /// The longest time without a complete answer since the last call, the present one included. The next one begins now.
+    /// The longest time without a complete response since the last call, including the current wait. Restarts the
+    /// measurement.
     pub(super) fn gap(&self) -> Duration {
-        let waits = std::mem::replace(&mut *self.waits.lock().unwrap(), Waits::begin());
-        waits.longest.max(waits.last.elapsed())
+        let gaps = std::mem::replace(&mut *self.gaps.lock().unwrap(), GapTracker::begin());
+        gaps.longest.max(gaps.last.elapsed())
     }
 
-    /// Complete answers that were wrong.
+    /// Stops the reader and returns the violations in its complete responses.
     pub(super) async fn end(self) -> Vec<String> {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.is_stopped.store(true, Ordering::Relaxed);
         self.task.await.unwrap()
     }
 }
@@ -82,42 +83,42 @@ impl Reader {
 async fn read(
     ledger: Arc<Ledger>,
     urls: Arc<std::sync::Mutex<Vec<String>>>,
-    waits: Arc<std::sync::Mutex<Waits>>,
-    is_over: Arc<AtomicBool>,
+    gaps: Arc<std::sync::Mutex<GapTracker>>,
+    is_stopped: Arc<AtomicBool>,
 ) -> Vec<String> {
-    let mut complaints = Vec::new();
-    let mut turn = 0;
-    while !is_over.load(Ordering::Relaxed) {
-        turn += 1;
+    let mut violations = Vec::new();
+    let mut iteration = 0;
+    while !is_stopped.load(Ordering::Relaxed) {
+        iteration += 1;
         let url = {
             let urls = urls.lock().unwrap();
-            urls.get(turn % urls.len().max(1)).cloned()
+            urls.get(iteration % urls.len().max(1)).cloned()
         };
-        // Taken before the query: spans acknowledged by now have to be in the answer.
+        // Taken before the query: spans acknowledged by now must be in the response.
         let floor = ledger.floor();
         let traces = ledger.traces_of(TENANT);
-        let id = traces[(mix(7, turn as u64) % traces.len() as u64) as usize];
-        let answer = async {
-            Tempo::new(&url.ok_or_else(|| anyhow::anyhow!("nobody"))?, None)?
+        let id = traces[(mix(7, iteration as u64) % traces.len() as u64) as usize];
+        let response = async {
+            Tempo::new(&url.ok_or_else(|| anyhow::anyhow!("no node is running"))?, None)?
                 .trace(id)
                 .await
         };
-        match tokio::time::timeout(PATIENCE, answer).await {
-            Ok(Ok(answer)) if answer.partial.is_none() => {
-                waits.lock().unwrap().answered();
-                let verdict = ledger.verify(&Reading {
+        match tokio::time::timeout(REQUEST_TIMEOUT, response).await {
+            Ok(Ok(response)) if response.partial.is_none() => {
+                gaps.lock().unwrap().answered();
+                let verdict = ledger.verify(&ReadResult {
                     floor,
                     tenant: TENANT,
                     traces: Some([id].into()),
-                    spans: flatten(answer.resource_spans),
+                    spans: flatten(response.resource_spans),
                 });
                 if !verdict.is_clean() {
-                    complaints.push(format!("node {}: {verdict}", turn % 3));
+                    violations.push(format!("node {}: {verdict}", iteration % 3));
                 }
             }
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    complaints
+    violations
 }

@@ -1,12 +1,12 @@
-//! Two of three disks are lost for good, and an operator follows the advice of `vivace admin recover`, word for word.
+//! Disaster recovery after two of three disks are lost, following the advice of `vivace admin recover` step by step.
 
 use std::process::Command;
 
 use serde_json::json;
 use vivace_e2e::client::Tempo;
 
-use super::SOON;
-use super::load::{Load, WITHIN};
+use super::SETTLE_SECONDS;
+use super::load::{Load, WRITE_TIMEOUT};
 use super::members::Cluster;
 use crate::fixture::eventually;
 
@@ -20,13 +20,16 @@ const ADVICE: [&str; 5] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_two_lost_disks_leave_is_brought_back_as_recover_says() {
+async fn the_advice_of_recover_restores_spans_after_two_lost_disks() {
     let Some(mut cluster) = Cluster::new("cluster::recover") else {
         return;
     };
     let mut flushed = cluster.three_under_load().await;
     flushed.end().await;
-    eventually("everything in blocks", SOON, async || live_spans(&cluster).await == 0.0).await;
+    eventually("everything in blocks", SETTLE_SECONDS, async || {
+        live_spans(&cluster).await == 0.0
+    })
+    .await;
     // Spans sent from now on stay in the logs.
     for number in 0..3 {
         cluster.stop(number).await;
@@ -34,15 +37,12 @@ async fn what_two_lost_disks_leave_is_brought_back_as_recover_says() {
         cluster.start(number).await;
         cluster.settled(3, 3).await;
     }
-    let mut unflushed = Load::of(&cluster, 20_261_219, WITHIN);
-    unflushed.goes_on(30).await;
+    let mut unflushed = Load::of(&cluster, 20_261_219, WRITE_TIMEOUT);
+    unflushed.wait_for_acks(30).await;
     unflushed.end().await;
-    // Then every copy has all of it.
+    // Once the cluster has settled, every replica has all spans.
     cluster.settled(3, 3).await;
-    assert!(
-        live_spans(&cluster).await > 0.0,
-        "nothing is left for the disks to lose"
-    );
+    assert!(live_spans(&cluster).await > 0.0, "the test needs unflushed spans");
     for number in 0..3 {
         cluster.kill(number).await;
     }
@@ -51,13 +51,13 @@ async fn what_two_lost_disks_leave_is_brought_back_as_recover_says() {
     }
 
     cluster.start(2).await;
-    let (code, said) = cluster
-        .tell(2, json!({"command": "recover", "member": 0, "cluster": ""}))
+    let (code, message) = cluster
+        .admin_command(2, json!({"command": "recover", "member": 0, "cluster": ""}))
         .await;
-    let places: Vec<Option<usize>> = ADVICE.iter().map(|step| said.find(step)).collect();
+    let positions: Vec<Option<usize>> = ADVICE.iter().map(|step| message.find(step)).collect();
     assert!(
-        code == 409 && places[0].is_some() && places.is_sorted(),
-        "{code} {said}"
+        code == 409 && positions[0].is_some() && positions.is_sorted(),
+        "{code} {message}"
     );
 
     cluster.stop(2).await;
@@ -70,16 +70,18 @@ async fn what_two_lost_disks_leave_is_brought_back_as_recover_says() {
     }
     cluster.settled(3, 3).await;
     let to = cluster.node(0).otlp_http_url();
-    let brought = cluster.vivace(2, &["salvage", "--data-dir", old.to_str().unwrap(), "--to", &to]);
-    println!("{brought}");
-    cluster.assert_everything(&flushed, "what was flushed").await;
-    cluster.assert_everything(&unflushed, "what one disk had").await;
+    let salvaged = cluster.vivace(2, &["salvage", "--data-dir", old.to_str().unwrap(), "--to", &to]);
+    println!("{salvaged}");
+    cluster.assert_everything(&flushed, "flushed spans").await;
+    cluster
+        .assert_everything(&unflushed, "spans salvaged from the remaining disk")
+        .await;
 }
 
-/// Spans in no block, as the leaders of their shards count them.
+/// The number of unflushed spans, summed over the shard leaders.
 async fn live_spans(cluster: &Cluster) -> f64 {
     let mut sum = 0.0;
-    for url in cluster.queries() {
+    for url in cluster.query_urls() {
         let tempo = Tempo::new(&url, None).unwrap();
         sum += tempo.metric("vivace_live_spans").await.unwrap().unwrap_or_default();
     }
@@ -87,16 +89,16 @@ async fn live_spans(cluster: &Cluster) -> f64 {
 }
 
 impl Cluster {
-    /// Runs a command of the program on a node's settings; it has to succeed.
-    fn vivace(&self, number: usize, words: &[&str]) -> String {
+    /// Runs a `vivace` subcommand with a node's settings, and asserts that it succeeds.
+    fn vivace(&self, number: usize, args: &[&str]) -> String {
         let config = self.data_dir(number).with_file_name("vivace.yaml");
         let mut command = Command::new(self.bin());
-        command.args(words).arg("--config").arg(config);
-        if !words.contains(&"--data-dir") {
+        command.args(args).arg("--config").arg(config);
+        if !args.contains(&"--data-dir") {
             command.arg("--data-dir").arg(self.data_dir(number));
         }
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{words:?}: {output:?}");
+        assert!(output.status.success(), "{args:?}: {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 }

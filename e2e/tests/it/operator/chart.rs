@@ -1,4 +1,5 @@
-//! The Helm chart: its rendered objects, which values it refuses, and installing, upgrading and uninstalling a release.
+//! Tests of the Helm chart: its rendered objects, value validation, and installing, upgrading and uninstalling a
+//! release.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,7 @@ use vivace_e2e::kube::{charts, documents, path_of};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
-use super::Stage;
+use super::Harness;
 
 /// Renders the chart with these values.
 pub(super) fn template(helm: &Path, release: [&str; 2], values: &[&str]) -> Result<Vec<Value>, String> {
@@ -25,28 +26,28 @@ pub(super) fn template(helm: &Path, release: [&str; 2], values: &[&str]) -> Resu
     }
 }
 
-/// One call of Helm by an administrator of the stage.
-fn call(helm: &Path, stage: &Stage, words: &[&str]) {
-    let folder = stage.scratch.path();
+/// Runs Helm as the cluster's administrator.
+fn run_helm(helm: &Path, harness: &Harness, args: &[&str]) {
+    let folder = harness.scratch.path();
     let mut command = Command::new(helm);
     for home in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"] {
         command.env(home, folder.join("helm"));
     }
     let output = command
         .env("KUBECONFIG", folder.join("administrator.kubeconfig"))
-        .args(words)
+        .args(args)
         .args(["-n", "tracing-system"])
         .current_dir(charts())
         .output()
         .unwrap();
-    assert!(output.status.success(), "helm {words:?}: {output:?}");
+    assert!(output.status.success(), "helm {args:?}: {output:?}");
 }
 
-/// Without pods: where there are no images the operator runs as a process.
+/// No replicas, because without images the operator runs as a process.
 const INSTALL: [&str; 6] = ["install", "vivace", ".", "--create-namespace", "--set", "replicas=0"];
 
 /// Installs the chart as the README describes; false if Helm is not available.
-pub(super) async fn is_installed(stage: &Stage) -> bool {
+pub(super) async fn try_install(harness: &Harness) -> bool {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,
         Err(reason) => {
@@ -54,19 +55,19 @@ pub(super) async fn is_installed(stage: &Stage) -> bool {
             return false;
         }
     };
-    call(&helm, stage, &INSTALL);
-    stage.control.defined().await.unwrap();
+    run_helm(&helm, harness, &INSTALL);
+    harness.control.wait_for_crds().await.unwrap();
     true
 }
 
 /// Upgrades, uninstalls and reinstalls the release; the CRDs stay, and with them every cluster.
-pub(super) async fn goes_and_comes(stage: &Stage) {
+pub(super) async fn upgrade_and_reinstall(harness: &Harness) {
     const DEFINITION: &str =
         "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/tracingclusters.tracing.vivace.dev";
     const ACCOUNT: &str = "/api/v1/namespaces/tracing-system/serviceaccounts/vivace-operator";
     let helm = Tool::Helm.obtain().unwrap();
     let uid = async |path: &str| {
-        stage
+        harness
             .kube
             .get(path)
             .await
@@ -74,9 +75,9 @@ pub(super) async fn goes_and_comes(stage: &Stage) {
             .map(|found| found["metadata"]["uid"].clone())
     };
     let kept = uid(DEFINITION).await;
-    call(
+    run_helm(
         &helm,
-        stage,
+        harness,
         &[
             "upgrade",
             "vivace",
@@ -86,18 +87,19 @@ pub(super) async fn goes_and_comes(stage: &Stage) {
             "serviceAccount.annotations.a=b",
         ],
     );
-    let account = stage.kube.get(ACCOUNT).await.unwrap().unwrap();
+    let account = harness.kube.get(ACCOUNT).await.unwrap().unwrap();
     assert_eq!(account["metadata"]["annotations"]["a"], "b");
-    call(&helm, stage, &["uninstall", "vivace"]);
+    run_helm(&helm, harness, &["uninstall", "vivace"]);
     assert_eq!(uid(ACCOUNT).await, None);
-    // An operator of the single file is taken over by a release of any name, though a Deployment's selector never changes.
+    // A release of any name can take over an operator installed from `install.yaml`, although a Deployment's selector
+    // is immutable.
     let file = documents(&std::fs::read_to_string(charts().join("install.yaml")).unwrap()).unwrap();
     let mut operator = file.into_iter().find(|object| object["kind"] == "Deployment").unwrap();
     operator["spec"]["replicas"] = 0.into();
-    stage.kube.apply(&operator).await.unwrap();
+    harness.kube.apply(&operator).await.unwrap();
     let path = path_of(&operator).unwrap();
     let before = uid(&path).await;
-    call(&helm, stage, &[&INSTALL[..], &["--take-ownership"]].concat());
+    run_helm(&helm, harness, &[&INSTALL[..], &["--take-ownership"]].concat());
     assert_eq!((before.is_some(), uid(&path).await), (true, before));
     assert_eq!((kept.is_some(), uid(DEFINITION).await), (true, kept));
 }
@@ -105,20 +107,20 @@ pub(super) async fn goes_and_comes(stage: &Stage) {
 const RELEASE: [&str; 2] = ["vivace-operator", "tracing-system"];
 
 #[test]
-fn the_single_file_is_what_the_chart_makes() {
+fn install_yaml_matches_the_rendered_chart() {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,
         Err(reason) => return skipped("operator::install", &reason),
     };
-    let made = template(&helm, RELEASE, &[]).unwrap();
+    let rendered = template(&helm, RELEASE, &[]).unwrap();
     let file = documents(&std::fs::read_to_string(charts().join("install.yaml")).unwrap()).unwrap();
-    // The file makes its namespace first.
-    assert_eq!(file[1..], made, "run `just install-yaml`");
+    // The file's first object is the namespace, which the chart does not render.
+    assert_eq!(file[1..], rendered, "run `just install-yaml`");
     for object in &file {
         path_of(object).unwrap();
     }
-    // With its definition every cluster would go.
-    let definitions = made
+    // Deleting a CRD would delete every cluster.
+    let definitions = rendered
         .iter()
         .filter(|object| object["kind"] == "CustomResourceDefinition");
     let kept = definitions.map(|object| &object["metadata"]["annotations"]["helm.sh/resource-policy"]);
@@ -126,25 +128,25 @@ fn the_single_file_is_what_the_chart_makes() {
 }
 
 #[test]
-fn values_that_make_no_sense_are_refused() {
+fn invalid_values_are_refused() {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,
         Err(reason) => return skipped("operator::values", &reason),
     };
-    for (value, said) in [
+    for (value, expected) in [
         ("replicas=many", "replicas"),
         ("replica=2", "replica"),
         ("image.digest=latest", "digest"),
         ("watchNamespaces={Not A Name}", "watchNamespaces"),
     ] {
         let refused = template(&helm, RELEASE, &[value]).expect_err(value);
-        assert!(refused.contains(said), "{value}: {refused}");
+        assert!(refused.contains(expected), "{value}: {refused}");
     }
 }
 
-/// As where everything in a section is commented out.
+/// A key is null when everything in its section is commented out.
 #[test]
-fn what_is_left_empty_has_its_default() {
+fn null_values_get_their_defaults() {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,
         Err(reason) => return skipped("operator::empty_values", &reason),

@@ -1,4 +1,5 @@
-//! The ways to Grafana: grafana-operator's kind, the sidecar's file and Grafana's own API, all with one uid.
+//! Tests the three ways of provisioning a Grafana data source, all with the same uid: grafana-operator's resource, the
+//! sidecar's file and Grafana's HTTP API.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -6,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 use vivace_e2e::kube::condition;
 
-use super::{CLUSTERS, LONG, SHORT, Stage};
+use super::{CLUSTERS, Harness, LONG_TIMEOUT, SHORT_TIMEOUT};
 
-/// The definition of grafana-operator's kind, with the fields that we write and the two that it fixes.
-pub(crate) fn kind() -> Value {
-    let fixed = json!([{"rule": "self == oldSelf", "message": "is fixed"}]);
+/// A CRD for grafana-operator's `GrafanaDatasource`, with the fields that we write and its two immutable fields.
+pub(crate) fn datasource_crd() -> Value {
+    let immutable = json!([{"rule": "self == oldSelf", "message": "is fixed"}]);
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",
@@ -26,8 +27,8 @@ pub(crate) fn kind() -> Value {
                     "type": "object",
                     "required": ["instanceSelector", "datasource"],
                     "properties": {
-                        "instanceSelector": {"type": "object", "x-kubernetes-preserve-unknown-fields": true, "x-kubernetes-validations": fixed},
-                        "uid": {"type": "string", "maxLength": 40, "x-kubernetes-validations": fixed},
+                        "instanceSelector": {"type": "object", "x-kubernetes-preserve-unknown-fields": true, "x-kubernetes-validations": immutable},
+                        "uid": {"type": "string", "maxLength": 40, "x-kubernetes-validations": immutable},
                         "allowCrossNamespaceImport": {"type": "boolean"},
                         "resyncPeriod": {"type": "string", "pattern": "^([0-9]+(\\.[0-9]+)?(ns|us|µs|ms|s|m|h))+$"},
                         "valuesFrom": {"type": "array", "items": free},
@@ -39,7 +40,7 @@ pub(crate) fn kind() -> Value {
     })
 }
 
-/// Grafana's API for data sources, as far as its documentation promises it.
+/// Starts a mock of Grafana's data source API, limited to its documented behaviour.
 async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
     use axum::extract::{Path, State};
     use axum::http::{HeaderMap, StatusCode};
@@ -47,7 +48,7 @@ async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
     use axum::{Json, Router};
     type Sources = Arc<Mutex<BTreeMap<String, Value>>>;
     fn stored(mut source: Value) -> Value {
-        // Secrets are taken and never shown.
+        // Grafana stores secrets and never returns them.
         if let Some(secrets) = source.as_object_mut().and_then(|map| map.remove("secureJsonData")) {
             let keys = secrets
                 .as_object()
@@ -59,10 +60,10 @@ async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
         source["readOnly"] = json!(false);
         source
     }
-    fn may(headers: &HeaderMap) -> bool {
+    fn is_authorized(headers: &HeaderMap) -> bool {
         headers
             .get("authorization")
-            .is_some_and(|said| said == "Bearer glsa_test")
+            .is_some_and(|value| value == "Bearer glsa_test")
     }
     let sources = Sources::default();
     let app = Router::new()
@@ -73,7 +74,7 @@ async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
             })
             .post(
                 async |State(sources): State<Sources>, headers: HeaderMap, Json(source): Json<Value>| {
-                    if !may(&headers) {
+                    if !is_authorized(&headers) {
                         return (StatusCode::UNAUTHORIZED, Json(json!({"message": "Invalid API key"})));
                     }
                     let uid = source["uid"].as_str().unwrap_or_default().to_owned();
@@ -86,7 +87,7 @@ async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
             "/api/datasources/uid/{uid}",
             get(
                 async |State(sources): State<Sources>, headers: HeaderMap, Path(uid): Path<String>| {
-                    if !may(&headers) {
+                    if !is_authorized(&headers) {
                         return (StatusCode::UNAUTHORIZED, Json(json!({"message": "Invalid API key"})));
                     }
                     match sources.lock().unwrap().get(&uid) {
@@ -109,17 +110,17 @@ async fn server() -> (String, Arc<Mutex<BTreeMap<String, Value>>>) {
     (url, sources)
 }
 
-pub(super) async fn every_way_is_taken(stage: &Stage) {
+pub(super) async fn every_provisioning_method_works(harness: &Harness) {
     let path = format!("{CLUSTERS}/main");
     let list = "/apis/grafana.integreatly.org/v1beta1/namespaces/default/grafanadatasources";
-    stage
+    harness
         .kube
-        .until(SHORT, "a GrafanaDatasource", async || {
-            Ok(stage.kube.items(list).await?.len() == 1)
+        .until(SHORT_TIMEOUT, "a GrafanaDatasource", async || {
+            Ok(harness.kube.items(list).await?.len() == 1)
         })
         .await
         .unwrap();
-    let found = stage.kube.items(list).await.unwrap();
+    let found = harness.kube.items(list).await.unwrap();
     let (uid, object) = (found[0]["spec"]["uid"].clone(), found[0]["metadata"]["uid"].clone());
     assert_eq!(found[0]["spec"]["datasource"]["type"], "tempo");
     assert_eq!(
@@ -128,11 +129,11 @@ pub(super) async fn every_way_is_taken(stage: &Stage) {
     );
     // An immutable field is changed by recreating the object, under the same uid.
     let selector = json!({"spec": {"grafana": {"operator": {"instanceSelector": {"matchLabels": {"team": "a"}}}}}});
-    stage.kube.merge(&path, selector).await.unwrap();
-    stage
+    harness.kube.merge(&path, selector).await.unwrap();
+    harness
         .kube
-        .until(LONG, "the data source is made anew", async || {
-            let found = stage.kube.items(list).await?;
+        .until(LONG_TIMEOUT, "the data source is recreated", async || {
+            let found = harness.kube.items(list).await?;
             Ok(found.len() == 1 && found[0]["metadata"]["uid"] != object && found[0]["spec"]["uid"] == uid)
         })
         .await
@@ -143,13 +144,13 @@ pub(super) async fn every_way_is_taken(stage: &Stage) {
         "sidecar": {"enabled": "Always", "kind": "ConfigMap"},
         "api": [{"url": url, "tokenSecretRef": {"name": "grafana", "key": "token"}}],
     }}});
-    stage.kube.merge(&path, spec).await.unwrap();
-    stage.wait("main", "GrafanaReady", "False").await;
-    let (_, _, message) = condition(&stage.cluster("main").await, "GrafanaReady");
+    harness.kube.merge(&path, spec).await.unwrap();
+    harness.wait("main", "GrafanaReady", "False").await;
+    let (_, _, message) = condition(&harness.cluster("main").await, "GrafanaReady");
     assert!(message.contains("Secret grafana"), "{message}");
     let token = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "grafana"}, "stringData": {"token": "glsa_test"}});
-    stage.kube.apply(&token).await.unwrap();
-    stage
+    harness.kube.apply(&token).await.unwrap();
+    harness
         .kube
         .merge(
             &path,
@@ -157,8 +158,8 @@ pub(super) async fn every_way_is_taken(stage: &Stage) {
         )
         .await
         .unwrap();
-    stage.wait("main", "GrafanaReady", "True").await;
-    let map = stage
+    harness.wait("main", "GrafanaReady", "True").await;
+    let map = harness
         .kube
         .get("/api/v1/namespaces/default/configmaps/default-main-datasources")
         .await
@@ -167,7 +168,7 @@ pub(super) async fn every_way_is_taken(stage: &Stage) {
     let file = map["data"]["default-main.yaml"].as_str().unwrap().to_owned();
     assert!(file.contains(uid.as_str().unwrap()), "{file}");
     let stored = sources.lock().unwrap().clone();
-    let source = stored.get(uid.as_str().unwrap()).expect("Grafana has it");
+    let source = stored.get(uid.as_str().unwrap()).expect("Grafana has the data source");
     assert_eq!(source["type"], "tempo");
     assert_eq!(source["jsonData"]["nodeGraph"]["enabled"], true);
 }

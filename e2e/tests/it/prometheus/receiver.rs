@@ -1,6 +1,6 @@
-//! Prometheus as a process that takes remote write, with an empty disk, and queries to its API.
+//! A Prometheus process with empty storage that receives remote write, and a client for its query API.
 //!
-//! Owns [`Prometheus`]. `cluster` reads a whole cluster's span metrics from it.
+//! The `cluster` tests also use it, to read a whole cluster's span metrics.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,14 +11,14 @@ use std::time::Duration;
 use reqwest::Url;
 use serde_json::Value;
 use vivace_e2e::client::http_client;
-use vivace_e2e::process::{Process, START_WITHIN, Scratch, free_addr};
+use vivace_e2e::process::{Process, START_TIMEOUT, Scratch, free_addr};
 use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
 /// The user name for basic auth.
 pub(crate) const USER: &str = "vivace";
 pub(crate) const PASSWORD: &str = "open sesame";
-/// bcrypt of [`PASSWORD`], with the least cost.
+/// The bcrypt hash of [`PASSWORD`], at the minimum cost.
 pub(crate) const PASSWORD_HASH: &str = "$2b$04$abcdefghijklmnopqrstuu/LVz6MZlItEy42I2juLihZ66HnQx/cy";
 
 pub(crate) struct Prometheus {
@@ -28,12 +28,13 @@ pub(crate) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts a Prometheus without authentication; `None`, after saying so, where it is not installed.
+    /// Starts a Prometheus without authentication. If it is not installed, reports the test as skipped and returns
+    /// `None`.
     pub(crate) async fn start(test: &str, tool: Tool, scratch: &Scratch) -> Option<Self> {
         Self::start_with(test, tool, scratch, http_client().unwrap(), None).await
     }
 
-    /// Starts a Prometheus with this `--web.config.file`, by which it speaks TLS. `client` must be authorized for it.
+    /// Starts a Prometheus whose `--web.config.file` enables TLS. `client` must be authorized for it.
     pub(crate) async fn protected(
         test: &str,
         tool: Tool,
@@ -74,15 +75,15 @@ impl Prometheus {
         let mut started = Self { process, client, url };
         let ready = format!("{}/-/ready", started.url);
         let (client, process) = (&started.client, &mut started.process);
-        let answers = async || {
-            let answer = client.get(&ready).basic_auth(USER, Some(PASSWORD)).send().await;
-            answer.is_ok_and(|answer| answer.status().is_success())
+        let is_ready = async || {
+            let response = client.get(&ready).basic_auth(USER, Some(PASSWORD)).send().await;
+            response.is_ok_and(|response| response.status().is_success())
         };
-        process.until(START_WITHIN, "answer", answers).await.unwrap();
+        process.until(START_TIMEOUT, "become ready", is_ready).await.unwrap();
         Some(started)
     }
 
-    /// Where samples go.
+    /// The remote-write URL.
     pub(crate) fn write_url(&self) -> String {
         format!("{}/api/v1/write", self.url)
     }
@@ -94,12 +95,12 @@ impl Prometheus {
     pub(crate) async fn get(&self, path: &str, parameters: &[(&str, &str)]) -> Value {
         let url = Url::parse_with_params(&format!("{}/api/v1/{path}", self.url), parameters).unwrap();
         let request = self.client.get(url).basic_auth(USER, Some(PASSWORD));
-        let answer: Value = request.send().await.unwrap().json().await.unwrap();
-        assert_eq!(answer["status"], "success", "{parameters:?}: {answer}");
-        answer["data"].clone()
+        let response: Value = request.send().await.unwrap().json().await.unwrap();
+        assert_eq!(response["status"], "success", "{parameters:?}: {response}");
+        response["data"].clone()
     }
 
-    /// The values of an instant query by the values of their labels.
+    /// Runs an instant query. The results are keyed by their label values, joined with spaces.
     pub(crate) async fn query(&self, expression: &str) -> BTreeMap<String, f64> {
         let data = self.get("query", &[("query", expression)]).await;
         let results = data["result"].as_array().unwrap().iter();
@@ -113,8 +114,8 @@ impl Prometheus {
             .collect()
     }
 
-    /// Waits until a query finds exactly this.
-    pub(crate) async fn finds(&self, expression: &str, expected: &[(&str, f64)]) {
+    /// Waits until a query returns exactly these results.
+    pub(crate) async fn assert_query(&self, expression: &str, expected: &[(&str, f64)]) {
         let expected: BTreeMap<_, _> = expected
             .iter()
             .map(|(labels, value)| ((*labels).to_owned(), *value))
@@ -137,8 +138,8 @@ impl Prometheus {
         panic!("{expression}\nfound {found:#?}\ninstead of {expected:#?}");
     }
 
-    /// By how much the counters of a metric have grown in the last hour, over all its series, from the samples themselves: a
-    /// value that falls began at 0. `increase()` would extrapolate.
+    /// The increase of a counter in the last hour, summed over its series. It is computed from the raw samples, because
+    /// `increase()` extrapolates. A decrease counts as a reset to 0.
     pub(crate) async fn growth(&self, metric: &str) -> f64 {
         let data = self.get("query", &[("query", &format!("{metric}[1h]"))]).await;
         let series = data["result"].as_array().unwrap().iter();

@@ -6,13 +6,13 @@
 use std::path::Path;
 
 /// Allowance for live and cached spans, and for memory that the allocator retains.
-const MORE_MEMORY_BYTES: u64 = 256 << 20;
-/// The quota of the log.
-const MORE_DISK_BYTES: u64 = 256 << 20;
-/// Segments of the log, and connections between nodes and to the store.
-const MORE_FILES: u64 = 100;
-/// Threads that wait for the disk end when they had nothing to do for ten seconds.
-const MORE_THREADS: u64 = 32;
+const MEMORY_ALLOWANCE_BYTES: u64 = 256 << 20;
+/// The WAL quota.
+const DISK_ALLOWANCE_BYTES: u64 = 256 << 20;
+/// Allowance for WAL segments, and for connections to peers and to the store.
+const FILES_ALLOWANCE: u64 = 100;
+/// Allowance for blocking I/O threads, which exit after ten idle seconds.
+const THREADS_ALLOWANCE: u64 = 32;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Footprint {
@@ -23,7 +23,7 @@ pub(super) struct Footprint {
 }
 
 impl Footprint {
-    /// Measures a process and its data directory; zeros if they are gone.
+    /// Measures a process and its data directory; zeros if they do not exist.
     pub(super) fn of(pid: u32, data_dir: &Path) -> Self {
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let number = |name: &str| {
@@ -39,7 +39,7 @@ impl Footprint {
         }
     }
 
-    /// The larger one of each.
+    /// The maximum of each resource.
     pub(super) fn max(self, other: Self) -> Self {
         Self {
             memory_bytes: self.memory_bytes.max(other.memory_bytes),
@@ -50,11 +50,11 @@ impl Footprint {
     }
 
     /// Whether usage is back within the allowances of `before`.
-    pub(super) fn is_back_at(self, before: Self) -> bool {
-        self.memory_bytes <= before.memory_bytes + MORE_MEMORY_BYTES
-            && self.disk_bytes <= before.disk_bytes + MORE_DISK_BYTES
-            && self.files <= before.files + MORE_FILES
-            && self.threads <= before.threads + MORE_THREADS
+    pub(super) fn is_within_allowance_of(self, before: Self) -> bool {
+        self.memory_bytes <= before.memory_bytes + MEMORY_ALLOWANCE_BYTES
+            && self.disk_bytes <= before.disk_bytes + DISK_ALLOWANCE_BYTES
+            && self.files <= before.files + FILES_ALLOWANCE
+            && self.threads <= before.threads + THREADS_ALLOWANCE
     }
 }
 
@@ -70,7 +70,7 @@ impl std::fmt::Display for Footprint {
 }
 
 fn bytes_in(folder: &Path) -> u64 {
-    // Files come and go while they are counted.
+    // Files may be created and deleted during the walk.
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(meta) if meta.is_dir() => bytes_in(&entry.path()),

@@ -1,4 +1,4 @@
-//! The faults: their effects, durations and repair.
+//! The faults of the chaos test (a nemesis, in Jepsen's terms): how each is injected and healed, and its latency bound.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -7,19 +7,19 @@ use rustix::process::Signal;
 use serde_json::json;
 use vivace_e2e::s3::{Availability, Op, Rule, Toxic};
 
-use super::{Reader, SMALL, Stage};
+use super::{Harness, Reader, SMALL_DISK_NODE};
 use crate::cluster::load::Load;
-use crate::cluster::{GAP_MAX, GAP_MAX_UNSURE, SOON};
+use crate::cluster::{GAP_MAX, GAP_MAX_SLOW_DETECTION, SETTLE_SECONDS};
 
-/// How long a fault lasts that does not end by itself: an election takes three seconds, and a flush two.
-const WHILE: Duration = Duration::from_secs(8);
+/// The duration of a fault that does not end by itself: an election takes three seconds, and a flush two.
+const FAULT_DURATION: Duration = Duration::from_secs(8);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Nemesis {
     KillLeader,
     KillAll,
     FreezeLeader,
-    LeaderAlone,
+    LeaderIsolated,
     Bridge,
     OneWay,
     FlappingLinks,
@@ -29,13 +29,13 @@ pub(super) enum Nemesis {
     SyncFails,
     SyncSlow,
     SyncStalls,
-    LogRots,
+    LogCorrupted,
     DiskWiped,
-    StoreAway,
+    StoreUnavailable,
     StoreSlow,
     StoreFails,
     RepliesLost,
-    BlocksRot,
+    BlocksCorrupted,
     RollingRestart,
     LeaderMoves,
     NewCertificates,
@@ -46,7 +46,7 @@ impl Nemesis {
         Self::KillLeader,
         Self::KillAll,
         Self::FreezeLeader,
-        Self::LeaderAlone,
+        Self::LeaderIsolated,
         Self::Bridge,
         Self::OneWay,
         Self::FlappingLinks,
@@ -56,13 +56,13 @@ impl Nemesis {
         Self::SyncFails,
         Self::SyncSlow,
         Self::SyncStalls,
-        Self::LogRots,
+        Self::LogCorrupted,
         Self::DiskWiped,
-        Self::StoreAway,
+        Self::StoreUnavailable,
         Self::StoreSlow,
         Self::StoreFails,
         Self::RepliesLost,
-        Self::BlocksRot,
+        Self::BlocksCorrupted,
         Self::RollingRestart,
         Self::LeaderMoves,
         Self::NewCertificates,
@@ -73,7 +73,7 @@ impl Nemesis {
             Self::KillLeader => "kill-leader",
             Self::KillAll => "kill-all",
             Self::FreezeLeader => "freeze-leader",
-            Self::LeaderAlone => "leader-alone",
+            Self::LeaderIsolated => "leader-alone",
             Self::Bridge => "bridge",
             Self::OneWay => "one-way",
             Self::FlappingLinks => "flapping-links",
@@ -83,13 +83,13 @@ impl Nemesis {
             Self::SyncFails => "sync-fails",
             Self::SyncSlow => "sync-slow",
             Self::SyncStalls => "sync-stalls",
-            Self::LogRots => "log-rots",
+            Self::LogCorrupted => "log-rots",
             Self::DiskWiped => "disk-wiped",
-            Self::StoreAway => "store-away",
+            Self::StoreUnavailable => "store-away",
             Self::StoreSlow => "store-slow",
             Self::StoreFails => "store-fails",
             Self::RepliesLost => "replies-lost",
-            Self::BlocksRot => "blocks-rot",
+            Self::BlocksCorrupted => "blocks-rot",
             Self::RollingRestart => "rolling-restart",
             Self::LeaderMoves => "leader-moves",
             Self::NewCertificates => "new-certificates",
@@ -98,168 +98,171 @@ impl Nemesis {
 
     pub(super) fn named(name: &str) -> Self {
         let found = Self::ALL.into_iter().find(|fault| fault.name() == name);
-        found.unwrap_or_else(|| panic!("{name} is no fault; there are {:?}", Self::ALL.map(Self::name)))
+        found.unwrap_or_else(|| panic!("unknown fault {name}; the faults are {:?}", Self::ALL.map(Self::name)))
     }
 
-    /// Whether a majority of every group can go on while it lasts.
+    /// Whether every Raft group keeps a working majority during the fault.
     pub(super) fn leaves_a_majority(self) -> bool {
         !matches!(self, Self::KillAll | Self::FlappingLinks)
     }
 
-    /// How long a client may wait because of it: without an acknowledgement, and without a complete answer.
+    /// The longest that this fault may make a client wait for an acknowledgement or a complete response.
     pub(super) fn gap_max(self) -> Duration {
         match self {
             Self::KillLeader
             | Self::DiskFull
             | Self::SyncFails
             | Self::SyncSlow
-            | Self::LogRots
+            | Self::LogCorrupted
             | Self::DiskWiped
-            | Self::StoreAway
+            | Self::StoreUnavailable
             | Self::StoreSlow
             | Self::StoreFails
             | Self::RepliesLost
-            | Self::BlocksRot
+            | Self::BlocksCorrupted
             | Self::RollingRestart
             | Self::LeaderMoves
             | Self::NewCertificates => GAP_MAX,
             Self::KillAll
             | Self::FreezeLeader
-            | Self::LeaderAlone
+            | Self::LeaderIsolated
             | Self::Bridge
             | Self::OneWay
             | Self::FlappingLinks
             | Self::LossyLinks
             | Self::SlowLinks
-            | Self::SyncStalls => GAP_MAX_UNSURE,
+            | Self::SyncStalls => GAP_MAX_SLOW_DETECTION,
         }
     }
 
-    /// Whether both together leave a majority and do not undo each other: one of them is the store's.
-    pub(super) fn goes_with(self, other: Self) -> bool {
-        self.is_of_the_store() != other.is_of_the_store()
+    /// Whether the two faults together keep a majority and do not undo each other: exactly one is a store fault.
+    pub(super) fn combines_with(self, other: Self) -> bool {
+        self.is_store_fault() != other.is_store_fault()
     }
 
-    /// Whether blocks cannot be read, or not always, while it lasts.
-    pub(super) fn is_of_the_store(self) -> bool {
+    /// Whether the fault affects the object store, so that block reads may fail.
+    pub(super) fn is_store_fault(self) -> bool {
         matches!(
             self,
-            Self::StoreAway | Self::StoreSlow | Self::StoreFails | Self::RepliesLost | Self::BlocksRot
+            Self::StoreUnavailable | Self::StoreSlow | Self::StoreFails | Self::RepliesLost | Self::BlocksCorrupted
         )
     }
 
-    /// Does it. When this returns, the fault has lasted long enough, and may still last.
-    pub(super) async fn strike(self, stage: &mut Stage, load: &Load, reader: &Reader) {
-        let (leader, _) = leader(stage).await;
+    /// Injects the fault and returns when it has lasted long enough. It may stay in effect until [`Self::heal`].
+    pub(super) async fn inject(self, harness: &mut Harness, load: &Load, reader: &Reader) {
+        let (leader, _) = leader(harness).await;
         let others: Vec<usize> = (0..3).filter(|number| *number != leader).collect();
-        let now_at = |stage: &Stage| {
-            load.now_at(&stage.cluster);
-            reader.now_at(&stage.cluster);
+        let update_endpoints = |harness: &Harness| {
+            load.update_endpoints(&harness.cluster);
+            reader.update_endpoints(&harness.cluster);
         };
         match self {
             Self::KillLeader => {
-                stage.cluster.kill(leader).await;
-                now_at(stage);
-                load.goes_on(15).await;
-                stage.cluster.start(leader).await;
+                harness.cluster.kill(leader).await;
+                update_endpoints(harness);
+                load.wait_for_acks(15).await;
+                harness.cluster.start(leader).await;
             }
             Self::KillAll => {
                 for number in 0..3 {
-                    stage.cluster.kill(number).await;
+                    harness.cluster.kill(number).await;
                 }
                 for number in 0..3 {
-                    stage.cluster.start(number).await;
+                    harness.cluster.start(number).await;
                 }
             }
             Self::FreezeLeader => {
-                stage.cluster.node(leader).process.signal(Signal::STOP).unwrap();
-                tokio::time::sleep(WHILE).await;
-                stage.cluster.node(leader).process.signal(Signal::CONT).unwrap();
+                harness.cluster.node(leader).process.signal(Signal::STOP).unwrap();
+                tokio::time::sleep(FAULT_DURATION).await;
+                harness.cluster.node(leader).process.signal(Signal::CONT).unwrap();
             }
-            Self::LeaderAlone => cut(stage, &[(leader, others[0]), (leader, others[1])], true).await,
-            Self::Bridge => cut(stage, &[(others[0], others[1])], true).await,
-            Self::OneWay => cut(stage, &[(others[0], leader), (others[0], others[1])], false).await,
+            Self::LeaderIsolated => cut(harness, &[(leader, others[0]), (leader, others[1])], true).await,
+            Self::Bridge => cut(harness, &[(others[0], others[1])], true).await,
+            Self::OneWay => cut(harness, &[(others[0], leader), (others[0], others[1])], false).await,
             Self::FlappingLinks => {
-                let namespaces = stage.cluster.namespaces.as_ref().unwrap();
+                let namespaces = harness.cluster.namespaces.as_ref().unwrap();
                 let pairs = [(0, 1), (1, 2), (2, 0), (1, 0), (2, 1), (0, 2)];
-                for beat in 0..40 {
-                    let (from, to) = pairs[beat % pairs.len()];
+                for step in 0..40 {
+                    let (from, to) = pairs[step % pairs.len()];
                     namespaces.cut(from, to);
                     tokio::time::sleep(Duration::from_millis(150)).await;
                     namespaces.heal(from, to);
                 }
             }
             Self::LossyLinks => {
-                let namespaces = stage.cluster.namespaces.as_ref().unwrap();
-                (0..3).for_each(|number| namespaces.lose(number, "0.05"));
-                tokio::time::sleep(WHILE).await;
+                let namespaces = harness.cluster.namespaces.as_ref().unwrap();
+                (0..3).for_each(|number| namespaces.drop_packets(number, "0.05"));
+                tokio::time::sleep(FAULT_DURATION).await;
             }
             Self::SlowLinks => {
-                let namespaces = stage.cluster.namespaces.as_ref().unwrap();
-                (0..3).for_each(|number| namespaces.slow(number, "4mbit"));
-                tokio::time::sleep(WHILE).await;
+                let namespaces = harness.cluster.namespaces.as_ref().unwrap();
+                (0..3).for_each(|number| namespaces.throttle(number, "4mbit"));
+                tokio::time::sleep(FAULT_DURATION).await;
             }
             Self::DiskFull => {
-                stage.small.fill();
-                tokio::time::sleep(WHILE).await;
-                load.goes_on(5).await;
+                harness.small_disk.fill();
+                tokio::time::sleep(FAULT_DURATION).await;
+                load.wait_for_acks(5).await;
             }
             Self::SyncFails => {
-                let pid = stage.cluster.node(leader).process.id().unwrap();
-                let mut strace = on_sync(pid, "error=EIO:when=3");
-                stage.cluster.ended(leader).await;
-                now_at(stage);
+                let pid = harness.cluster.node(leader).process.id().unwrap();
+                let mut strace = inject_into_fdatasync(pid, "error=EIO:when=3");
+                harness.cluster.wait_for_exit(leader).await;
+                update_endpoints(harness);
                 let _ = strace.wait();
-                load.goes_on(15).await;
-                stage.cluster.start(leader).await;
+                load.wait_for_acks(15).await;
+                harness.cluster.start(leader).await;
             }
             Self::SyncSlow => {
-                let pid = stage.cluster.node(leader).process.id().unwrap();
-                let strace = on_sync(pid, "delay_exit=250000");
-                tokio::time::sleep(WHILE).await;
-                let_go(strace);
+                let pid = harness.cluster.node(leader).process.id().unwrap();
+                let strace = inject_into_fdatasync(pid, "delay_exit=250000");
+                tokio::time::sleep(FAULT_DURATION).await;
+                detach(strace);
             }
             Self::SyncStalls => {
-                let pid = stage.cluster.node(leader).process.id().unwrap();
-                let strace = on_sync(pid, "delay_exit=8000000");
-                let deadline = Instant::now() + Duration::from_secs(SOON);
-                while leader_again(stage).await == leader {
-                    assert!(Instant::now() < deadline, "a node leads on whose disk stands still");
+                let pid = harness.cluster.node(leader).process.id().unwrap();
+                let strace = inject_into_fdatasync(pid, "delay_exit=8000000");
+                let deadline = Instant::now() + Duration::from_secs(SETTLE_SECONDS);
+                while leader_number(harness).await == leader {
+                    assert!(
+                        Instant::now() < deadline,
+                        "a node with a stalled disk is still the leader"
+                    );
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
-                load.goes_on(15).await;
-                let_go(strace);
+                load.wait_for_acks(15).await;
+                detach(strace);
             }
-            Self::LogRots => {
+            Self::LogCorrupted => {
                 let number = others[0];
-                stage.cluster.kill(number).await;
-                now_at(stage);
-                flip_in_log(&stage.cluster.data_dir(number));
-                load.goes_on(15).await;
-                stage.cluster.start(number).await;
+                harness.cluster.kill(number).await;
+                update_endpoints(harness);
+                flip_in_log(&harness.cluster.data_dir(number));
+                load.wait_for_acks(15).await;
+                harness.cluster.start(number).await;
             }
             Self::DiskWiped => {
-                // Node 1, because the node with its own disk keeps it, and the first has no join addresses.
+                // Node 1, because node 2 has a mounted disk and node 0 has no join addresses.
                 let number = 1;
-                let member = stage.cluster.member_of(number).await.unwrap();
-                stage.cluster.kill(number).await;
-                now_at(stage);
-                std::fs::remove_dir_all(stage.cluster.data_dir(number)).unwrap();
-                load.goes_on(15).await;
-                remove_lost(stage, member).await;
-                stage.cluster.start(number).await;
+                let member = harness.cluster.member_of(number).await.unwrap();
+                harness.cluster.kill(number).await;
+                update_endpoints(harness);
+                std::fs::remove_dir_all(harness.cluster.data_dir(number)).unwrap();
+                load.wait_for_acks(15).await;
+                remove_lost(harness, member).await;
+                harness.cluster.start(number).await;
             }
-            Self::StoreAway => {
-                stage.store.toxics().set_availability(Availability::Refusing);
-                tokio::time::sleep(WHILE).await;
-                load.goes_on(5).await;
+            Self::StoreUnavailable => {
+                harness.store.toxics().set_availability(Availability::Refusing);
+                tokio::time::sleep(FAULT_DURATION).await;
+                load.wait_for_acks(5).await;
             }
             Self::StoreSlow => {
                 let latency = Toxic::Latency {
                     ms: 300,
                     jitter_ms: 1_500,
                 };
-                toxic(stage, vec![Rule::always(&[], latency)]).await;
+                toxic(harness, vec![Rule::always(&[], latency)]).await;
             }
             Self::StoreFails => {
                 let rules = [
@@ -269,120 +272,120 @@ impl Nemesis {
                     Toxic::DropRequest,
                 ];
                 let rules = rules.into_iter().map(|toxic| Rule::sometimes(&[], 0.2, toxic));
-                toxic(stage, rules.collect()).await;
+                toxic(harness, rules.collect()).await;
             }
             Self::RepliesLost => {
                 let changes = [Op::Put, Op::CompleteMultipart, Op::UploadPart, Op::Delete];
-                toxic(stage, vec![Rule::sometimes(&changes, 0.5, Toxic::DropReply)]).await;
+                toxic(harness, vec![Rule::sometimes(&changes, 0.5, Toxic::DropReply)]).await;
             }
-            Self::BlocksRot => toxic(stage, vec![Rule::sometimes(&[Op::Get], 0.3, Toxic::FlipBit)]).await,
+            Self::BlocksCorrupted => toxic(harness, vec![Rule::sometimes(&[Op::Get], 0.3, Toxic::FlipBit)]).await,
             Self::RollingRestart => {
                 for number in 0..3 {
-                    stage.cluster.stop(number).await;
-                    now_at(stage);
-                    stage.cluster.start(number).await;
-                    now_at(stage);
-                    stage.cluster.settled(3, 3).await;
+                    harness.cluster.stop(number).await;
+                    update_endpoints(harness);
+                    harness.cluster.start(number).await;
+                    update_endpoints(harness);
+                    harness.cluster.settled(3, 3).await;
                 }
             }
             Self::LeaderMoves => {
-                for turn in 0..6 {
-                    let to = stage.cluster.member_of(turn % 3).await;
-                    let asked = leader_again(stage).await;
+                for round in 0..6 {
+                    let to = harness.cluster.member_of(round % 3).await;
+                    let via_node = leader_number(harness).await;
                     if let Some(to) = to {
-                        // Refused while another move is under way; that is part of the storm.
-                        let _ = stage
+                        // The command is refused while another transfer is in progress, which is expected here.
+                        let _ = harness
                             .cluster
-                            .tell(asked, json!({"command": "transferLeadership", "to": to}))
+                            .admin_command(via_node, json!({"command": "transferLeadership", "to": to}))
                             .await;
                     }
                 }
             }
             Self::NewCertificates => {
-                stage.cluster.renew_certificates();
-                tokio::time::sleep(WHILE).await;
-                stage.cluster.kill(others[0]).await;
-                now_at(stage);
-                stage.cluster.start(others[0]).await;
+                harness.cluster.renew_certificates();
+                tokio::time::sleep(FAULT_DURATION).await;
+                harness.cluster.kill(others[0]).await;
+                update_endpoints(harness);
+                harness.cluster.start(others[0]).await;
             }
         }
     }
 
     /// Reverts a lasting fault.
-    pub(super) async fn heal(self, stage: &mut Stage) {
-        let namespaces = stage.cluster.namespaces.as_ref().unwrap();
+    pub(super) async fn heal(self, harness: &mut Harness) {
+        let namespaces = harness.cluster.namespaces.as_ref().unwrap();
         match self {
-            Self::LeaderAlone | Self::Bridge | Self::OneWay => {
+            Self::LeaderIsolated | Self::Bridge | Self::OneWay => {
                 for from in 0..3 {
                     (0..3).for_each(|to| namespaces.heal(from, to));
                 }
             }
-            Self::LossyLinks => (0..3).for_each(|number| namespaces.lose_nothing(number)),
-            Self::SlowLinks => (0..3).for_each(|number| namespaces.hurry(number)),
+            Self::LossyLinks => (0..3).for_each(|number| namespaces.stop_dropping_packets(number)),
+            Self::SlowLinks => (0..3).for_each(|number| namespaces.unthrottle(number)),
             Self::DiskFull => {
-                stage.small.make_room();
+                harness.small_disk.free_space();
                 assert!(
-                    stage.cluster.running().any(|(number, _)| number == SMALL),
-                    "a full disk ends no node"
+                    harness.cluster.running().any(|(number, _)| number == SMALL_DISK_NODE),
+                    "a full disk must not stop the node"
                 );
             }
-            _ if self.is_of_the_store() => {
-                stage.store.toxics().heal();
-                stage.store.reachable(true).await;
+            _ if self.is_store_fault() => {
+                harness.store.toxics().heal();
+                harness.store.reachable(true).await;
             }
             _ => {}
         }
     }
 }
 
-async fn leader(stage: &Stage) -> (usize, serde_json::Value) {
-    let deadline = Instant::now() + Duration::from_secs(SOON);
+async fn leader(harness: &Harness) -> (usize, serde_json::Value) {
+    let deadline = Instant::now() + Duration::from_secs(SETTLE_SECONDS);
     loop {
-        if let Some(leader) = stage.cluster.leader().await {
+        if let Some(leader) = harness.cluster.leader().await {
             return leader;
         }
-        assert!(Instant::now() < deadline, "nobody leads the ring");
+        assert!(Instant::now() < deadline, "the ring has no leader");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
-async fn leader_again(stage: &Stage) -> usize {
-    leader(stage).await.0
+async fn leader_number(harness: &Harness) -> usize {
+    leader(harness).await.0
 }
 
-/// Removes an unreachable member. The command is refused while the member has answered recently.
-async fn remove_lost(stage: &Stage, member: u64) {
-    let deadline = Instant::now() + Duration::from_secs(SOON);
+/// Removes an unreachable member. The command is refused while the member has responded recently.
+async fn remove_lost(harness: &Harness, member: u64) {
+    let deadline = Instant::now() + Duration::from_secs(SETTLE_SECONDS);
     loop {
-        let asked = leader_again(stage).await;
+        let via_node = leader_number(harness).await;
         let remove = json!({"command": "remove", "member": member, "lost": true});
-        let (code, said) = stage.cluster.tell(asked, remove).await;
-        if code == 200 || said.contains("not a member") {
+        let (code, message) = harness.cluster.admin_command(via_node, remove).await;
+        if code == 200 || message.contains("not a member") {
             return;
         }
-        assert!(Instant::now() < deadline, "{code} {said}");
+        assert!(Instant::now() < deadline, "{code} {message}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
-async fn cut(stage: &Stage, links: &[(usize, usize)], both_ways: bool) {
-    let namespaces = stage.cluster.namespaces.as_ref().unwrap();
+async fn cut(harness: &Harness, links: &[(usize, usize)], both_ways: bool) {
+    let namespaces = harness.cluster.namespaces.as_ref().unwrap();
     for (from, to) in links {
         namespaces.cut(*from, *to);
         if both_ways {
             namespaces.cut(*to, *from);
         }
     }
-    tokio::time::sleep(WHILE).await;
+    tokio::time::sleep(FAULT_DURATION).await;
 }
 
-async fn toxic(stage: &Stage, rules: Vec<Rule>) {
-    stage.store.toxics().set(rules);
-    tokio::time::sleep(WHILE).await;
+async fn toxic(harness: &Harness, rules: Vec<Rule>) {
+    harness.store.toxics().set(rules);
+    tokio::time::sleep(FAULT_DURATION).await;
 }
 
-/// Makes a process's calls of fdatasync fail or take long.
-fn on_sync(pid: u32, what: &str) -> Child {
+/// Attaches strace to a process to make its fdatasync calls fail or stall.
+fn inject_into_fdatasync(pid: u32, what: &str) -> Child {
     Command::new("strace")
         .args([
             "-f",
@@ -401,13 +404,13 @@ fn on_sync(pid: u32, what: &str) -> Child {
         .unwrap()
 }
 
-/// Ends the faults of a process's calls. It lets go of the node before it ends.
-fn let_go(mut strace: Child) {
+/// Stops strace, which detaches from the node before it exits.
+fn detach(mut strace: Child) {
     let _ = Command::new("kill").arg(strace.id().to_string()).status();
     let _ = strace.wait();
 }
 
-/// Flips a bit in the middle of the oldest segment's records.
+/// Flips a bit in the middle of the records of the largest WAL segment.
 fn flip_in_log(data_dir: &std::path::Path) {
     let mut segments: Vec<_> = std::fs::read_dir(data_dir.join("wal"))
         .unwrap()

@@ -1,4 +1,4 @@
-//! An object store that refuses: a node that starts on it prints a one-line remedy and does not start; one that runs
+//! Tests with an object store that refuses requests. A starting node prints a one-line remedy and exits. A running node
 //! keeps the spans that it cannot upload, deletes and skips nothing, and recovers by itself when access is restored.
 
 use std::collections::BTreeSet;
@@ -21,8 +21,8 @@ use vivace_e2e::stores::{Kind, Settings, start};
 use crate::fixture::{Fixture, assert_retry_info, eventually, fixture, read_everything, send};
 
 const TENANT: &str = "single-tenant";
-/// Far more than a start takes that ends with an error.
-const REFUSED_WITHIN: Duration = Duration::from_secs(90);
+/// Far longer than a failing start takes.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 const CREDENTIALS: &str = "the credentials are missing, wrong or expired";
 const BUCKET: &str = "the bucket does not exist: create it, or correct its name";
@@ -30,7 +30,7 @@ const ALLOWED: &str = "the credentials are not allowed to: grant put, get, delet
 const REGION: &str = "the bucket is in another region: set storage.s3.region";
 const CONDITIONS: &str = "use a store that honours If-None-Match";
 
-/// Starts a node that must refuse to, and gives its last words.
+/// Starts a node that must fail to start, and returns its error line about the object store.
 async fn refused(fixture: &Fixture, storage: Value) -> String {
     let mut settings = fixture.options.settings.clone();
     settings["storage"] = storage;
@@ -46,29 +46,32 @@ async fn refused(fixture: &Fixture, storage: Value) -> String {
         .arg("--config")
         .arg(&config);
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output();
-    let output = tokio::time::timeout(REFUSED_WITHIN, output).await;
-    let output = output.expect("it gives up").unwrap();
+    let output = tokio::time::timeout(EXIT_TIMEOUT, output).await;
+    let output = output.expect("the node exits").unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (said, last) = (text(&output.stdout), text(&output.stderr));
-    assert!(!output.status.success(), "{said}{last}");
+    let (message, stderr) = (text(&output.stdout), text(&output.stderr));
+    assert!(!output.status.success(), "{message}{stderr}");
     // The node printed neither an address nor `ready`.
     assert!(
-        !said
+        !message
             .lines()
             .any(|line| line == "ready" || line.starts_with("listening")),
-        "{said}"
+        "{message}"
     );
     assert!(
-        !said.contains(SECRET_KEY) && !last.contains(SECRET_KEY) && !last.contains("panicked"),
-        "{said}{last}"
+        !message.contains(SECRET_KEY) && !stderr.contains(SECRET_KEY) && !stderr.contains("panicked"),
+        "{message}{stderr}"
     );
-    let last: Vec<&str> = last.lines().filter(|line| line.starts_with("object store: ")).collect();
+    let last: Vec<&str> = stderr
+        .lines()
+        .filter(|line| line.starts_with("object store: "))
+        .collect();
     assert_eq!(last.len(), 1, "one line: {last:?}");
     last[0].to_owned()
 }
 
 /// The settings with the part named by `wrong` made invalid.
-fn spoil(settings: &Settings, wrong: &str) -> Settings {
+fn with_invalid(settings: &Settings, wrong: &str) -> Settings {
     let Settings::S3 {
         endpoint,
         bucket,
@@ -76,9 +79,9 @@ fn spoil(settings: &Settings, wrong: &str) -> Settings {
         secret_key,
     } = settings.clone()
     else {
-        unreachable!("these stores speak S3")
+        unreachable!("only S3 settings are used here")
     };
-    let or = |field: &str, right: String| if field == wrong { format!("not-{right}") } else { right };
+    let or = |field: &str, valid: String| if field == wrong { format!("not-{valid}") } else { valid };
     Settings::S3 {
         endpoint,
         bucket: or("bucket", bucket),
@@ -88,20 +91,20 @@ fn spoil(settings: &Settings, wrong: &str) -> Settings {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_says_what_to_do() {
-    let Some(fixture) = fixture("store_refuses::start", json!({})) else {
+async fn a_failed_start_prints_the_remedy() {
+    let Some(fixture) = fixture("store_refusals::start", json!({})) else {
         return;
     };
     let secrets = fixture.scratch.path().join("secrets");
     let server = S3Server::start(S3Options::default()).await.unwrap();
-    let right = Settings::of(&server);
+    let valid = Settings::of(&server);
     for (wrong, advice) in [
         ("access key", CREDENTIALS),
         ("secret key", CREDENTIALS),
         ("bucket", BUCKET),
     ] {
-        let said = refused(&fixture, spoil(&right, wrong).for_node(&secrets).unwrap()).await;
-        assert!(said.contains(advice), "{wrong}: {said}");
+        let message = refused(&fixture, with_invalid(&valid, wrong).for_node(&secrets).unwrap()).await;
+        assert!(message.contains(advice), "{wrong}: {message}");
     }
     let fail = |status: u16, code: &str| Toxic::Fail {
         status,
@@ -121,23 +124,23 @@ async fn a_start_says_what_to_do() {
         (vec![Op::Delete, Op::DeleteMany], Toxic::forbidden(), ALLOWED),
     ] {
         server.toxics().set(vec![Rule::always(&ops, toxic.clone())]);
-        let said = refused(&fixture, right.for_node(&secrets).unwrap()).await;
-        assert!(said.contains(advice), "{ops:?} {toxic:?}: {said}");
+        let message = refused(&fixture, valid.for_node(&secrets).unwrap()).await;
+        assert!(message.contains(advice), "{ops:?} {toxic:?}: {message}");
         let left = server.memory().objects(server.bucket(), "");
         assert!(left.iter().all(|(key, _)| key.contains("probe-")), "{left:?}");
     }
     server.toxics().heal();
     // Leftovers of the failed starts must not matter.
-    let mut well = fixture;
-    well.options.settings["storage"] = right.for_node(&secrets).unwrap();
-    well.start().await.stop().await.unwrap();
+    let mut healthy = fixture;
+    healthy.options.settings["storage"] = valid.for_node(&secrets).unwrap();
+    healthy.start().await.stop().await.unwrap();
 }
 
-/// Without list permission S3 answers 403 for missing objects, so the lookup of the owner would blame a permission that
+/// Without list permission S3 returns 403 for missing objects, so the lookup of the owner would blame a permission that
 /// the node has.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_without_the_right_to_list_says_which_one_is_missing() {
-    let Some(fixture) = fixture("store_refuses::list", json!({})) else {
+async fn a_start_without_list_permission_names_that_permission() {
+    let Some(fixture) = fixture("store_refusals::list", json!({})) else {
         return;
     };
     let rules = Rules {
@@ -151,15 +154,18 @@ async fn a_start_without_the_right_to_list_says_which_one_is_missing() {
     .await
     .unwrap();
     let storage = Settings::of(&server).for_node(&fixture.scratch.path().join("secrets"));
-    let said = refused(&fixture, storage.unwrap()).await;
-    assert!(said.contains("grant s3:ListBucket on the bucket itself"), "{said}");
+    let message = refused(&fixture, storage.unwrap()).await;
+    assert!(
+        message.contains("grant s3:ListBucket on the bucket itself"),
+        "{message}"
+    );
     let left = server.memory().objects(server.bucket(), "");
     assert!(left.is_empty(), "{left:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_without_conditions_is_refused() {
-    let Some(fixture) = fixture("store_refuses::conditions", json!({})) else {
+async fn a_store_without_conditional_writes_is_refused() {
+    let Some(fixture) = fixture("store_refusals::conditions", json!({})) else {
         return;
     };
     for conditions in [Conditions::Ignored, Conditions::Refused] {
@@ -174,17 +180,17 @@ async fn a_store_without_conditions_is_refused() {
         .await
         .unwrap();
         let storage = Settings::of(&server).for_node(&fixture.scratch.path().join("secrets"));
-        let said = refused(&fixture, storage.unwrap()).await;
-        assert!(said.contains(CONDITIONS), "{conditions:?}: {said}");
+        let message = refused(&fixture, storage.unwrap()).await;
+        assert!(message.contains(CONDITIONS), "{conditions:?}: {message}");
         let left = server.memory().objects(server.bucket(), "");
         assert!(left.is_empty(), "{left:?}");
     }
 }
 
-/// Some stores that speak S3 delete objects one by one only.
+/// Some S3-compatible stores lack `DeleteObjects`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_without_bulk_deletes_is_as_good_as_others() {
-    let Some(mut fixture) = fixture("store_refuses::deletes", json!({})) else {
+async fn a_store_without_bulk_deletes_is_supported() {
+    let Some(mut fixture) = fixture("store_refusals::deletes", json!({})) else {
         return;
     };
     let server = S3Server::start(S3Options::default()).await.unwrap();
@@ -201,14 +207,14 @@ async fn a_store_without_bulk_deletes_is_as_good_as_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn minio_says_it_in_words_that_are_understood() {
-    let Some(fixture) = fixture("store_refuses::minio", json!({})) else {
+async fn minio_errors_get_the_right_remedy() {
+    let Some(fixture) = fixture("store_refusals::minio", json!({})) else {
         return;
     };
     let scratch = Scratch::new("store-refuses-minio").unwrap();
     let store = match start(Kind::Minio, scratch.path()).await {
         Ok(store) => store.unwrap(),
-        Err(reason) => return skipped("store_refuses::minio", &reason),
+        Err(reason) => return skipped("store_refusals::minio", &reason),
     };
     let secrets = fixture.scratch.path().join("secrets");
     for (wrong, advice) in [
@@ -216,36 +222,40 @@ async fn minio_says_it_in_words_that_are_understood() {
         ("secret key", CREDENTIALS),
         ("bucket", BUCKET),
     ] {
-        let said = refused(&fixture, spoil(&store.settings, wrong).for_node(&secrets).unwrap()).await;
-        assert!(said.contains(advice), "{wrong}: {said}");
+        let message = refused(
+            &fixture,
+            with_invalid(&store.settings, wrong).for_node(&secrets).unwrap(),
+        )
+        .await;
+        assert!(message.contains(advice), "{wrong}: {message}");
     }
-    let mut well = fixture;
-    well.options.settings["storage"] = store.settings.for_node(&secrets).unwrap();
-    well.start().await.stop().await.unwrap();
+    let mut healthy = fixture;
+    healthy.options.settings["storage"] = store.settings.for_node(&secrets).unwrap();
+    healthy.start().await.stop().await.unwrap();
 }
 
 /// Ways in which the store refuses a running node.
 enum Refusal {
-    /// The keys are no longer valid; new ones come by their files.
+    /// The keys are rotated; the new ones arrive through the key files.
     Keys,
-    /// Every request is answered so until it is not.
+    /// Every request gets this toxic until it is removed.
     Toxic(Toxic),
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_while_it_runs_pass_without_loss() {
-    // Housekeeping that could delete runs all the time.
+async fn a_running_node_recovers_from_refusals_without_loss() {
+    // Compaction and retention, which could delete objects, run continuously.
     let settings = json!({
         "compaction": {"interval": "1s", "window": "1m"},
         "retention": {"interval": "1s", "delete_grace": "1m"},
     });
-    let Some(mut fixture) = fixture("store_refuses::running", settings) else {
+    let Some(mut fixture) = fixture("store_refusals::running", settings) else {
         return;
     };
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let secrets = fixture.scratch.path().join("secrets");
     let mut storage = Settings::of(&server).for_node(&secrets).unwrap();
-    // Else the disk answers for the store.
+    // Without a read cache, every read reaches the store.
     storage["read_cache"] = json!("0B");
     storage["retries_max"] = json!(1);
     fixture.options.settings["storage"] = storage;
@@ -258,7 +268,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
         sent += 50;
     };
     send_some().await;
-    stored(&node).await;
+    wait_until_stored(&node).await;
     let expired = Toxic::Fail {
         status: 400,
         code: "ExpiredToken".to_owned(),
@@ -276,7 +286,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
                 .filter(|key| key.ends_with(".parquet"))
                 .collect()
         };
-        // After the first write it asks whether that arrived.
+        // After the first failed PUT, the node checks with HEAD whether the object was stored.
         let refused = || {
             [Op::Put, Op::Head]
                 .map(|op| server.traffic().count(op, "").failed)
@@ -290,7 +300,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
         }
         let known = blocks();
         send_some().await;
-        // The node tries, is refused, and tries again.
+        // Wait until the node has retried the refused upload.
         eventually("several refusals", 60, async || refused() >= before + 3).await;
         send_some().await;
         assert!(blocks().is_superset(&known), "nothing was deleted");
@@ -298,7 +308,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
         let live = ledger.workload().trace_ids(1, sent_before(&ledger), 1)[0];
         assert!(
             !tempo.trace(live).await.unwrap().resource_spans.is_empty(),
-            "what is live is found"
+            "live spans are found"
         );
         match &refusal {
             Refusal::Keys => {
@@ -316,7 +326,7 @@ async fn refusals_while_it_runs_pass_without_loss() {
             }
             Refusal::Toxic(_) => server.toxics().heal(),
         }
-        stored(&node).await;
+        wait_until_stored(&node).await;
         let verdict = read_everything(&node, &ledger, TENANT).await.unwrap();
         assert!(verdict.is_clean(), "{verdict}");
         assert_eq!(verdict.required, ledger.acknowledged());
@@ -336,16 +346,16 @@ const WRITES: [Op; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_may_only_be_read_holds_up_writes_and_no_questions() {
+async fn a_read_only_store_blocks_writes_but_not_queries() {
     let settings = json!({"wal": {"quota_bytes": "64MiB"}});
-    let Some(mut fixture) = fixture("store_refuses::read_only", settings) else {
+    let Some(mut fixture) = fixture("store_refusals::read_only", settings) else {
         return;
     };
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let mut storage = Settings::of(&server)
         .for_node(&fixture.scratch.path().join("secrets"))
         .unwrap();
-    // Else the disk answers for the store.
+    // Without a read cache, every read reaches the store.
     storage["read_cache"] = json!("0B");
     storage["retries_max"] = json!(1);
     fixture.options.settings["storage"] = storage;
@@ -353,54 +363,54 @@ async fn a_store_that_may_only_be_read_holds_up_writes_and_no_questions() {
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
     assert_eq!(send(&mut otlp, &ledger, 1, 0, 50).await, Reply::Accepted);
-    stored(&node).await;
+    wait_until_stored(&node).await;
     node.stop().await.unwrap();
 
     server.toxics().set(vec![Rule::always(&WRITES, Toxic::forbidden())]);
     let node = fixture.start().await;
-    eventually("what it may not do, and what to grant", 30, async || {
+    eventually("the log names the missing permissions", 30, async || {
         node.process.lines().iter().any(|line| line.contains(ALLOWED))
     })
     .await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
     assert_eq!(send(&mut otlp, &ledger, 1, 50, 50).await, Reply::Accepted);
-    let all_there = async |node: &Node, when: &str| {
+    let assert_nothing_lost = async |node: &Node, when: &str| {
         let verdict = read_everything(node, &ledger, TENANT).await;
         let verdict = verdict.unwrap_or_else(|error| panic!("{when}: {error:#}"));
         assert!(verdict.is_clean(), "{when}: {verdict}");
         assert_eq!(verdict.required, ledger.acknowledged(), "{when}");
         node.assert_no_panic().unwrap();
     };
-    all_there(&node, "while nothing can be stored").await;
+    assert_nothing_lost(&node, "while nothing can be stored").await;
     let mut state = 0;
     fill(&mut otlp, &mut state).await;
     assert_retry_info(&node, || filler(&mut state, 1)).await;
-    all_there(&node, "with a full log").await;
+    assert_nothing_lost(&node, "with a full log").await;
 
-    // A life on a log that is full and a store that takes nothing.
+    // Restart with a full WAL and a store that refuses all writes.
     node.stop().await.unwrap();
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
-    all_there(&node, "after a restart with a full log").await;
+    assert_nothing_lost(&node, "after a restart with a full log").await;
     fill(&mut otlp, &mut state).await;
 
     server.toxics().heal();
     let mut next = 100;
-    eventually("writes are taken again", 90, async || {
+    eventually("writes are accepted again", 90, async || {
         next += 50;
         send(&mut otlp, &ledger, 1, next, 50).await == Reply::Accepted
     })
     .await;
-    stored(&node).await;
-    all_there(&node, "when it may write again").await;
+    wait_until_stored(&node).await;
+    assert_nothing_lost(&node, "after write access is restored").await;
     node.stop().await.unwrap();
 }
 
-/// Refused so often in a row, a log has no room for requests of this size; once may be a queue that is full for a moment.
+/// After this many consecutive refusals the WAL counts as full for requests of this size. A single refusal may come
+/// from a briefly full queue.
 const REFUSED_WHEN_FULL: u32 = 20;
 
-/// Sends spans that do not compress well, and are never queried, until the node has no room for more: first many at
-/// once, then one by one.
+/// Fills the WAL with incompressible spans that are never queried: first in large requests, then span by span.
 async fn fill(otlp: &mut Otlp, state: &mut u64) {
     for spans in [100, 1] {
         let mut refused = 0;
@@ -410,7 +420,7 @@ async fn fill(otlp: &mut Otlp, state: &mut u64) {
             assert!(tries < 2_000, "nothing can be stored, and nothing was refused");
             match otlp.export(filler(state, spans)).await {
                 Reply::Accepted => refused = 0,
-                Reply::Busy(said) | Reply::Broken(said) if said.contains("the log") => {
+                Reply::Busy(message) | Reply::Broken(message) if message.contains("the log") => {
                     refused += 1;
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -459,7 +469,7 @@ fn sent_before(ledger: &Ledger) -> u64 {
     ledger.acknowledged() as u64 - 50
 }
 
-async fn stored(node: &Node) {
+async fn wait_until_stored(node: &Node) {
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     eventually("everything in blocks", 90, async || {
         tempo.has_stored_all().await.unwrap()

@@ -1,8 +1,8 @@
-//! A noisy-neighbour test: one tenant's flood of requests, and its effect on another tenant.
+//! Noisy-neighbour load: tenants that exceed their limits, and a quiet tenant that measures the effect.
 //!
-//! [`Storm`] asks ten times as many queries at once as it may, each of them allowed and dear, and sends ten times the
-//! bytes it may; [`Neighbour`] asks and sends a little, one request at a time. That the neighbour is served is a test; how
-//! much longer it waits depends on the machine and is measured by the benchmark `neighbours`.
+//! [`Overload`] runs valid but expensive queries at ten times its concurrency limit, and writes at ten times its ingest
+//! rate. [`QuietClient`] queries and writes a little, one request at a time. A test checks that the quiet client is
+//! served. Its slowdown depends on the machine, and is measured by the benchmark `neighbours`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,19 +19,19 @@ use crate::process::{Node, vivace_bin};
 use crate::spans::Workload;
 use crate::strict;
 
-/// Asks ten times as much as it may at once.
+/// The tenant that queries at ten times its concurrency limit.
 pub const GREEDY: &str = "greedy";
-/// Asks a little.
-pub const CALM: &str = "calm";
-/// Sends ten times as much as it may.
+/// The tenant that sends one query at a time.
+pub const QUIET: &str = "calm";
+/// The tenant that writes at ten times its ingest rate.
 const FLOOD: &str = "flood";
-/// A tenant that sends a little. Separate from the querying tenant, so that the queried data does not grow.
+/// The tenant that writes a little. It is separate from the querying tenant, so that the queried data does not grow.
 const WRITER: &str = "writer";
 
 const GREEDY_CONCURRENT_MAX: usize = 2;
-const ASKS_AT_ONCE: usize = 10 * GREEDY_CONCURRENT_MAX;
+const CONCURRENT_QUERIES: usize = 10 * GREEDY_CONCURRENT_MAX;
 const FLOOD_RATE: u64 = 1_000_000;
-const FLOOD_EVERY: Duration = Duration::from_millis(50);
+const FLOOD_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The tenants' limits, as a node's settings.
 pub fn settings() -> Value {
@@ -49,7 +49,7 @@ pub fn settings() -> Value {
 
 /// Sends the same spans for both querying tenants.
 pub async fn load(node: &Node, spans: u32) -> anyhow::Result<()> {
-    for tenant in [GREEDY, CALM] {
+    for tenant in [GREEDY, QUIET] {
         let status = tokio::process::Command::new(vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?)
             .args(["load", "--seed", "7", "--endpoint", &node.otlp_grpc.to_string()])
             .args(["--tenant", tenant, "--spans", &spans.to_string()])
@@ -61,16 +61,16 @@ pub async fn load(node: &Node, spans: u32) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Asks for one tenant.
+/// An HTTP client that queries as one tenant.
 #[derive(Debug, Clone)]
-pub struct Asker {
+pub struct QueryClient {
     client: reqwest::Client,
     url: String,
     tenant: &'static str,
 }
 
-impl Asker {
-    /// With connections of its own.
+impl QueryClient {
+    /// A client with its own connection pool.
     pub fn of(node: &Node, tenant: &'static str) -> anyhow::Result<Self> {
         Ok(Self {
             client: http_client()?,
@@ -79,21 +79,25 @@ impl Asker {
         })
     }
 
-    /// The answer, whatever its status.
-    pub async fn ask(&self, path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<(StatusCode, String)> {
-        let answer = strict::send(self.get(path, parameters)?).await?;
-        Ok((answer.status(), answer.text().await?))
+    /// Sends a query and returns the response, whatever its status.
+    pub async fn query(&self, path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<(StatusCode, String)> {
+        let response = strict::send(self.get(path, parameters)?).await?;
+        Ok((response.status(), response.text().await?))
     }
 
-    /// Has the answer sent and compressed, and forgets it: parsing it is no cost of the node. `Some`: why there is
-    /// none.
-    async fn burden(&self, path: &str, parameters: &[(&str, &str)]) -> anyhow::Result<Option<(StatusCode, String)>> {
+    /// Sends a query and discards the compressed response, because parsing it costs the node nothing. Returns the
+    /// status and message if the query fails.
+    async fn query_and_discard(
+        &self,
+        path: &str,
+        parameters: &[(&str, &str)],
+    ) -> anyhow::Result<Option<(StatusCode, String)>> {
         let request = self.get(path, parameters)?.header("accept-encoding", "gzip");
-        let mut answer = request.send().await?;
-        if !answer.status().is_success() {
-            return Ok(Some((answer.status(), answer.text().await?)));
+        let mut response = request.send().await?;
+        if !response.status().is_success() {
+            return Ok(Some((response.status(), response.text().await?)));
         }
-        while answer.chunk().await?.is_some() {}
+        while response.chunk().await?.is_some() {}
         Ok(None)
     }
 
@@ -107,8 +111,8 @@ impl Asker {
 /// A path and its parameters.
 pub type Query = (&'static str, Vec<(&'static str, String)>);
 
-/// Queries that are allowed and dear.
-pub fn greedy_questions() -> Vec<Query> {
+/// Queries that are valid but expensive.
+pub fn expensive_queries() -> Vec<Query> {
     let search = |query: String| {
         (
             "/api/search",
@@ -133,151 +137,149 @@ pub fn greedy_questions() -> Vec<Query> {
     ]
 }
 
-/// The neighbour's query and ingest latencies.
+/// The quiet client's query and ingest latencies.
 #[derive(Debug, Clone, Copy)]
-pub struct Waits {
-    /// For an answer.
+pub struct Latencies {
+    /// Time until the query's response.
     pub query: Duration,
-    /// For an acknowledgement.
+    /// Time until the write's acknowledgement.
     pub ingest: Duration,
 }
 
-/// A client that queries and sends by turns, one request at a time.
+/// A client that alternates between queries and writes, one request at a time.
 #[derive(Debug)]
-pub struct Neighbour {
-    asker: Asker,
+pub struct QuietClient {
+    query_client: QueryClient,
     otlp: Otlp,
     workload: Workload,
     sent: u64,
 }
 
-impl Neighbour {
+impl QuietClient {
     const SPANS: u64 = 20;
 
-    /// A neighbour that has made no requests yet.
     pub fn of(node: &Node) -> anyhow::Result<Self> {
         Ok(Self {
-            asker: Asker::of(node, CALM)?,
+            query_client: QueryClient::of(node, QUIET)?,
             otlp: Otlp::grpc(&node.otlp_grpc_url(), Some(WRITER))?,
             workload: Workload::starting_now(10),
             sent: 0,
         })
     }
 
-    /// A query and then a few spans. An error if the query is not answered, or the spans are not taken.
-    pub async fn turn(&mut self) -> anyhow::Result<Waits> {
+    /// Sends a query and then a few spans. Fails unless both succeed.
+    pub async fn query_and_write(&mut self) -> anyhow::Result<Latencies> {
         let query = "{ kind = server && duration > 1ms } >> { kind = client } | count() > 3";
         let begun = Instant::now();
-        let (status, said) = self.asker.ask("/api/search", &[("q", query)]).await?;
-        let asked = begun.elapsed();
-        ensure!(status.is_success(), "{status} {said}");
+        let (status, message) = self.query_client.query("/api/search", &[("q", query)]).await?;
+        let query_time = begun.elapsed();
+        ensure!(status.is_success(), "{status} {message}");
         let request = self.workload.request(1, self.sent, Self::SPANS);
         self.sent += Self::SPANS;
         let begun = Instant::now();
         let reply = self.otlp.export(request).await;
         ensure!(reply == Reply::Accepted, "{reply:?}");
-        Ok(Waits {
-            query: asked,
+        Ok(Latencies {
+            query: query_time,
             ingest: begun.elapsed(),
         })
     }
 }
 
-/// Blows until it is dropped; requests that are under way then are broken off.
+/// Overloads a node until dropped, which cancels the requests in flight.
 #[derive(Debug)]
-pub struct Storm {
-    got: Arc<Got>,
-    blowing: JoinSet<anyhow::Error>,
+pub struct Overload {
+    counters: Arc<Counters>,
+    tasks: JoinSet<anyhow::Error>,
 }
 
-/// Counts of the storm's responses, to detect a storm that has no effect.
+/// Counts of the overload's responses, to detect an overload that has no effect.
 #[derive(Debug, Default)]
-struct Got {
+struct Counters {
     answered: AtomicUsize,
     throttled: AtomicUsize,
 }
 
-impl Storm {
-    /// Begins.
-    pub fn over(node: &Node) -> anyhow::Result<Self> {
-        let got = Arc::new(Got::default());
-        let mut blowing = JoinSet::new();
-        for n in 0..ASKS_AT_ONCE {
-            let (got, asker) = (Arc::clone(&got), Asker::of(node, GREEDY)?);
-            blowing.spawn(async move { ended(got.ask(asker, n).await) });
+impl Overload {
+    pub fn start(node: &Node) -> anyhow::Result<Self> {
+        let counters = Arc::new(Counters::default());
+        let mut tasks = JoinSet::new();
+        for n in 0..CONCURRENT_QUERIES {
+            let (counters, query_client) = (Arc::clone(&counters), QueryClient::of(node, GREEDY)?);
+            tasks.spawn(async move { into_error(counters.run_queries(query_client, n).await) });
         }
-        let (flood, url) = (Arc::clone(&got), format!("{}/v1/traces", node.otlp_http_url()));
-        blowing.spawn(async move { ended(flood.send(url).await) });
-        Ok(Self { got, blowing })
+        let (flood, url) = (Arc::clone(&counters), format!("{}/v1/traces", node.otlp_http_url()));
+        tasks.spawn(async move { into_error(flood.run_writes(url).await) });
+        Ok(Self { counters, tasks })
     }
 
-    /// Dear queries that were answered, or stopped by a limit.
+    /// The number of expensive queries that completed or were stopped by a limit.
     pub fn answered(&self) -> usize {
-        self.got.answered.load(Ordering::Relaxed)
+        self.counters.answered.load(Ordering::Relaxed)
     }
 
-    /// Requests with spans that were refused because there are too many.
+    /// The number of write requests refused with 429.
     pub fn throttled(&self) -> usize {
-        self.got.throttled.load(Ordering::Relaxed)
+        self.counters.throttled.load(Ordering::Relaxed)
     }
 
-    /// Fails if the storm got an unexpected response.
+    /// Fails if the overload got an unexpected response.
     pub fn check(&mut self) -> anyhow::Result<()> {
-        match self.blowing.try_join_next() {
+        match self.tasks.try_join_next() {
             Some(ended) => Err(ended?),
             None => Ok(()),
         }
     }
 }
 
-fn ended(result: anyhow::Result<()>) -> anyhow::Error {
+fn into_error(result: anyhow::Result<()>) -> anyhow::Error {
     match result {
-        Ok(()) => anyhow::anyhow!("the storm ended by itself"),
+        Ok(()) => anyhow::anyhow!("an overload task ended unexpectedly"),
         Err(error) => error,
     }
 }
 
-impl Got {
-    async fn ask(&self, asker: Asker, n: usize) -> anyhow::Result<()> {
-        let queries = greedy_questions();
+impl Counters {
+    async fn run_queries(&self, query_client: QueryClient, n: usize) -> anyhow::Result<()> {
+        let queries = expensive_queries();
         for (path, parameters) in queries.iter().cycle().skip(n) {
             let parameters: Vec<(&str, &str)> = parameters.iter().map(|(k, v)| (*k, &**v)).collect();
-            let refused = asker.burden(path, &parameters).await?;
+            let refused = query_client.query_and_discard(path, &parameters).await?;
             self.answered.fetch_add(1, Ordering::Relaxed);
-            if let Some((status, said)) = refused {
-                let is_named = ["_max", "timeout"].iter().any(|word| said.contains(word));
-                ensure!(is_named, "refused without the limit's name: {status} {said}");
+            if let Some((status, message)) = refused {
+                let is_named = ["_max", "timeout"].iter().any(|word| message.contains(word));
+                ensure!(is_named, "refused without the limit's name: {status} {message}");
             }
         }
         Ok(())
     }
 
-    async fn send(&self, url: String) -> anyhow::Result<()> {
+    async fn run_writes(&self, url: String) -> anyhow::Result<()> {
         let workload = Workload::starting_now(9);
-        let bytes_wanted = usize::try_from(10 * FLOOD_RATE)? / (1_000 / FLOOD_EVERY.as_millis() as usize);
+        let bytes_wanted = usize::try_from(10 * FLOOD_RATE)? / (1_000 / FLOOD_INTERVAL.as_millis() as usize);
         let bytes_of_span = workload.request(1, 0, 100).encoded_len() / 100;
         let spans = (bytes_wanted / bytes_of_span) as u64;
         let bodies: Vec<bytes::Bytes> = (0..20)
             .map(|n| workload.request(2, n * spans, spans).encode_to_vec().into())
             .collect();
         let client = http_client()?;
-        let mut every = tokio::time::interval(FLOOD_EVERY);
-        let mut under_way = JoinSet::new();
+        let mut ticks = tokio::time::interval(FLOOD_INTERVAL);
+        let mut in_flight = JoinSet::new();
         for body in bodies.iter().cycle() {
-            every.tick().await;
+            ticks.tick().await;
             let post = client
                 .post(&url)
                 .header(TENANT_HEADER, FLOOD)
                 .header("content-type", "application/x-protobuf")
                 .body(body.clone());
-            under_way.spawn(post.send());
-            while let Some(answer) = under_way.try_join_next() {
-                match answer?.context("spans were not answered")?.status() {
+            in_flight.spawn(post.send());
+            while let Some(response) = in_flight.try_join_next() {
+                match response?.context("a write got no response")?.status() {
                     StatusCode::TOO_MANY_REQUESTS => {
                         self.throttled.fetch_add(1, Ordering::Relaxed);
                     }
                     status if status.is_success() => {}
-                    status => bail!("spans were answered with {status}"),
+                    status => bail!("a write got status {status}"),
                 }
             }
         }

@@ -1,5 +1,5 @@
-//! Checksums of bodies, as S3 checks them: a wrong one is refused, because a client that gets away with it here would
-//! store something else than it meant in a real bucket.
+//! Verification of body checksums. As in S3, a mismatch is refused, so that a client with wrong checksums fails in
+//! tests too.
 
 use s3s::checksum::ChecksumHasher;
 use s3s::crypto::{Checksum as _, Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256};
@@ -16,7 +16,7 @@ pub(super) fn check_md5(data: &[u8], sent: Option<&str>) -> S3Result<()> {
 }
 
 /// Streaming uploads send their checksum after the body.
-pub(super) fn take_trailing(sums: &mut Checksum, trailers: Option<&s3s::TrailingHeaders>) {
+pub(super) fn read_trailers(sums: &mut Checksum, trailers: Option<&s3s::TrailingHeaders>) {
     let Some(trailers) = trailers else { return };
     trailers.read(|headers| {
         let text = |name: &str| {
@@ -36,7 +36,7 @@ pub(super) fn take_trailing(sums: &mut Checksum, trailers: Option<&s3s::Trailing
     });
 }
 
-pub(super) fn check_sums(data: &[u8], sent: &Checksum) -> S3Result<()> {
+pub(super) fn check_checksums(data: &[u8], sent: &Checksum) -> S3Result<()> {
     let mut hasher = ChecksumHasher {
         crc32: sent.checksum_crc32.is_some().then(Crc32::new),
         crc32c: sent.checksum_crc32c.is_some().then(Crc32c::new),

@@ -1,13 +1,13 @@
-//! An interpreter before fake-gcs-server: Google's XML API in front, Google's JSON API behind.
+//! A proxy in front of fake-gcs-server that translates the XML API of Google Cloud Storage to its JSON API.
 //!
-//! object_store writes and lists in XML. fake-gcs-server reads, ranges and deletes objects in XML, but of writing it
-//! knows only JSON, and its XML listing knows neither pages nor where to begin (seen with 1.56.1). Supported requests
-//! pass through; writes, copies and listings are translated to JSON. So generations, conditions, order and pages are
-//! its own, with two exceptions: parts of an upload are held here until it is completed, and copies are not
-//! conditional.
+//! object_store writes and lists through the XML API. fake-gcs-server (1.56.1) supports reads, ranges and deletes in
+//! XML, but writes only in JSON, and its XML listing has neither pagination nor a start key. Supported requests pass
+//! through; writes, copies and listings are translated to JSON. Generations, conditions, order and pagination therefore
+//! remain fake-gcs-server's, with two exceptions: the proxy holds the parts of an upload until completion, and copies
+//! are not conditional.
 //!
-//! Other servers that can be had by name: gcp-storage-emulator (2026.7.19) speaks JSON alone; Google's own testbench,
-//! which takes XML PUTs, and the fork of fake-gcs-server that learnt XML are in no registry.
+//! Alternatives: gcp-storage-emulator (2026.7.19) supports only JSON. Google's own testbench, which accepts XML PUTs,
+//! and the fork of fake-gcs-server with XML support are in no package registry.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write as _;
@@ -29,12 +29,12 @@ use tokio::task::JoinHandle;
 
 use crate::client::http_client;
 
-/// Far above a part or a block of any suite.
+/// Far above the size of any part or block in the tests.
 const BODY_BYTES_MAX: usize = 64 << 20;
 /// Small, so that a dozen objects need several pages.
 const PAGE_OBJECTS: usize = 5;
 /// Headers that are forwarded unchanged.
-const PASSED_ON: [header::HeaderName; 5] = [
+const FORWARDED_HEADERS: [header::HeaderName; 5] = [
     header::RANGE,
     header::IF_MATCH,
     header::IF_NONE_MATCH,
@@ -42,15 +42,15 @@ const PASSED_ON: [header::HeaderName; 5] = [
     header::IF_UNMODIFIED_SINCE,
 ];
 
-/// Running; dropping it closes the socket.
+/// A running proxy; its socket is closed on drop.
 #[derive(Debug)]
-pub(crate) struct Interpreter {
+pub(crate) struct GcsProxy {
     pub(crate) addr: SocketAddr,
     server: JoinHandle<()>,
 }
 
 #[derive(Debug, Clone)]
-struct Behind {
+struct Upstream {
     client: reqwest::Client,
     /// `http://HOST:PORT` of fake-gcs-server.
     base: String,
@@ -59,46 +59,46 @@ struct Behind {
 
 #[derive(Debug, Default)]
 struct Uploads {
-    begun: u64,
-    /// Parts by number; an upload is here from its beginning until it is completed or aborted.
+    started: u64,
+    /// The parts, by number, of each upload that is neither completed nor aborted.
     open: HashMap<String, BTreeMap<u32, Bytes>>,
 }
 
-impl Interpreter {
-    /// Listens in front of a fake-gcs-server.
-    pub(crate) async fn start(behind: SocketAddr) -> anyhow::Result<Self> {
+impl GcsProxy {
+    /// Starts a proxy for the fake-gcs-server at `upstream`.
+    pub(crate) async fn start(upstream: SocketAddr) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await?;
         let addr = listener.local_addr()?;
-        let state = Behind {
+        let state = Upstream {
             client: http_client()?,
-            base: format!("http://{behind}"),
+            base: format!("http://{upstream}"),
             uploads: Arc::default(),
         };
-        let router = Router::new().fallback(answer).with_state(state);
+        let router = Router::new().fallback(handle).with_state(state);
         let server = tokio::spawn(async move {
-            // Ends when it is aborted.
+            // Runs until the task is aborted.
             let _ = axum::serve(listener, router).await;
         });
         Ok(Self { addr, server })
     }
 }
 
-impl Drop for Interpreter {
+impl Drop for GcsProxy {
     fn drop(&mut self) {
         self.server.abort();
     }
 }
 
-async fn answer(State(behind): State<Behind>, request: Request) -> Response {
+async fn handle(State(upstream): State<Upstream>, request: Request) -> Response {
     let what = format!("{} {}", request.method(), request.uri());
-    match behind.interpret(request).await {
+    match upstream.translate(request).await {
         Ok(response) => response,
         Err(error) => (StatusCode::BAD_GATEWAY, format!("{what}: {error:#}")).into_response(),
     }
 }
 
-impl Behind {
-    async fn interpret(&self, request: Request) -> anyhow::Result<Response> {
+impl Upstream {
+    async fn translate(&self, request: Request) -> anyhow::Result<Response> {
         let (head, body) = request.into_parts();
         let body = to_bytes(body, BODY_BYTES_MAX).await?;
         let target = head.uri.path_and_query().context("a request without a path")?;
@@ -122,7 +122,7 @@ impl Behind {
                 self.uploads().open.remove(upload);
                 Ok(StatusCode::NO_CONTENT.into_response())
             }
-            _ => self.pass_on(head.method, target, &head.headers).await,
+            _ => self.forward(head.method, target, &head.headers).await,
         }
     }
 
@@ -130,18 +130,18 @@ impl Behind {
         self.uploads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn pass_on(&self, method: Method, target: &PathAndQuery, headers: &HeaderMap) -> anyhow::Result<Response> {
+    async fn forward(&self, method: Method, target: &PathAndQuery, headers: &HeaderMap) -> anyhow::Result<Response> {
         let mut request = self.client.request(method, format!("{}{target}", self.base));
-        for name in PASSED_ON {
+        for name in FORWARDED_HEADERS {
             if let Some(value) = headers.get(&name) {
                 request = request.header(name, value);
             }
         }
-        let answer = request.send().await?;
+        let reply = request.send().await?;
         let mut response = Response::new(Body::empty());
-        *response.status_mut() = answer.status();
-        *response.headers_mut() = answer.headers().clone();
-        *response.body_mut() = Body::from(answer.bytes().await?);
+        *response.status_mut() = reply.status();
+        *response.headers_mut() = reply.headers().clone();
+        *response.body_mut() = Body::from(reply.bytes().await?);
         Ok(response)
     }
 
@@ -149,41 +149,41 @@ impl Behind {
         let mut url = Url::parse(&format!("{}/upload/storage/v1/b/{bucket}/o", self.base))?;
         url.query_pairs_mut()
             .append_pair("uploadType", "media")
-            .append_pair("name", &plain(key)?);
+            .append_pair("name", &percent_decode(key)?);
         if let Some(generation) = headers.get("x-goog-if-generation-match") {
             url.query_pairs_mut()
                 .append_pair("ifGenerationMatch", generation.to_str()?);
         }
-        let answer = self.client.post(url).body(body).send().await?;
-        let status = answer.status();
+        let reply = self.client.post(url).body(body).send().await?;
+        let status = reply.status();
         if !status.is_success() {
-            return Ok((status, answer.bytes().await?).into_response());
+            return Ok((status, reply.bytes().await?).into_response());
         }
-        let object: Value = serde_json::from_slice(&answer.bytes().await?)?;
-        let said = |name: &str| object[name].as_str().map(str::to_owned).context("no such field");
+        let object: Value = serde_json::from_slice(&reply.bytes().await?)?;
+        let field = |name: &str| object[name].as_str().map(str::to_owned).context("no such field");
         let headers = [
-            ("etag", format!("\"{}\"", said("etag")?)),
-            ("x-goog-generation", said("generation")?),
+            ("etag", format!("\"{}\"", field("etag")?)),
+            ("x-goog-generation", field("generation")?),
         ];
         Ok((status, headers).into_response())
     }
 
-    /// `source` is as the header says it: bucket, slash, and the percent-encoded key.
+    /// `source` is the value of the header: bucket, slash, and the percent-encoded key.
     async fn copy(&self, source: &str, bucket: &str, key: &str) -> anyhow::Result<Response> {
         let (from_bucket, from) = source.split_once('/').context("a source without a key")?;
-        let to = plain(key)?.replace('%', "%25").replace('/', "%2F");
+        let to = percent_decode(key)?.replace('%', "%25").replace('/', "%2F");
         let url = format!(
             "{}/storage/v1/b/{from_bucket}/o/{from}/rewriteTo/b/{bucket}/o/{to}",
             self.base
         );
-        let answer = self.client.post(url).send().await?;
-        Ok((answer.status(), answer.bytes().await?).into_response())
+        let reply = self.client.post(url).send().await?;
+        Ok((reply.status(), reply.bytes().await?).into_response())
     }
 
     fn begin(&self) -> anyhow::Result<Response> {
         let mut uploads = self.uploads();
-        uploads.begun += 1;
-        let id = format!("upload-{}", uploads.begun);
+        uploads.started += 1;
+        let id = format!("upload-{}", uploads.started);
         uploads.open.insert(id.clone(), BTreeMap::new());
         Ok(xml(format!(
             "<InitiateMultipartUploadResult><UploadId>{id}</UploadId></InitiateMultipartUploadResult>"
@@ -238,9 +238,9 @@ impl Behind {
                 url.query_pairs_mut().append_pair(json, value);
             }
         }
-        let answer = self.client.get(url).send().await?;
-        let status = answer.status();
-        let body = answer.bytes().await?;
+        let reply = self.client.get(url).send().await?;
+        let status = reply.status();
+        let body = reply.bytes().await?;
         if !status.is_success() {
             return Ok((status, body).into_response());
         }
@@ -249,26 +249,27 @@ impl Behind {
     }
 }
 
-/// JSON begins with the object that is named, XML after it.
+/// Converts a JSON listing to XML. JSON's `startOffset` is inclusive and XML's `start-after` is exclusive, so the
+/// object `after` is dropped.
 fn listing(listed: &Value, after: Option<&String>) -> anyhow::Result<String> {
     let array = |name: &str| listed[name].as_array().cloned().unwrap_or_default();
     let mut text = "<ListBucketResult>".to_owned();
     for object in array("items") {
-        let said = |name: &str| object[name].as_str().context("an object lacks a field");
-        if after.is_some_and(|after| said("name").is_ok_and(|name| name == after)) {
+        let field = |name: &str| object[name].as_str().context("an object lacks a field");
+        if after.is_some_and(|after| field("name").is_ok_and(|name| name == after)) {
             continue;
         }
         write!(
             text,
             "<Contents><Key>{}</Key><Size>{}</Size><LastModified>{}</LastModified><ETag>\"{}\"</ETag></Contents>",
-            escaped(said("name")?),
-            said("size")?,
-            said("updated")?,
-            said("etag")?,
+            escaped(field("name")?),
+            field("size")?,
+            field("updated")?,
+            field("etag")?,
         )?;
     }
     for prefix in array("prefixes") {
-        let prefix = prefix.as_str().context("a prefix that is no text")?;
+        let prefix = prefix.as_str().context("a prefix is not a string")?;
         write!(
             text,
             "<CommonPrefixes><Prefix>{}</Prefix></CommonPrefixes>",
@@ -294,18 +295,18 @@ fn escaped(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// A key as it is named, from a key as a URL's path writes it.
-fn plain(key: &str) -> anyhow::Result<String> {
+/// Percent-decodes a key from a URL path.
+fn percent_decode(key: &str) -> anyhow::Result<String> {
     let mut bytes = Vec::with_capacity(key.len());
     let mut rest = key.as_bytes();
-    while let Some((&first, behind)) = rest.split_first() {
+    while let Some((&first, tail)) = rest.split_first() {
         if first == b'%' {
-            let digits = behind.get(..2).context("half an escape")?;
+            let digits = tail.get(..2).context("a truncated percent escape")?;
             bytes.push(u8::from_str_radix(std::str::from_utf8(digits)?, 16)?);
-            rest = &behind[2..];
+            rest = &tail[2..];
         } else {
             bytes.push(first);
-            rest = behind;
+            rest = tail;
         }
     }
     Ok(String::from_utf8(bytes)?)

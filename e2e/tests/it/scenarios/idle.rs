@@ -1,4 +1,4 @@
-//! A settled cluster is not written to, however often it is reconciled.
+//! Checks that the operator writes nothing for a settled cluster, however often it reconciles.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,19 +6,19 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-use super::{LONG, Scene};
+use super::{LONG_TIMEOUT, ScenarioContext};
 
 /// Number of forced reconciliations.
-const LOOKS: u32 = 4;
-/// Environment variable: seconds for which it is left alone after that.
+const RECONCILIATIONS: u32 = 4;
+/// Environment variable: for how many seconds the cluster is left idle after the forced reconciliations.
 const IDLE_SECONDS: &str = "VIVACE_IDLE_SECONDS";
 /// A reconciliation begins with this request.
-const LOOK: &str = "GET tracingclusters";
+const RECONCILE_REQUEST: &str = "GET tracingclusters";
 
-/// Requests that the API server has answered so far, as verb and resource.
-async fn requests(scene: &Scene<'_>) -> BTreeMap<String, u64> {
-    let answer = scene.kube.call(Method::GET, "/metrics", "text/plain", None).await;
-    let (status, text) = answer.unwrap();
+/// The API server's request counts so far, by verb and resource.
+async fn requests(context: &ScenarioContext<'_>) -> BTreeMap<String, u64> {
+    let response = context.kube.call(Method::GET, "/metrics", "text/plain", None).await;
+    let (status, text) = response.unwrap();
     assert!(status.is_success());
     let mut requests = BTreeMap::new();
     for line in text.as_str().unwrap_or_default().lines() {
@@ -40,8 +40,8 @@ async fn requests(scene: &Scene<'_>) -> BTreeMap<String, u64> {
     requests
 }
 
-/// Whether a request changes something that an operator has a hand in. Heartbeats are excluded, and so are the ongoing
-/// writes of Kubernetes' own controllers: addresses behind Services, and events.
+/// Whether a request is a write that the operator may have caused. Heartbeats are excluded, and so are the ongoing
+/// writes of Kubernetes' own controllers: endpoints and events.
 fn is_write(request: &str) -> bool {
     let others = [
         "leases",
@@ -56,10 +56,10 @@ fn is_write(request: &str) -> bool {
     ["APPLY", "PATCH", "POST", "PUT", "DELETE"].contains(&verb) && !others.iter().any(|name| resource.contains(name))
 }
 
-/// The operator's own events, each with its version: one that is repeated is written again.
-async fn told(scene: &Scene<'_>) -> Vec<(String, String)> {
+/// The operator's events, each with its resource version, which changes when an event is repeated.
+async fn operator_events(context: &ScenarioContext<'_>) -> Vec<(String, String)> {
     let path = "/apis/events.k8s.io/v1/namespaces/default/events";
-    let events = scene.kube.items(path).await.unwrap();
+    let events = context.kube.items(path).await.unwrap();
     let ours = events
         .iter()
         .filter(|event| event["reportingController"] == "tracing-operator");
@@ -73,62 +73,77 @@ async fn told(scene: &Scene<'_>) -> Vec<(String, String)> {
 }
 
 /// Triggers a reconciliation with an irrelevant change, and waits until it begins.
-async fn look(scene: &Scene<'_>, turn: u32) -> anyhow::Result<()> {
-    let looks = async || requests(scene).await.get(LOOK).copied().unwrap_or_default();
-    let before = looks().await;
-    scene
-        .change(json!({"metadata": {"annotations": {"example.com/look": turn.to_string()}}}))
+async fn force_reconciliation(context: &ScenarioContext<'_>, round: u32) -> anyhow::Result<()> {
+    let reconciliations = async || {
+        requests(context)
+            .await
+            .get(RECONCILE_REQUEST)
+            .copied()
+            .unwrap_or_default()
+    };
+    let before = reconciliations().await;
+    context
+        .change(json!({"metadata": {"annotations": {"example.com/look": round.to_string()}}}))
         .await;
-    scene
+    context
         .kube
-        .until(LONG, "another look", async || Ok(looks().await > before))
+        .until(LONG_TIMEOUT, "another reconciliation", async || {
+            Ok(reconciliations().await > before)
+        })
         .await
 }
 
 /// The writes during forced reconciliations and the following `idle` period.
-async fn written(scene: &Scene<'_>, turn: &mut u32, idle: Duration) -> anyhow::Result<BTreeMap<String, u64>> {
-    let cluster = scene.cluster().await;
-    let (before, said) = (requests(scene).await, told(scene).await);
+async fn written(
+    context: &ScenarioContext<'_>,
+    round: &mut u32,
+    idle: Duration,
+) -> anyhow::Result<BTreeMap<String, u64>> {
+    let cluster = context.cluster().await;
+    let (before, events_before) = (requests(context).await, operator_events(context).await);
     // A reconciliation begins only after the previous one has ended.
-    for _ in 0..=LOOKS {
-        *turn += 1;
-        look(scene, *turn).await?;
+    for _ in 0..=RECONCILIATIONS {
+        *round += 1;
+        force_reconciliation(context, *round).await?;
     }
     tokio::time::sleep(idle).await;
-    let mut written = requests(scene).await;
+    let mut written = requests(context).await;
     for (request, count) in &mut written {
         *count -= before.get(request).copied().unwrap_or_default();
     }
     // Subtract the patches that triggered the reconciliations.
-    *written.entry("PATCH tracingclusters".to_owned()).or_default() -= u64::from(LOOKS) + 1;
+    *written.entry("PATCH tracingclusters".to_owned()).or_default() -= u64::from(RECONCILIATIONS) + 1;
     written.retain(|request, count| *count > 0 && is_write(request));
-    let news = told(scene).await.into_iter().filter(|event| !said.contains(event));
-    written.extend(news.map(|(note, _)| (note, 1)));
-    println!("{LOOKS} looks at an idle cluster, left alone for {idle:?}: written {written:?}");
+    let new_events = operator_events(context)
+        .await
+        .into_iter()
+        .filter(|event| !events_before.contains(event));
+    written.extend(new_events.map(|(note, _)| (note, 1)));
+    println!("{RECONCILIATIONS} reconciliations of an idle cluster, left alone for {idle:?}: written {written:?}");
     if !written.is_empty() {
-        differences("status", &cluster["status"], &scene.cluster().await["status"]);
+        differences("status", &cluster["status"], &context.cluster().await["status"]);
     }
     Ok(written)
 }
 
 /// Writes that were in flight at the start are tolerated.
-pub(super) async fn nobody_writes_to_an_idle_cluster(scene: &Scene<'_>, idle: Duration) {
-    scene.ready().await;
-    let mut turn = 0;
-    let quiet = scene.kube.until(LONG, "a time without writes", async || {
-        Ok(written(scene, &mut turn, Duration::ZERO).await?.is_empty())
+pub(super) async fn assert_no_writes(context: &ScenarioContext<'_>, idle: Duration) {
+    context.ready().await;
+    let mut round = 0;
+    let quiet = context.kube.until(LONG_TIMEOUT, "a time without writes", async || {
+        Ok(written(context, &mut round, Duration::ZERO).await?.is_empty())
     });
     if let Err(error) = quiet.await {
-        scene.give_up(&format!("{error:#}")).await;
+        context.fail(&format!("{error:#}")).await;
     }
     if !idle.is_zero() {
-        let written = written(scene, &mut turn, idle).await.unwrap();
+        let written = written(context, &mut round, idle).await.unwrap();
         assert!(written.is_empty(), "{written:?}");
     }
 }
 
-/// For how long an idle cluster is left alone.
-pub(crate) fn idle() -> Duration {
+/// How long an idle cluster is left alone.
+pub(crate) fn idle_duration() -> Duration {
     let seconds = std::env::var(IDLE_SECONDS).map_or(0, |seconds| seconds.parse().unwrap());
     Duration::from_secs(seconds)
 }
