@@ -1,5 +1,5 @@
-//! How fast the log makes entries durable, against the ways it could have been built. Only ratios within one run count:
-//! disks and neighbours differ.
+//! Benchmark of the write-ahead log's durable throughput and latency against alternative designs. Compare only ratios
+//! within one run, because disks and competing load differ.
 //!
 //! `cargo run --release -p vivace-wal --example wal_bench -- <directory> [MiB per case]`
 //!
@@ -30,7 +30,7 @@ struct Load {
 }
 
 struct Outcome {
-    took: Duration,
+    elapsed: Duration,
     bytes: u64,
     syncs: u64,
     latencies: Vec<Duration>,
@@ -84,7 +84,7 @@ fn main() {
 fn report(name: &str, load: Load, mut outcome: Outcome) {
     outcome.latencies.sort();
     let at = |part: usize| outcome.latencies[(outcome.latencies.len() - 1) * part / 100].as_secs_f64() * 1e3;
-    let seconds = outcome.took.as_secs_f64();
+    let seconds = outcome.elapsed.as_secs_f64();
     println!(
         "{name:<16} {:>28} {:>8.0} {:>9.0} {:>9.2} {:>9.2}",
         format!("{} clients, {} KiB", load.clients, load.entry_bytes >> 10),
@@ -161,18 +161,18 @@ fn run_wal(dir: &Path, vfs: Arc<dyn Vfs>, load: Load, bytes: u64, recycled: bool
         }
         receiver.recv().unwrap().unwrap();
     };
-    // Until the pool is full, and for `recycled` until its segments have been around once.
+    // Warm up until the pool is full and, for `recycled`, until every segment has been reused once.
     closed_loop(load, if recycled { 768 << 20 } else { 32 << 20 }, write);
     while wal.metrics().segments_pool.load(Relaxed) < 6 {
         thread::sleep(Duration::from_millis(20));
     }
     let syncs = wal.metrics().syncs.load(Relaxed);
-    let (took, latencies) = closed_loop(load, bytes, write);
+    let (elapsed, latencies) = closed_loop(load, bytes, write);
     let syncs = wal.metrics().syncs.load(Relaxed) - syncs;
     wal.close();
     std::fs::remove_dir_all(dir).unwrap();
     Outcome {
-        took,
+        elapsed,
         bytes: latencies.len() as u64 * load.entry_bytes as u64,
         syncs,
         latencies,
@@ -206,17 +206,17 @@ fn run_files(dir: &Path, load: Load, bytes: u64) -> Outcome {
         file.1 += payload.len() as u64;
         syncs.fetch_add(1, Relaxed);
     };
-    let (took, latencies) = closed_loop(load, bytes, write);
+    let (elapsed, latencies) = closed_loop(load, bytes, write);
     std::fs::remove_dir_all(dir).unwrap();
     Outcome {
-        took,
+        elapsed,
         bytes: latencies.len() as u64 * load.entry_bytes as u64,
         syncs: syncs.load(Relaxed),
         latencies,
     }
 }
 
-/// The real file system, except that zeros are not written: files get their size and nothing else.
+/// The real file system, except that zero-filling only sets the file size and allocates no blocks.
 #[derive(Debug)]
 struct LateVfs(RealVfs);
 

@@ -1,7 +1,7 @@
 //! Errors of the write-ahead log, each with its location.
 //!
 //! Callers act on [`WalError::kind`]; the variants are for people and for logs. The error is `Clone` because one failed
-//! sync answers every caller of the batch.
+//! sync is reported to every caller of the batch.
 
 use std::io;
 use std::path::PathBuf;
@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use crate::GroupKey;
 
-/// Why the log refused or failed.
+/// An error of the write-ahead log.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum WalError {
     #[error("data directory {dir} is in use by another process")]
     Locked { dir: PathBuf },
-    #[error("could not {doing} {path}")]
+    #[error("could not {operation} {path}")]
     Io {
-        doing: &'static str,
+        operation: &'static str,
         path: PathBuf,
         source: Arc<io::Error>,
     },
@@ -50,9 +50,9 @@ pub enum WalError {
     #[error("group {group} lost durable records: the log is damaged in segment {segment} at offset {offset}")]
     LostPromise { group: GroupKey, segment: u64, offset: u32 },
 
-    #[error("log is poisoned: could not {doing} segment {segment}")]
+    #[error("log is poisoned: could not {operation} segment {segment}")]
     Fatal {
-        doing: &'static str,
+        operation: &'static str,
         segment: u64,
         source: Arc<io::Error>,
     },
@@ -68,13 +68,13 @@ pub enum ErrorKind {
     Throttled,
     /// Free space (flush and purge) or wait for it; nothing was written.
     Full,
-    /// Repair from a peer: bytes that were durable cannot be trusted any more.
+    /// Repair from a peer: data that was durable is corrupt or missing.
     Corrupt,
     /// Stop and ask an operator: the directory belongs to another process or node, or to a newer program.
     Foreign,
     /// The file system failed while opening; opening again may work.
     Unavailable,
-    /// Stop the process: the log takes nothing more until it is opened again.
+    /// Stop the process: the log accepts no more writes until it is reopened.
     Fatal,
 }
 
@@ -94,9 +94,9 @@ impl WalError {
         }
     }
 
-    pub(crate) fn io(doing: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
+    pub(crate) fn io(operation: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         Self::Io {
-            doing,
+            operation,
             path: path.into(),
             source: Arc::new(source),
         }

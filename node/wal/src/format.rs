@@ -11,20 +11,20 @@
 //! ```
 //!
 //! - `header_crc` is CRC-32C over the incarnation followed by bytes 4..64, so a record copied from another node, or one
-//!   forged inside a payload without knowledge of the incarnation, is no record here.
+//!   forged inside a payload without knowledge of the incarnation, fails the check.
 //! - `segment` invalidates the old records in a recycled segment.
 //! - `mark` is the position below which everything was durable when the record was written.
 //! - `group_seq` counts the records of one group, so that recovery can tell which groups lost records in a hole.
 //! - `sequence` 0 in a segment header means a spare that was never used; `oldest` and `previous_end` describe the data
-//!   that must still be there in front of this segment, see [`crate::recovery`].
+//!   that must precede this segment, see [`crate::recovery`].
 
 use std::fmt;
 
 /// Newest version this program reads and the one it writes.
 pub(crate) const FORMAT_VERSION: u32 = 1;
-/// Room for the segment header; the first record follows.
+/// Bytes reserved for the segment header; the first record follows.
 pub(crate) const SEGMENT_HEADER_BYTES: u32 = 4096;
-/// Where the two copies of the segment header are.
+/// Offsets of the two copies of the segment header.
 pub(crate) const SEGMENT_HEADER_COPIES: [usize; 2] = [0, 2048];
 const SEGMENT_HEADER_LEN: usize = 64;
 const MAGIC: [u8; 8] = *b"VIVACEWL";
@@ -33,7 +33,7 @@ pub(crate) const RECORD_HEADER_BYTES: usize = 64;
 /// Records start at multiples of this.
 pub(crate) const RECORD_ALIGN: usize = 8;
 
-/// A position in the log, ordered as the log is.
+/// A position in the log. Positions compare in log order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Position {
     pub(crate) segment: u64,
@@ -52,15 +52,15 @@ impl fmt::Display for Position {
 pub(crate) enum Kind {
     /// One Raft entry.
     Entry = 1,
-    /// The group's vote; the newest counts.
+    /// The group's vote; the newest record wins.
     Vote = 2,
-    /// How far the group is committed; best effort.
+    /// The group's commit position; best effort.
     Committed = 3,
     /// Truncates the entries above `index`, or all of them with [`FLAG_ALL`].
     TruncateAfter = 4,
     /// Entries up to `index` are no longer needed.
     PurgeTo = 5,
-    /// The group is gone with everything before this record.
+    /// Deletes the group and all its earlier records.
     GroupDrop = 6,
     /// The group lost a durable record. Applies until the group is dropped.
     LostPromise = 7,
@@ -91,7 +91,7 @@ impl Kind {
 
 /// The record was copied here from an older segment that is being freed; only its position changes.
 pub(crate) const FLAG_MOVED: u8 = 1;
-/// [`Kind::TruncateAfter`] leaves no entry.
+/// On [`Kind::TruncateAfter`]: truncates all entries.
 pub(crate) const FLAG_ALL: u8 = 2;
 
 /// The first 64 bytes of a record.
@@ -197,7 +197,7 @@ pub(crate) enum HeaderBlock {
 }
 
 impl SegmentHeader {
-    /// Returns the whole header block, both copies.
+    /// Returns the complete header block, with both copies.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut copy = [0; SEGMENT_HEADER_LEN];
         copy[..8].copy_from_slice(&MAGIC);
@@ -217,7 +217,7 @@ impl SegmentHeader {
     }
 
     /// Reads a header block. If both copies are intact and differ (power failed while a spare was being reused), the
-    /// newer one counts: the segment's old records are obsolete by then.
+    /// newer one wins: the segment's old records are obsolete by then.
     pub(crate) fn decode(block: &[u8]) -> HeaderBlock {
         let mut best: Option<Self> = None;
         let mut resembles_header = block.len() < SEGMENT_HEADER_BYTES as usize || block.iter().all(|byte| *byte == 0);

@@ -1,11 +1,11 @@
-//! The entry for the fuzzer (`fuzz/`) and for the test that replays its corpus: any bytes as the only segment of a log.
+//! Fuzz entry point for log recovery, shared by the fuzzer (`fuzz/`) and the test that replays its corpus.
 
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::{SimVfs, Wal, WalOptions, WriterMode};
 
-/// Opens a log whose one segment file holds `bytes` and reads whatever it claims to hold. Panics on a bug only.
+/// Opens a log whose only segment file holds `bytes` and reads the recovered entries. Panics only on a bug.
 pub fn recover(bytes: &[u8]) {
     let dir = Path::new("/wal");
     let vfs = SimVfs::new(0);
@@ -21,7 +21,7 @@ pub fn recover(bytes: &[u8]) {
     let mut last = None;
     for _ in 0..2 {
         let Ok((wal, _)) = Wal::open(Arc::new(vfs.clone()), dir, options()) else {
-            assert!(last.is_none(), "opened once and then not");
+            assert!(last.is_none(), "the log failed to reopen");
             return;
         };
         let states: Vec<_> = wal
@@ -40,7 +40,7 @@ pub fn recover(bytes: &[u8]) {
             }
         }
         if let Some(last) = last.replace(states.clone()) {
-            assert_eq!(last, states, "recovery changed what it had accepted");
+            assert_eq!(last, states, "a second recovery changed the state");
         }
         wal.close();
     }

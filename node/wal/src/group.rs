@@ -1,7 +1,7 @@
-//! The index of one group: where each of its entries is, and its newest state records.
+//! The in-memory index of one Raft group: the position of each entry, and the newest state records.
 //!
 //! Owned by [`crate::state::State`], under its lock. Invariants: the entries are contiguous, from `first` on, and above
-//! the purge mark. Removing something returns the space that it took in its segment, so that the segment can be freed
+//! the purge mark. Removing a record returns the space that it took in its segment, so that the segment can be freed
 //! later, when the removal is durable.
 
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::format::{Kind, Position, record_size};
 use crate::record::{GroupState, PurgeMark};
 
-/// One entry. `payload` is there while the entry is not durable, and while the cache has room for it.
+/// The index item of one entry. `payload` is in memory until the entry is durable and evicted from the cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Slot {
     pub(crate) at: Position,
@@ -47,20 +47,20 @@ impl Releases {
 
 #[derive(Debug, Default)]
 pub(crate) struct Group {
-    /// Index of `slots[0]`; without meaning when there is none.
+    /// Index of `slots[0]`; meaningless while `slots` is empty.
     pub(crate) first: u64,
     pub(crate) slots: VecDeque<Slot>,
-    /// Entries after a gap that damage left. The group cannot use them, but they may be the only copy, so they are kept
-    /// for salvage until the group is dropped.
-    pub(crate) severed: Vec<(u64, Slot)>,
+    /// Entries after a gap caused by corruption. The group cannot use them, but they may be the only copy, so they are
+    /// kept for salvage until the group is dropped.
+    pub(crate) after_gap: Vec<(u64, Slot)>,
     pub(crate) vote: Option<StateRecord>,
     pub(crate) committed: Option<StateRecord>,
     pub(crate) purged: Option<(PurgeMark, Position)>,
-    /// Where the damage is, and the record that remembers it.
+    /// The position of the corruption, and the `LostPromise` record that persists it.
     pub(crate) lost: Option<(Position, StateRecord)>,
     /// Entries below this index may have been copied forward; from it on, positions grow with the index.
     pub(crate) moved_below: u64,
-    /// Number of the group's next record.
+    /// The `group_seq` of the group's next record.
     pub(crate) next_seq: u32,
 }
 
@@ -70,7 +70,7 @@ impl Group {
         Some((self.first + self.slots.len() as u64 - 1, slot.term))
     }
 
-    /// Returns the only index an append may start with; `None` when any will do.
+    /// Returns the index at which the next append must start; `None` if any index is allowed.
     pub(crate) fn next_index(&self) -> Option<u64> {
         match (self.last(), &self.purged) {
             (Some((index, _)), _) => Some(index + 1),
@@ -88,8 +88,8 @@ impl Group {
             .get_mut(usize::try_from(index.checked_sub(self.first)?).ok()?)
     }
 
-    /// Lists the entries that lie in segments before `segment`, without walking all of them: copies are made of the
-    /// oldest entries, so they are a prefix, and the rest lies in order.
+    /// Lists the entries in segments before `segment` without visiting every entry: only the oldest entries are copied
+    /// forward, so they form a prefix, and the remaining entries are in position order.
     pub(crate) fn slots_before(&self, segment: u64) -> impl Iterator<Item = (u64, &Slot)> {
         let indexed = (self.first..).zip(&self.slots);
         indexed
@@ -128,9 +128,9 @@ impl Group {
         }
     }
 
-    /// Collects everything the group has, for its removal.
+    /// Adds all of the group's records to `releases`.
     pub(crate) fn release_all(&self, releases: &mut Releases) {
-        for slot in self.slots.iter().chain(self.severed.iter().map(|(_, slot)| slot)) {
+        for slot in self.slots.iter().chain(self.after_gap.iter().map(|(_, slot)| slot)) {
             releases.add(slot.at, slot.len as usize);
         }
         for (.., at, payload) in self.state_records() {
@@ -159,7 +159,7 @@ impl Group {
         vote.chain(committed).chain(purged).chain(lost)
     }
 
-    /// Whether the group has no records to keep. It may then be forgotten with the last segment that it wrote to.
+    /// Whether the group has no records to keep. Such a group may disappear with the last segment that it wrote to.
     pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty() && self.state_records().next().is_none()
     }

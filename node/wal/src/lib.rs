@@ -5,18 +5,18 @@
 //! an index and a term. Start at [`Wal::open`].
 //!
 //! Invariants:
-//! - **A completion called with `Ok` means the record survives the loss of power.** Completions come in the order of
-//!   the calls, votes and entries of all groups in one stream.
-//! - **A read returns the appended bytes, or an error naming the place; never anything else.**
-//! - **The first failed write or sync poisons the log**: every later call fails, the owner is told first
+//! - **A completion called with `Ok` means the record survives the loss of power.** Completions run in call order,
+//!   across the votes and entries of all groups.
+//! - **A read returns the appended bytes, or an error naming the position; never anything else.**
+//! - **The first failed write or sync poisons the log**: every later call fails, the owner is notified first
 //!   ([`WalOptions::on_fatal`]), and recovery at the next open determines the log's contents.
 //! - **A full disk only refuses entries**: segments are zero-filled before they are used, so space runs out while a
-//!   spare is made, never while a record is written.
+//!   spare is created, never while a record is written.
 //! - **Durable data is never dropped silently**: bad bytes below the durable mark are reported, and the groups
 //!   concerned lose the right to vote and acknowledge ([`LostPromise`]).
 //! - Memory is bounded: the queue, the cache and one batch by bytes; the index takes 64 bytes for each entry kept.
 //!
-//! Out of scope: the contents of entries, when to purge, clocks (except a stopwatch handed in), randomness, and the
+//! Out of scope: the contents of entries, when to purge, clocks (except an injected stopwatch), randomness, and the
 //! decision to abort.
 //!
 //! ```text

@@ -29,26 +29,26 @@ pub(crate) struct Log {
     pub(crate) limits: Limits,
     pub(crate) metrics: WalMetrics,
     pub(crate) state: Mutex<State>,
-    /// Wakes the writer.
+    /// Wakes the writer thread.
     pub(crate) work: Condvar,
-    /// Wakes threads that wait for room in the queue or for a spare segment.
-    pub(crate) room: Condvar,
-    /// Wakes the pool.
+    /// Wakes threads that wait for queue capacity or for a spare segment.
+    pub(crate) capacity_freed: Condvar,
+    /// Wakes the pool thread.
     pub(crate) pool_work: Condvar,
-    /// Held for the length of one batch.
+    /// Held while a batch is written and completed.
     pub(crate) stepping: Mutex<()>,
-    /// When the batch that is being written was begun, by the owner's stopwatch.
+    /// Start time of the batch being written, by [`WalOptions::stopwatch`].
     pub(crate) writing_since: Mutex<Option<Duration>>,
-    /// `None` once closed.
+    /// The directory lock; `None` once the log is closed.
     pub(crate) lock: Mutex<Option<Box<dyn VfsLock>>>,
 }
 
 impl Log {
-    /// Waits until records of these sizes have room in the queue and in segments.
+    /// Waits until the queue and the segments have capacity for records of these sizes.
     ///
     /// Waiting for the queue is bounded by the disk: it drains or the log is poisoned. Waiting for a spare is bounded
     /// by one attempt to create it. The writer thread itself (a completion that appends) never waits.
-    fn wait_for_room(
+    fn wait_for_capacity(
         &self,
         state: &mut MutexGuard<'_, State>,
         sizes: &[u64],
@@ -69,7 +69,7 @@ impl Log {
                     WriterMode::Threads => {
                         state.wake = true;
                         self.work.notify_one();
-                        self.room.wait(state);
+                        self.capacity_freed.wait(state);
                         continue;
                     }
                     // A completion that appends holds `stepping`; the queue then grows past its bound by its records.
@@ -96,7 +96,7 @@ impl Log {
                 WriterMode::Threads => {
                     state.pool.demand = state.pool.demand.max(needed);
                     self.pool_work.notify_one();
-                    self.room.wait(state);
+                    self.capacity_freed.wait(state);
                 }
                 WriterMode::Manual => {
                     if !MutexGuard::unlocked(state, || self.add_spare()) {
@@ -149,7 +149,7 @@ impl Log {
         // the lock.
         let crcs: Vec<u32> = entries.iter().map(|entry| crc(&entry.payload)).collect();
         let mut state = self.state.lock();
-        self.wait_for_room(&mut state, &sizes, space, self.options.queue_bytes_max)?;
+        self.wait_for_capacity(&mut state, &sizes, space, self.options.queue_bytes_max)?;
         self.check_group(&state, group)?;
         let mut expected = state.groups.get(&group).and_then(|index| index.next_index());
         for entry in &entries {
@@ -183,7 +183,7 @@ impl Log {
             };
             let done = if at + 1 == count { done.take() } else { None };
             let Some(position) = state.place(record, Releases::default(), done) else {
-                unreachable!("room for {count} entries was made under the same lock");
+                unreachable!("capacity for {count} entries was checked under the same lock");
             };
             let len = entry.payload.len() as u32;
             state.note_cached(group, entry.index, position, len);
@@ -211,10 +211,11 @@ impl Log {
         }
     }
 
-    /// Makes room for one small record. It may use the reserve, and twice the queue: it must not wait behind data.
+    /// Waits for capacity for one small record. The record may use the reserved segments and twice the queue limit,
+    /// because it must not wait behind data.
     fn prepare_small(&self, state: &mut MutexGuard<'_, State>, len: usize) -> Result<(), WalError> {
         let size = self.check_size(len)?;
-        self.wait_for_room(
+        self.wait_for_capacity(
             state,
             &[size],
             Space::Reserved,
@@ -329,8 +330,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes a [`Kind::LostPromise`] record, unless there is one or there is no room; the next recovery then finds the
-    /// loss again.
+    /// Writes a [`Kind::LostPromise`] record, unless the group has one. If the log is full, nothing is written and the
+    /// next recovery finds the loss again.
     pub(crate) fn place_lost(&self, state: &mut State, group: GroupKey, at: Position) {
         if state.groups.get(&group).is_some_and(|index| index.lost.is_some()) {
             return;

@@ -1,4 +1,4 @@
-//! Counters and gauges by which tests and the benchmark observe the log. Nothing here decides anything.
+//! Counters and gauges of the log, for tests and the benchmark. They do not affect the log's behaviour.
 
 use std::sync::atomic::AtomicU64;
 
@@ -11,9 +11,9 @@ pub struct WalMetrics {
     pub queue_bytes: AtomicU64,
     /// Gauge: segments that hold records.
     pub segments_live: AtomicU64,
-    /// Gauge: pre-written segments at hand.
+    /// Gauge: spare segments that are ready for use.
     pub segments_pool: AtomicU64,
-    /// Bytes copied forward so that a quiet group does not pin a segment.
+    /// Bytes copied forward so that an idle group does not pin a segment.
     pub moved_bytes: AtomicU64,
     /// Reads that found corrupt bytes.
     pub corrupt_reads: AtomicU64,

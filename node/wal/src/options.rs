@@ -19,23 +19,23 @@ pub enum WriterMode {
 pub struct WalOptions {
     /// Identity of this node on this disk. Segments of any other incarnation are refused.
     pub incarnation: u64,
-    /// Size of one segment file. 32 MiB: rotation costs two extra syncs, which vanish at this size.
+    /// Size of one segment file. 32 MiB: rotation costs two extra syncs, which are negligible at this size.
     pub segment_bytes: u32,
-    /// How much disk live and spare segments may take together.
+    /// Disk space limit for live and spare segments together.
     pub quota_bytes: u64,
     /// Segments that only votes, truncations, purges and reserved entries may open.
     pub reserved_segments: u32,
-    /// How many pre-written segments to keep at hand once the log is in use; at least `reserved_segments + 2`.
+    /// How many pre-written segments to keep ready once the log is in use; at least `reserved_segments + 2`.
     pub pool_segments: u32,
     /// Freed segments above this number are removed instead of kept for reuse.
     pub pool_segments_max: u32,
-    /// How often to try again after the file system had no room for a new segment.
+    /// Retry interval after the file system had no space for a new segment.
     pub pool_retry: Duration,
-    /// Bound of bytes accepted but not yet synced; appends above it wait.
+    /// Limit on bytes accepted but not yet synced; appends above it wait.
     pub queue_bytes_max: usize,
-    /// Most bytes per write and sync. More than 8 MiB only adds to the latency of the first caller.
+    /// Maximum bytes per write and sync. More than 8 MiB only adds to the latency of the first caller.
     pub batch_bytes_max: usize,
-    /// Bound of recent entries kept in memory after they are durable, for followers that are almost up to date.
+    /// Size limit for recent entries kept in memory after they are durable, for followers that are almost up to date.
     pub cache_bytes_max: usize,
     pub writer_mode: WriterMode,
     /// Called once, before any caller gets the error, when a write or sync failed. A process that serves should abort
@@ -46,7 +46,7 @@ pub struct WalOptions {
 }
 
 impl WalOptions {
-    /// Returns options fit for a node, with a quota of 8 GiB.
+    /// Returns the default options of a node, with a quota of 8 GiB.
     pub fn new(incarnation: u64) -> Self {
         Self {
             incarnation,

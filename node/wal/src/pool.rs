@@ -15,15 +15,14 @@ use crate::log::Log;
 use crate::state::State;
 use crate::vfs::{Vfs, VfsFile};
 
-/// Zeros written between two syncs while pre-writing: a larger burst of dirty pages would sit in the way of the log's
-/// own syncs.
+/// Zeros written between two syncs while pre-writing: a larger burst of dirty pages would delay the log's own syncs.
 const PREWRITE_BYTES: usize = 4 << 20;
 
 pub(crate) const SEGMENT_SUFFIX: &str = ".wal";
 pub(crate) const UNFINISHED_SUFFIX: &str = ".wal.tmp";
 pub(crate) const DAMAGED_SUFFIX: &str = ".wal.damaged";
 
-/// A segment file without needed records.
+/// A segment file that holds no live records.
 #[derive(Debug)]
 pub(crate) struct SpareSegment {
     pub(crate) file: Arc<dyn VfsFile>,
@@ -49,8 +48,8 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    /// Marks the spares above `keep`, and condemned ones, for removal. Only those below `oldest` may go: recovery after a crash still
-    /// expects the others, see [`crate::recovery`].
+    /// Marks the spares above `keep`, and condemned ones, for removal. Only spares below `oldest` may be removed:
+    /// recovery after a crash still expects the others, see [`crate::recovery`].
     pub(crate) fn trim(&mut self, keep: usize, oldest: u64) {
         let mut excess = self.ready.len().saturating_sub(keep);
         let mut kept = VecDeque::with_capacity(self.ready.len());
@@ -66,7 +65,8 @@ impl Pool {
     }
 }
 
-/// Writes a whole segment of zeros under a temporary name, then names it: a file with a segment's name is complete.
+/// Writes a zero-filled segment under a temporary name, then renames it, so a file with a segment's name is always
+/// complete.
 pub(crate) fn create_segment(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -156,7 +156,7 @@ impl Log {
             self.options.segment_bytes,
         );
         let mut state = self.state.lock();
-        let worked = match created {
+        let succeeded = match created {
             Ok(spare) => {
                 state.pool.ready.push_back(spare);
                 true
@@ -168,11 +168,11 @@ impl Log {
                 false
             }
         };
-        state.pool.disk_full = !worked;
+        state.pool.disk_full = !succeeded;
         state.pool.demand = 0;
         self.update_gauges(&state);
-        self.room.notify_all();
-        worked
+        self.capacity_freed.notify_all();
+        succeeded
     }
 
     /// Removes the files of surplus spares, best effort: leftovers are found again at the next open.

@@ -16,15 +16,15 @@ use crate::vfs::VfsFile;
 
 /// The location of a payload, which can be read without the lock.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Location {
     pub(crate) at: Position,
     pub(crate) len: u32,
     pub(crate) file: Arc<dyn VfsFile>,
     pub(crate) payload: Option<Bytes>,
 }
 
-impl Place {
-    /// `None` if the entry's segment is gone.
+impl Location {
+    /// `None` if the entry's segment has been freed.
     fn of(state: &State, slot: &Slot) -> Option<Self> {
         Some(Self {
             at: slot.at,
@@ -63,21 +63,21 @@ impl Log {
         bytes_max: usize,
     ) -> Result<Vec<EntryRecord>, WalError> {
         // Entries may be purged or moved while they are read without the lock. Then the entries read so far are
-        // returned; if there are none, the places are looked up again.
+        // returned; if there are none, the locations are looked up again.
         loop {
             let mut entries: Vec<EntryRecord> = Vec::new();
             let wanted = {
                 let state = self.state.lock();
                 self.check_group(&state, group)?;
-                places(&state, group, range.clone(), bytes_max)
+                locations(&state, group, range.clone(), bytes_max)
             };
             let mut stale = false;
-            for (index, term, place) in wanted {
-                match place.load(self.options.incarnation, group, index) {
+            for (index, term, location) in wanted {
+                match location.load(self.options.incarnation, group, index) {
                     Some(payload) => entries.push(EntryRecord { index, term, payload }),
-                    None if self.still_at(group, index, place.at) => {
+                    None if self.still_at(group, index, location.at) => {
                         self.metrics.corrupt_reads.fetch_add(1, Relaxed);
-                        let Position { segment, offset } = place.at;
+                        let Position { segment, offset } = location.at;
                         return Err(WalError::Corrupt {
                             group,
                             index,
@@ -104,16 +104,18 @@ impl Log {
         let mut bytes = 0;
         while bytes < bytes_max || salvaged.entries.is_empty() {
             let found = first_from(&self.state.lock(), group, next);
-            let Some((index, term, place)) = found else {
+            let Some((index, term, location)) = found else {
                 return salvaged;
             };
-            match place.load(self.options.incarnation, group, index) {
+            match location.load(self.options.incarnation, group, index) {
                 Some(payload) => {
                     bytes += payload.len();
                     salvaged.entries.push(EntryRecord { index, term, payload });
                 }
                 // The entry was moved while it was read.
-                None if first_from(&self.state.lock(), group, next).is_some_and(|(_, _, now)| now.at != place.at) => {
+                None if first_from(&self.state.lock(), group, next)
+                    .is_some_and(|(_, _, now)| now.at != location.at) =>
+                {
                     continue;
                 }
                 None => salvaged.damaged += 1,
@@ -134,37 +136,37 @@ impl Log {
     }
 }
 
-/// The first entry at or after `index`, also after a gap.
-fn first_from(state: &State, group: GroupKey, index: u64) -> Option<(u64, u64, Place)> {
+/// The first entry at or after `index`, including entries after a gap.
+fn first_from(state: &State, group: GroupKey, index: u64) -> Option<(u64, u64, Location)> {
     let known = state.groups.get(&group)?;
-    let whole = known.last().map(|_| index.max(known.first));
-    let whole = whole.and_then(|index| Some((index, known.slot(index)?)));
-    let severed = || {
-        let behind = known.severed.partition_point(|(at, _)| *at < index);
-        known.severed.get(behind).map(|(at, slot)| (*at, slot))
+    let contiguous = known.last().map(|_| index.max(known.first));
+    let contiguous = contiguous.and_then(|index| Some((index, known.slot(index)?)));
+    let after_gap = || {
+        let behind = known.after_gap.partition_point(|(at, _)| *at < index);
+        known.after_gap.get(behind).map(|(at, slot)| (*at, slot))
     };
-    let (index, slot) = whole.or_else(severed)?;
-    Some((index, slot.term, Place::of(state, slot)?))
+    let (index, slot) = contiguous.or_else(after_gap)?;
+    Some((index, slot.term, Location::of(state, slot)?))
 }
 
 /// Lists the entries of `range` that exist, up to `bytes_max`, at least one.
-fn places(state: &State, group: GroupKey, range: Range<u64>, bytes_max: usize) -> Vec<(u64, u64, Place)> {
+fn locations(state: &State, group: GroupKey, range: Range<u64>, bytes_max: usize) -> Vec<(u64, u64, Location)> {
     let Some(index) = state.groups.get(&group) else {
         return Vec::new();
     };
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     let mut bytes = 0;
     let mut next = range.start.max(index.first);
     while next < range.end
         && let Some(slot) = index.slot(next)
-        && let Some(place) = Place::of(state, slot)
+        && let Some(location) = Location::of(state, slot)
     {
         bytes += slot.len as usize;
-        if bytes > bytes_max && !places.is_empty() {
+        if bytes > bytes_max && !locations.is_empty() {
             break;
         }
-        places.push((next, slot.term, place));
+        locations.push((next, slot.term, location));
         next += 1;
     }
-    places
+    locations
 }

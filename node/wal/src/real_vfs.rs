@@ -11,8 +11,8 @@ use crate::vfs::{Vfs, VfsFile, VfsLock};
 /// How many slices one `pwritev` may take: Linux and macOS refuse more (`IOV_MAX`).
 const SLICES_MAX: usize = 1024;
 
-/// For the owner alone, regardless of the umask: the log holds user data. Existing paths keep their mode.
-const FOLDER_MODE: u32 = 0o700;
+/// Owner-only permissions, regardless of the umask, because the log holds user data. Existing paths keep their mode.
+const DIR_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -21,7 +21,7 @@ pub struct RealVfs;
 #[derive(Debug)]
 struct RealFile(File);
 
-/// The locks of the file and of its folder are released by the kernel when they are closed, also when the process dies.
+/// The locks on the lock file and its directory. The kernel releases both on close, including when the process dies.
 #[derive(Debug)]
 struct RealLock {
     _file: File,
@@ -32,7 +32,7 @@ impl VfsLock for RealLock {}
 
 impl Vfs for RealVfs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        fs::DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(dir)?;
+        fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir)?;
         match dir.parent() {
             Some(parent) if !parent.as_os_str().is_empty() => self.sync_dir(parent),
             _ => Ok(()),
@@ -47,8 +47,8 @@ impl Vfs for RealVfs {
             .write(true)
             .mode(FILE_MODE)
             .open(path)?;
-        // The file can be removed by hand while it is locked, and the next process would lock another; the folder cannot,
-        // as long as there is a log in it.
+        // The directory is locked too: a lock file can be deleted by hand, and the next process would then lock a new
+        // one. The directory cannot be deleted while it contains a log.
         let dir = File::open(path.parent().unwrap_or(path))?;
         match dir.try_lock() {
             Ok(()) => {}
@@ -145,12 +145,12 @@ impl VfsFile for RealFile {
         Ok(())
     }
 
-    /// `fdatasync` on Linux, a full flush on macOS: the standard library knows which.
+    /// `fdatasync` on Linux, a full flush on macOS; the standard library chooses.
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }
 
-    fn forget_cached(&self) {
+    fn drop_page_cache(&self) {
         // Only advice: if it is ignored, the next read comes from the page cache.
         let _ = rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed);
     }

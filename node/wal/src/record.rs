@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::WalError;
 
-/// Names one Raft group of this node. The log gives the number no meaning.
+/// Identifies one Raft group of this node. The number is opaque to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey(pub u64);
 
@@ -55,20 +55,21 @@ pub struct GroupState {
 /// The intact entries of a possibly damaged group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Salvaged {
-    /// Entries that are intact, in order. Between them some may be gone.
+    /// The intact entries, in order; there may be gaps between them.
     pub entries: Vec<EntryRecord>,
     /// The last entry that was examined; `None` if none was left.
     pub reached: Option<u64>,
-    /// How many of those were damaged.
+    /// The number of examined entries that were damaged.
     pub damaged: u64,
 }
 
 /// The disk space that an entry may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Space {
-    /// Data: refused before it touches the reserve.
+    /// Data entries, which may not use the reserved segments.
     Ordinary,
-    /// Small records without which Raft cannot go on or space cannot be freed (membership, seals, flush records).
+    /// Small records without which Raft cannot make progress or space cannot be freed (membership, seals, flush
+    /// records).
     Reserved,
 }
 

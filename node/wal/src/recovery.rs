@@ -59,15 +59,15 @@ pub struct TornTail {
 /// Durable bytes that are bad or missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// `None` for a file that no longer says which segment it was; it is set aside with the suffix `.damaged`.
+    /// `None` for a file whose sequence number is unreadable; the file is renamed with the suffix `.damaged`.
     pub segment: Option<u64>,
     pub offset: u32,
     /// `None` for a missing file.
     pub path: Option<PathBuf>,
 }
 
-/// A group whose durable votes or entries may be gone: it must not vote or acknowledge again, since it may have
-/// forgotten earlier promises. It stays so until it is dropped.
+/// A group whose durable votes or entries may be lost: it must not vote or acknowledge again, since it may have
+/// forgotten earlier promises. The state persists until the group is dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LostPromise {
     pub group: GroupKey,
@@ -86,7 +86,7 @@ struct Surveyed {
     sequence: Option<u64>,
 }
 
-/// The result of opening, before threads and handles.
+/// The result of opening the directory, before threads are started and handles created.
 pub(crate) struct Opened {
     pub(crate) state: State,
     pub(crate) recovery: Recovery,
@@ -96,7 +96,7 @@ pub(crate) struct Opened {
     pub(crate) set_aside: Vec<PathBuf>,
 }
 
-/// Reads the directory. Refuses without touching anything when it is not ours; repairs the tail otherwise.
+/// Reads the directory and repairs the tail. If the directory belongs to another log, fails without modifying it.
 pub(crate) fn open_dir(vfs: &dyn Vfs, dir: &Path, options: &WalOptions) -> Result<Opened, WalError> {
     let (files, unfinished, next_file) = survey(vfs, dir, options.incarnation)?;
     let newest = files
@@ -258,7 +258,7 @@ fn create(
     })
 }
 
-/// A whole file of the right size is a spare; any other is removed.
+/// Keeps a complete file of the configured size as a spare, and marks any other for removal.
 fn keep_or_remove(pool: &mut Pool, options: &WalOptions, file: Surveyed) {
     let capacity = options.segment_bytes;
     let fits = file.len == u64::from(capacity) && file.header.is_some_and(|header| header.capacity == capacity);
@@ -361,7 +361,7 @@ impl<'a> Rebuild<'a> {
                 self.hole(Some(sequence), 0, Some(&file.path));
             }
             let io = |error| WalError::io("read", &file.path, error);
-            // A record needs room, so a file that is shorter than a header has none; it is made whole below.
+            // A file that is shorter than a header has no records; it is extended to full size below.
             let capacity = file.header.map_or(self.options.segment_bytes, |header| header.capacity);
             let next = self.live.get(&(sequence + 1)).and_then(|next| next.header);
             let end = if sequence == self.newest {
@@ -464,9 +464,9 @@ impl<'a> Rebuild<'a> {
         }
     }
 
-    /// All of an older segment was durable: every hole is damage. Without the next header, `end` is `None` and the hole
-    /// after the last record may as well be the unused rest; the lost header is reported as damage in any case.
-    /// Returns where the records end.
+    /// Replays a segment other than the last and returns where its records end. The segment was entirely durable, so
+    /// every hole is damage. Without the next header, `end` is `None` and a hole after the last record may be unused
+    /// space; the lost header is reported as damage in any case.
     fn older_segment(&mut self, file: &Surveyed, sequence: u64, end: Option<u32>, capacity: u32) -> io::Result<u32> {
         let until = end.unwrap_or(capacity).min(capacity);
         for found in self.scanner(file, sequence, until).scan()? {

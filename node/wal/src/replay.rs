@@ -20,7 +20,7 @@ pub(crate) struct Replay {
     pub(crate) records: u64,
 }
 
-/// A state record; `None` for bad bytes.
+/// The position and payload of a state record; the payload is `None` if it is corrupt.
 type Saved = (Position, Option<Bytes>);
 
 #[derive(Debug, Default)]
@@ -90,8 +90,8 @@ impl Replay {
             Kind::Committed => group.committed = Some((at, payload)),
             Kind::TruncateAfter if header.flags & FLAG_ALL != 0 => group.slots.clear(),
             Kind::TruncateAfter => {
-                if let Some(first_gone) = header.index.checked_add(1) {
-                    group.slots.split_off(&first_gone);
+                if let Some(first_removed) = header.index.checked_add(1) {
+                    group.slots.split_off(&first_removed);
                 }
             }
             Kind::PurgeTo => {
@@ -115,7 +115,7 @@ impl Replay {
         }
     }
 
-    /// Returns the groups, and which of them turned out to be damaged and where, without those known before.
+    /// Returns the groups, and the newly found damaged groups with the position of the damage.
     pub(crate) fn finish(self) -> (BTreeMap<GroupKey, Group>, Vec<(GroupKey, Position)>) {
         let mut groups = BTreeMap::new();
         let mut damaged = Vec::new();
@@ -142,26 +142,28 @@ impl Replaying {
         };
         for (index, slot) in self.slots {
             // Entries are contiguous unless records are missing; entries after a gap are kept only for salvage.
-            if group.severed.is_empty() && group.next_index().is_none_or(|next| next == index) {
+            if group.after_gap.is_empty() && group.next_index().is_none_or(|next| next == index) {
                 group.push(index, slot);
             } else {
                 damage = damage.or(Some(slot.at));
-                group.severed.push((index, slot));
+                group.after_gap.push((index, slot));
             }
         }
-        let mut small = |saved: Option<Saved>| {
+        let mut state_record = |saved: Option<Saved>| {
             let (at, payload) = saved?;
             if payload.is_none() {
                 damage = damage.or(Some(at));
             }
             Some(StateRecord { at, payload: payload? })
         };
-        group.vote = small(self.vote);
-        group.committed = small(self.committed);
+        group.vote = state_record(self.vote);
+        group.committed = state_record(self.committed);
         if let Some((index, term, saved)) = self.purged {
             // The purge mark counts even if its payload is lost.
             let at = saved.0;
-            let payload = small(Some(saved)).map(|small| small.payload).unwrap_or_default();
+            let payload = state_record(Some(saved))
+                .map(|state_record| state_record.payload)
+                .unwrap_or_default();
             group.purged = Some((PurgeMark { index, term, payload }, at));
         }
         let payload = Bytes::new();

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use crate::format::{RECORD_ALIGN, RECORD_HEADER_BYTES, RecordHeader, SEGMENT_HEADER_BYTES, crc};
 use crate::vfs::VfsFile;
 
-/// Read ahead between small records, of which one read brings many.
+/// Read-ahead size for small records, so that one read returns many of them.
 const WINDOW_BYTES: usize = 64 << 10;
-/// Read ahead between large records, whose payloads are skipped.
+/// Read-ahead size for large records, whose payloads are skipped.
 const PEEK_BYTES: usize = 4 << 10;
-/// Read ahead while searching for the next record.
+/// Read-ahead size while searching for the next record.
 const SEARCH_BYTES: usize = 1 << 20;
 
 /// A record with an intact header.
@@ -47,7 +47,7 @@ pub(crate) struct Scanner<'a> {
     pub(crate) file: &'a dyn VfsFile,
     pub(crate) sequence: u64,
     pub(crate) incarnation: u64,
-    /// Where to stop: records must not reach beyond.
+    /// The end of the scan; no record may extend beyond it.
     pub(crate) until: u32,
 }
 
@@ -86,7 +86,7 @@ impl Scanner<'_> {
         Ok(found)
     }
 
-    /// Returns where the next record after the one at `at` starts, which may be bad anywhere, or `until`.
+    /// Returns the start of the record after the possibly corrupt one at `at`, or `until` if there is none.
     pub(crate) fn next_after(&self, at: u32) -> io::Result<u32> {
         match self.header_at(at)? {
             // Only its payload is bad.
@@ -153,7 +153,7 @@ impl Scanner<'_> {
     }
 }
 
-/// A piece of the file in memory.
+/// A read-ahead buffer.
 #[derive(Default)]
 struct Window {
     start: u32,

@@ -5,10 +5,11 @@
 //! only reads: [`crate::recovery`] at the next open, and reads that hit the damage, decide its effect on groups.
 //!
 //! Invariants:
-//! - Every record of a segment is checked, header and payload, also dead ones: recovery has to walk over them.
+//! - Every record of a segment is checked, header and payload, including obsolete records: recovery has to walk over
+//!   them.
 //! - Only sealed segments are read. Data that is not yet durable may legitimately be torn.
-//! - A segment may be recycled while it is read. So bytes count as damaged only if they read badly twice and the
-//!   segment was not recycled meanwhile.
+//! - A segment may be recycled while it is read. So bytes count as damaged only if two reads of them fail the check and
+//!   the segment was not recycled meanwhile.
 //! - The disk is read, not the page cache: cached pages are dropped first.
 
 use std::io;
@@ -37,7 +38,7 @@ pub struct ScrubStep {
     pub is_over: bool,
 }
 
-/// Where bytes are damaged.
+/// The position of corrupt or unreadable bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DamagedPlace {
     pub segment: u64,
@@ -76,7 +77,7 @@ impl Log {
             let (mut next, mut is_good) = self.check(&sealed, at, &mut step.bytes);
             if !is_good {
                 // A transiently failed read must not be answered from the page cache again.
-                sealed.file.forget_cached();
+                sealed.file.drop_page_cache();
                 (next, is_good) = self.check(&sealed, at, &mut step.bytes);
             }
             if !is_good && self.sealed_from(sealed.sequence).map(|now| now.sequence) == Some(sealed.sequence) {
@@ -93,7 +94,7 @@ impl Log {
         step
     }
 
-    /// The oldest segment from `sequence` on to which nothing is written any more.
+    /// The oldest sealed segment at or after `sequence`.
     fn sealed_from(&self, sequence: u64) -> Option<Sealed> {
         let state = self.state.lock();
         let (&sequence, segment) = state.segments.range(sequence..state.durable.segment).next()?;
@@ -113,7 +114,7 @@ impl Log {
             until: sealed.end,
         };
         let checked = if at == 0 {
-            sealed.file.forget_cached();
+            sealed.file.drop_page_cache();
             self.check_header(sealed)
         } else {
             scanner.intact_end(at)

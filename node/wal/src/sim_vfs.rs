@@ -1,8 +1,8 @@
 //! An in-memory file system with fault injection that loses unsynced writes in a crash, for tests and simulation.
 //!
-//! As strict as the worst real one: bytes are lost without [`VfsFile::sync_data`], names without [`Vfs::sync_dir`], and
-//! after a failed sync the pages look clean, so that a second sync "succeeds" without writing them. Every choice comes
-//! from the seed: the same calls give the same bytes.
+//! It is as strict as the worst real file system: bytes are lost without [`VfsFile::sync_data`], names without
+//! [`Vfs::sync_dir`], and after a failed sync the pages look clean, so that a second sync "succeeds" without writing
+//! them. Every choice comes from the seed: the same calls give the same bytes.
 //!
 //! A [`SimVfs::crash`] invalidates all earlier handles and locks.
 
@@ -23,7 +23,7 @@ const SECTOR_BYTES: u64 = 512;
 pub enum Crash {
     /// Only synced data.
     DropUnsynced,
-    /// Synced data, any of the other sectors, and a prefix of the other changes of names.
+    /// Synced data, any subset of the unsynced sectors, and a prefix of the unsynced directory changes.
     Torn,
     /// Everything: the process died, the kernel did not.
     KeepAll,
@@ -41,10 +41,10 @@ struct Inner {
     next_inode: u64,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    /// Changes of names since their directory was synced, in order.
+    /// Directory changes that are not synced yet, in order.
     unsynced_names: Vec<NameChange>,
     locks: BTreeSet<PathBuf>,
-    /// Number of crashes; handles of an older one are dead.
+    /// Number of crashes so far; handles from an earlier epoch are invalid.
     epoch: u64,
     random: u64,
     fail_sync_in: u64,
@@ -86,7 +86,7 @@ struct SimLock {
 }
 
 impl SimVfs {
-    /// Returns an empty file system without a limit of size.
+    /// Returns an empty file system of unlimited capacity.
     pub fn new(seed: u64) -> Self {
         let inner = Inner {
             next_inode: 1,
@@ -98,18 +98,18 @@ impl SimVfs {
         }
     }
 
-    /// Ends the process that uses the file system, and perhaps the power.
+    /// Simulates a process crash or a power failure.
     pub fn crash(&self, how: Crash) {
         self.inner.lock().crash(how);
     }
 
-    /// Crashes by itself in the `nth` write or sync from now on; 1 is the next. That write may be torn. Nothing works
-    /// until [`SimVfs::restart`].
+    /// Schedules a crash during the `nth` write or sync from now on; 1 is the next. That write may be torn. Every
+    /// operation then fails until [`SimVfs::restart`].
     pub fn crash_in(&self, nth: u64, how: Crash) {
         self.inner.lock().crash_in = Some((nth, how));
     }
 
-    /// Says whether the crash asked for with [`SimVfs::crash_in`] has happened.
+    /// Whether the crash scheduled with [`SimVfs::crash_in`] has happened.
     pub fn is_dead(&self) -> bool {
         self.inner.lock().dead
     }
@@ -119,7 +119,7 @@ impl SimVfs {
         self.inner.lock().dead = false;
     }
 
-    /// Returns the state after a crash now, as a file system of its own; this one goes on.
+    /// Returns a copy of the file system as a crash at this moment would leave it. The original is unaffected.
     pub fn crashed_copy(&self, seed: u64, how: Crash) -> Self {
         let mut inner = self.inner.lock().clone();
         inner.random = seed;
@@ -143,7 +143,7 @@ impl SimVfs {
         Arc::clone(&self.inner.lock().sync_lock)
     }
 
-    /// Makes the `nth` write from now on fail, once and half way; 1 is the next.
+    /// Makes the `nth` write from now on fail, once, after half of its bytes; 1 is the next.
     pub fn fail_write(&self, nth: u64) {
         self.inner.lock().fail_write_in = nth;
     }
@@ -202,7 +202,7 @@ impl SimVfs {
         }
     }
 
-    /// Cuts a file, on the disk and in memory.
+    /// Truncates a file, on the disk and in memory.
     pub fn cut(&self, path: &Path, len: u64) {
         let mut inner = self.inner.lock();
         let Some(inode) = inner.inode_of(path) else { return };
@@ -229,7 +229,7 @@ impl Inner {
         }
     }
 
-    /// Counts a write or sync; an error when the machine went down in it.
+    /// Counts a write or sync; fails if the scheduled crash hits it.
     fn count(&mut self) -> io::Result<()> {
         self.operations += 1;
         if let Some((nth, how)) = &mut self.crash_in {
@@ -293,7 +293,8 @@ impl Inner {
             return;
         }
         for number in alive {
-            // How likely a sector is to survive is drawn for each file: all, none, and some are all worth seeing.
+            // The survival probability of a sector is drawn per file, so that all, none and some sectors surviving are
+            // covered.
             let chance = self.random() % 5;
             let sectors = self
                 .inodes
@@ -445,7 +446,7 @@ impl SimFile {
         let mut inner = self.inner.lock();
         inner.alive()?;
         if inner.epoch != self.epoch {
-            return Err(io::Error::other("the process of this handle is dead"));
+            return Err(io::Error::other("the handle was opened before a crash"));
         }
         act(&mut inner)
     }
@@ -483,9 +484,9 @@ impl VfsFile for SimFile {
             let len = inner.inodes.get(&self.inode).map_or(0, |inode| inode.data.len() as u64);
             if let Some(capacity) = inner.capacity {
                 let free = capacity.saturating_sub(inner.used_bytes());
-                let room = (len + free).saturating_sub(offset);
-                if room < allowed {
-                    allowed = room;
+                let available = (len + free).saturating_sub(offset);
+                if available < allowed {
+                    allowed = available;
                     outcome = Err(io::ErrorKind::StorageFull.into());
                 }
             }

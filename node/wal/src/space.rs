@@ -3,11 +3,11 @@
 //! ```text
 //! 0 ........ 70 % ............ 85 % ................ quota - reserve ........ quota
 //!   Normal  |  FlushAdvised   |  RejectWrites       |  ReservedOnly           |
-//!           the owner flushes    admit() refuses      ordinary appends refused, votes and truncations go on
+//!           the owner flushes    admit() refuses      ordinary appends refused, votes and truncations pass
 //! ```
 //!
 //! [`crate::Wal::admit`] refuses well before [`crate::Wal::append`] does, so that an entry that was admitted on this
-//! node, or is in flight from a leader, still finds room: openraft stops a group whose append fails. A full file system
+//! node, or is in flight from a leader, still fits: openraft stops a group whose append fails. A full file system
 //! counts as a full quota, see [`crate::pool`].
 
 use crate::WalError;
@@ -29,15 +29,15 @@ pub enum Level {
     ReservedOnly,
 }
 
-/// How full the log is.
+/// The disk usage of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// Bytes of segments that hold records, up to the tail; needed or not.
+    /// Bytes of the segments in use, up to the tail, including obsolete records.
     pub used: u64,
-    /// From the options.
+    /// [`WalOptions::quota_bytes`].
     pub quota: u64,
     pub level: Level,
-    /// The file system had no room for the last spare segment.
+    /// The file system had no space for the last spare segment.
     pub disk_full: bool,
 }
 
@@ -120,7 +120,7 @@ impl Log {
     }
 
     /// Whether this many bytes of ordinary entries fit into existing segments, or into new ones that the file system
-    /// has room for. The reserve does not count.
+    /// has space for. The reserve does not count.
     fn disk_has_room(&self, state: &State, bytes: u64) -> bool {
         // Entries do not fill a segment to its end: half of it may stay empty.
         let wanted = bytes.saturating_mul(2);
@@ -128,8 +128,8 @@ impl Log {
         let spares = state.pool.ready.len() as u64;
         let reserved = u64::from(self.options.reserved_segments);
         let unused = u64::from(state.active_capacity().saturating_sub(state.tail.offset));
-        let here = unused + spares.saturating_sub(reserved) * segment;
-        if wanted <= here {
+        let allocated = unused + spares.saturating_sub(reserved) * segment;
+        if wanted <= allocated {
             return true;
         }
         if state.pool.disk_full {
@@ -137,11 +137,11 @@ impl Log {
         }
         // Queried only when the allocated segments run low. If the file system cannot tell, assume that there is space.
         let free = self.vfs.free_bytes(&self.dir).unwrap_or(u64::MAX) / segment;
-        let to_come = (spares + free).saturating_sub(reserved).saturating_mul(segment);
-        wanted <= unused.saturating_add(to_come)
+        let obtainable = (spares + free).saturating_sub(reserved).saturating_mul(segment);
+        wanted <= unused.saturating_add(obtainable)
     }
 
-    /// Returns how many spare segments this kind of record must leave alone.
+    /// Returns how many spare segments a record of this kind must leave unused.
     pub(crate) fn spares_reserved(&self, space: Space) -> usize {
         match space {
             Space::Ordinary => self.options.reserved_segments as usize,

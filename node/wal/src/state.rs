@@ -1,10 +1,10 @@
-//! Everything the log knows in memory, under one lock.
+//! The in-memory state of the log, guarded by one lock.
 //!
 //! A record gets its position when it is accepted, not when it is written. So the index is correct at once, a call that
 //! finds no spare segment is refused without side effects, and the writer only copies bytes.
 //!
-//! Invariants: records are queued in the order of their places; `durable <= tail`; the live bytes of a segment
-//! shrink only when the record that made them dead is durable, so a segment without live bytes is free for good.
+//! Invariants: records are queued in the order of their positions; `durable <= tail`; the live bytes of a segment
+//! shrink only when the record that made them obsolete is durable, so a segment without live bytes is safe to reuse.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -25,7 +25,7 @@ pub(crate) struct Segment {
     pub(crate) file: Arc<dyn VfsFile>,
     pub(crate) path: PathBuf,
     pub(crate) capacity: u32,
-    /// Where its records end; for the active segment, where the next one goes.
+    /// The offset at which its records end; for the active segment, the offset of the next record.
     pub(crate) end: u32,
     /// Bytes of records that are still needed.
     pub(crate) live: u64,
@@ -76,13 +76,13 @@ pub(crate) struct PendingRecord {
 }
 
 impl Pending {
-    /// Returns the record's weight in the bounds of queue and batch.
+    /// Returns the bytes that the record counts against the queue and batch limits.
     pub(crate) fn bytes(&self) -> usize {
         self.record.as_ref().map_or(0, |record| record.header.size() as usize)
     }
 }
 
-/// Entries whose payload is in memory, oldest first, so that the cache can forget them in that order.
+/// Entries whose payload is in memory, oldest first, so that the cache can evict them in that order.
 #[derive(Debug, Default)]
 pub(crate) struct CacheQueue {
     entries: VecDeque<CachedEntry>,
@@ -133,19 +133,19 @@ impl State {
 
     /// Returns how many segments must be opened to place records of these sizes.
     pub(crate) fn rotations(&self, sizes: &[u64], new_capacity: u32) -> usize {
-        let mut room = u64::from(self.active_capacity().saturating_sub(self.tail.offset));
+        let mut remaining = u64::from(self.active_capacity().saturating_sub(self.tail.offset));
         let mut rotations = 0;
         for size in sizes {
-            if *size > room {
+            if *size > remaining {
                 rotations += 1;
-                room = u64::from(new_capacity - SEGMENT_HEADER_BYTES);
+                remaining = u64::from(new_capacity - SEGMENT_HEADER_BYTES);
             }
-            room = room.saturating_sub(*size);
+            remaining = remaining.saturating_sub(*size);
         }
         rotations
     }
 
-    /// Assigns the record its position at the tail and queues it; `None`, with nothing changed, if there is no room.
+    /// Assigns the record its position at the tail and queues it; `None`, with nothing changed, if there is no space.
     pub(crate) fn place(
         &mut self,
         record: NewRecord,

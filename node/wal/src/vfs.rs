@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub trait Vfs: Debug + Send + Sync {
     /// Creates `dir` and its parents, durably; fine if it exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Takes the lock file at `path`, and the folder it is in, for as long as the returned guard lives.
+    /// Locks the lock file at `path`, and its directory, for as long as the returned guard lives.
     ///
     /// Errors: `WouldBlock` if another process holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsLock>>;
@@ -37,14 +37,15 @@ pub trait VfsFile: Debug + Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Fills `buffer` from `offset` and returns how much there was: less than asked only at the end of the file.
+    /// Fills `buffer` from `offset` and returns the bytes read, which are fewer than requested only at the end of the
+    /// file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Writes all of `slices`, one after the other, from `offset`.
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes everything written so far durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Evicts clean pages from the page cache, so that the next read asks the disk; best effort.
-    fn forget_cached(&self) {}
+    /// Evicts clean pages from the page cache, so that the next read goes to the disk; best effort.
+    fn drop_page_cache(&self) {}
 }
 
 /// Holds a lock file until dropped.

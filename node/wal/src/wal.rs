@@ -19,7 +19,7 @@ use crate::scrub::{Scrub, ScrubStep};
 use crate::space::{Level, Limits, Usage};
 use crate::vfs::Vfs;
 
-/// A handle to the log; clones are handles to the same one.
+/// A handle to the log; clones share the same log.
 ///
 /// Dropping the last handle closes the log, except under [`WriterMode::Manual`], where it is like the death of the
 /// process: records not yet driven to disk are lost.
@@ -45,7 +45,7 @@ pub struct Wal {
     threads: Arc<Threads>,
 }
 
-/// Joins the threads when the last handle is dropped. The threads hold the log, not this.
+/// Joins the threads when the last handle is dropped. The threads hold only the log, not this guard.
 struct Threads {
     log: Arc<Log>,
     handles: Mutex<Vec<JoinHandle<()>>>,
@@ -75,7 +75,7 @@ impl Wal {
             metrics: WalMetrics::default(),
             state: Mutex::new(opened.state),
             work: Condvar::new(),
-            room: Condvar::new(),
+            capacity_freed: Condvar::new(),
             pool_work: Condvar::new(),
             stepping: Mutex::new(()),
             writing_since: Mutex::default(),
@@ -109,7 +109,7 @@ impl Wal {
     /// Appends entries, which must follow the group's last one. They can be read when this returns; `done` is called
     /// when they are durable. All of them are accepted or none.
     ///
-    /// Waits while the queue is full, at the speed of the disk, so call it where waiting is allowed or ask
+    /// Waits while the queue is full, at the speed of the disk, so call it where waiting is allowed or call
     /// [`Wal::admit`] first.
     ///
     /// Errors: `Full` when only the reserve is left; `Rejected` when the entries do not fit; `Corrupt` when the group
@@ -134,7 +134,7 @@ impl Wal {
         self.log.save_vote(group, payload, done)
     }
 
-    /// Saves how far the group is committed, best effort: it reaches the disk with whatever is written next.
+    /// Saves the group's commit position, best effort: the record reaches the disk with the next batch.
     pub fn save_committed(&self, group: GroupKey, payload: Bytes) -> Result<(), WalError> {
         self.log.save_committed(group, payload)
     }
@@ -144,8 +144,8 @@ impl Wal {
         self.log.truncate_after(group, index, done)
     }
 
-    /// Removes the entries up to and including `index` and remembers the mark. A mark beyond the last entry empties the
-    /// group, which then goes on at `index + 1`; one that is not beyond the last mark changes nothing.
+    /// Removes the entries up to and including `index` and stores the mark. A mark beyond the last entry empties the
+    /// group, which then continues at `index + 1`; a mark that is not beyond the last mark changes nothing.
     pub fn purge_to(
         &self,
         group: GroupKey,
@@ -202,7 +202,7 @@ impl Wal {
             .unwrap_or_default()
     }
 
-    /// Returns the groups that have anything: an entry, a vote, a mark. In order.
+    /// Returns, in order, the groups that have at least one entry or state record.
     pub fn groups(&self) -> Vec<GroupKey> {
         let state = self.log.state.lock();
         state
@@ -213,7 +213,7 @@ impl Wal {
             .collect()
     }
 
-    /// Returns how full the log is.
+    /// Returns the disk usage of the log.
     pub fn usage(&self) -> Usage {
         self.log.usage_of(&self.log.state.lock())
     }
@@ -232,12 +232,12 @@ impl Wal {
     ///
     /// Errors: `Full` (answer 503), `Throttled` (answer 429), `Fatal`.
     pub fn admit(&self, bytes: usize) -> Result<(), WalError> {
-        self.admit_beside(bytes, bytes)
+        self.admit_with_in_flight(bytes, bytes)
     }
 
     /// Admits `bytes` while `in_flight` admitted bytes, `bytes` among them, may not be in the log yet. There must be
-    /// room for all of them, because an append that fails later stops its group.
-    pub fn admit_beside(&self, bytes: usize, in_flight: usize) -> Result<(), WalError> {
+    /// space for all of them, because an append that fails later stops its group.
+    pub fn admit_with_in_flight(&self, bytes: usize, in_flight: usize) -> Result<(), WalError> {
         let state = self.log.state.lock();
         if let Some(error) = &state.poisoned {
             return Err(error.clone());
@@ -249,8 +249,8 @@ impl Wal {
         self.usage().level
     }
 
-    /// Reads some more of the sealed segments again, about `bytes_max` and at least one record, and reports corrupt
-    /// locations. Blocks only on the disk and holds up no other caller.
+    /// Verifies the next part of the sealed segments, about `bytes_max` and at least one record, and reports corrupt
+    /// locations. Blocks only on the disk and delays no other caller.
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: usize) -> ScrubStep {
         self.log.scrub(scrub, bytes_max)
     }
@@ -299,7 +299,7 @@ impl Threads {
     fn shut_down(&self) {
         self.log.state.lock().closing = true;
         self.log.work.notify_all();
-        self.log.room.notify_all();
+        self.log.capacity_freed.notify_all();
         self.log.pool_work.notify_all();
         for handle in std::mem::take(&mut *self.handles.lock()) {
             // A completion that drops the last handle runs on the writer, which cannot wait for itself.

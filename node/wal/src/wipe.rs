@@ -16,7 +16,7 @@ use crate::pool::{DAMAGED_SUFFIX, SEGMENT_SUFFIX};
 use crate::space::Level;
 
 impl Log {
-    /// Segment files, also those that recovery set aside; these stay until an operator deletes them.
+    /// Lists the segment files, including those that recovery set aside, which stay until an operator deletes them.
     fn segment_files(&self) -> Result<Vec<PathBuf>, WalError> {
         let mut files = self
             .vfs
@@ -50,7 +50,7 @@ impl Log {
             .any(|path| left.contains(path));
         let may_rotate = is_in_use && self.usage_of(&state).level == Level::Normal;
         drop(state);
-        // A spare of its own, so that the reserve is not touched.
+        // Create an extra spare for the rotation, so that the reserve is not used.
         if may_rotate && self.add_spare() {
             state = self.state.lock();
             let fresh = state.pool.ready.iter().rposition(|spare| spare.sequence == 0);
@@ -63,7 +63,8 @@ impl Log {
                 self.work.notify_one();
             }
         } else if may_rotate {
-            // Only spares that the pool wants are retried, so nothing else would end "disk full", and writes would stay refused.
+            // The pool retries only spares that it needs itself. Otherwise nothing would clear `disk_full`, and writes
+            // would stay refused.
             state = self.state.lock();
             state.pool.disk_full &= self.wants_spare(&state);
             self.update_gauges(&state);

@@ -18,14 +18,14 @@ use crate::format::{FLAG_MOVED, Kind, Position, RECORD_ALIGN, RECORD_HEADER_BYTE
 use crate::group::{Releases, StateRecord};
 use crate::log::Log;
 use crate::options::WriterMode;
-use crate::read::Place;
+use crate::read::Location;
 use crate::record::GroupKey;
 use crate::space::Level;
 use crate::state::{NewRecord, Pending, State};
 use crate::vfs::VfsFile;
 
 /// A segment is emptied by copying when its live bytes fall below its size divided by this.
-const REMNANT_PARTS: u64 = 20;
+const COPY_FORWARD_DIVISOR: u64 = 20;
 
 #[derive(Default)]
 struct Batch {
@@ -49,12 +49,12 @@ struct Run {
 }
 
 /// A live record in the oldest segment.
-struct Remnant {
+struct LiveRecord {
     kind: Kind,
     group: GroupKey,
     index: u64,
     term: u64,
-    place: Place,
+    location: Location,
 }
 
 impl Log {
@@ -82,7 +82,7 @@ impl Log {
         *self.writing_since.lock() = None;
         match written {
             Ok(()) => self.complete(batch),
-            Err((segment, doing, source)) => self.poison(doing, segment, source, batch.pendings),
+            Err((segment, operation, source)) => self.poison(operation, segment, source, batch.pendings),
         }
         true
     }
@@ -101,20 +101,20 @@ impl Log {
                 let segment = record.header.segment;
                 if batch.runs.last().is_none_or(|run| run.segment != segment) {
                     let previous_end = state.segments.get(&(segment - 1)).map_or(0, |previous| previous.end);
-                    let Some(home) = state.segments.get_mut(&segment) else {
-                        unreachable!("segment {segment} has queued records and is gone");
+                    let Some(target) = state.segments.get_mut(&segment) else {
+                        unreachable!("segment {segment} was freed while it had queued records");
                     };
-                    let open = (!home.opened).then_some(SegmentHeader {
+                    let open = (!target.opened).then_some(SegmentHeader {
                         incarnation: self.options.incarnation,
                         sequence: segment,
                         oldest,
                         previous_end,
-                        capacity: home.capacity,
+                        capacity: target.capacity,
                     });
-                    home.opened = true;
+                    target.opened = true;
                     batch.runs.push(Run {
                         segment,
-                        file: Arc::clone(&home.file),
+                        file: Arc::clone(&target.file),
                         open,
                         offset: record.offset,
                         headers: Vec::new(),
@@ -205,7 +205,7 @@ impl Log {
             state.pool.trim(self.options.pool_segments_max as usize, header.oldest);
         }
         self.update_gauges(&state);
-        self.room.notify_all();
+        self.capacity_freed.notify_all();
         let wants_spare = self.wants_spare(&state) && !state.pool.disk_full;
         if self.options.writer_mode == WriterMode::Threads && (wants_spare || !state.pool.surplus.is_empty()) {
             self.pool_work.notify_one();
@@ -214,7 +214,7 @@ impl Log {
         for done in completions {
             done(Ok(()));
         }
-        self.move_remnants();
+        self.move_live_records();
         if self.options.writer_mode == WriterMode::Manual {
             self.remove_surplus();
             let wants = self.wants_spare(&self.state.lock());
@@ -225,9 +225,13 @@ impl Log {
     }
 
     /// Poisons the log. The owner is told first, so that it can abort before any caller acts on the error.
-    fn poison(&self, doing: &'static str, segment: u64, source: io::Error, batch: Vec<Pending>) {
+    fn poison(&self, operation: &'static str, segment: u64, source: io::Error, batch: Vec<Pending>) {
         let source = Arc::new(source);
-        let error = WalError::Fatal { doing, segment, source };
+        let error = WalError::Fatal {
+            operation,
+            segment,
+            source,
+        };
         let queued = {
             let mut state = self.state.lock();
             state.poisoned = Some(error.clone());
@@ -236,7 +240,7 @@ impl Log {
         };
         tracing::error!(%error, "the log is poisoned");
         (self.options.on_fatal)(&error);
-        self.room.notify_all();
+        self.capacity_freed.notify_all();
         self.work.notify_all();
         self.pool_work.notify_all();
         for done in batch.into_iter().chain(queued).filter_map(|pending| pending.done) {
@@ -247,42 +251,43 @@ impl Log {
     /// Copies the few live records of the oldest segment to the tail. The old record is released only when its copy is
     /// durable, so one of the two survives any power failure. The copies are queued in order, so the records that made
     /// the rest of the segment obsolete are durable before it is freed.
-    fn move_remnants(&self) {
-        let (sequence, remnants) = {
+    fn move_live_records(&self) {
+        let (sequence, live_records) = {
             let mut state = self.state.lock();
             let Some((&sequence, segment)) = state.segments.first_key_value() else {
                 return;
             };
             let is_wiped = state.pool.condemned.contains(&segment.path) && self.usage_of(&state).level == Level::Normal;
-            let few = segment.live > 0 && (is_wiped || segment.live <= u64::from(segment.capacity) / REMNANT_PARTS);
-            if !few || sequence >= state.durable.segment || state.moving == Some(sequence) || state.closing {
+            let should_move =
+                segment.live > 0 && (is_wiped || segment.live <= u64::from(segment.capacity) / COPY_FORWARD_DIVISOR);
+            if !should_move || sequence >= state.durable.segment || state.moving == Some(sequence) || state.closing {
                 return;
             }
             state.moving = Some(sequence);
-            (sequence, remnants_of(&state, sequence))
+            (sequence, live_records_of(&state, sequence))
         };
-        // Only this thread frees segments, so the old places cannot be reused while they are read.
-        let mut payloads = Vec::with_capacity(remnants.len());
-        for remnant in &remnants {
-            let payload = remnant
-                .place
-                .load(self.options.incarnation, remnant.group, remnant.index);
+        // Only this thread frees segments, so the old locations cannot be reused while they are read.
+        let mut payloads = Vec::with_capacity(live_records.len());
+        for live_record in &live_records {
+            let payload = live_record
+                .location
+                .load(self.options.incarnation, live_record.group, live_record.index);
             payloads.push(payload);
         }
         let mut state = self.state.lock();
-        for (remnant, payload) in remnants.into_iter().zip(payloads) {
+        for (live_record, payload) in live_records.into_iter().zip(payloads) {
             match payload {
                 Some(payload) => {
-                    if !self.move_one(&mut state, &remnant, payload) {
-                        // No room: try again after the next batch.
+                    if !self.move_one(&mut state, &live_record, payload) {
+                        // No space: retry after the next batch.
                         state.moving = None;
                         break;
                     }
                 }
                 None => {
-                    tracing::error!(group = %remnant.group, index = remnant.index, sequence, "corrupt record in the log");
+                    tracing::error!(group = %live_record.group, index = live_record.index, sequence, "corrupt record in the log");
                     self.metrics.corrupt_reads.fetch_add(1, Relaxed);
-                    self.place_lost(&mut state, remnant.group, remnant.place.at);
+                    self.place_lost(&mut state, live_record.group, live_record.location.at);
                 }
             }
         }
@@ -290,32 +295,32 @@ impl Log {
         self.update_gauges(&state);
     }
 
-    /// Returns `false` if there is no room.
-    fn move_one(&self, state: &mut State, remnant: &Remnant, payload: Bytes) -> bool {
-        if current_place(state, remnant) != Some(remnant.place.at) {
+    /// Copies one record to the tail; returns `false` if there is no space.
+    fn move_one(&self, state: &mut State, live_record: &LiveRecord, payload: Bytes) -> bool {
+        if current_position(state, live_record) != Some(live_record.location.at) {
             return true;
         }
         let mut releases = Releases::default();
-        releases.add(remnant.place.at, payload.len());
+        releases.add(live_record.location.at, payload.len());
         let record = NewRecord {
             flags: FLAG_MOVED,
-            index: remnant.index,
-            term: remnant.term,
-            ..NewRecord::new(remnant.kind, remnant.group, payload.clone())
+            index: live_record.index,
+            term: live_record.term,
+            ..NewRecord::new(live_record.kind, live_record.group, payload.clone())
         };
         let Some(at) = state.place(record, releases, None) else {
             return false;
         };
         self.metrics.moved_bytes.fetch_add(record_size(payload.len()), Relaxed);
-        let Some(group) = state.groups.get_mut(&remnant.group) else {
+        let Some(group) = state.groups.get_mut(&live_record.group) else {
             return true;
         };
-        match remnant.kind {
+        match live_record.kind {
             Kind::Vote => group.vote = Some(StateRecord { at, payload }),
             Kind::Committed => group.committed = Some(StateRecord { at, payload }),
             Kind::PurgeTo => {
-                if let Some((_, place)) = &mut group.purged {
-                    *place = at;
+                if let Some((_, location)) = &mut group.purged {
+                    *location = at;
                 }
             }
             Kind::LostPromise => {
@@ -325,26 +330,26 @@ impl Log {
             }
             _ => {
                 let len = payload.len() as u32;
-                if let Some(slot) = group.slot_mut(remnant.index) {
+                if let Some(slot) = group.slot_mut(live_record.index) {
                     slot.at = at;
                     slot.payload = Some(payload);
                 }
-                group.moved_below = group.moved_below.max(remnant.index.saturating_add(1));
-                state.note_cached(remnant.group, remnant.index, at, len);
+                group.moved_below = group.moved_below.max(live_record.index.saturating_add(1));
+                state.note_cached(live_record.group, live_record.index, at, len);
             }
         }
         true
     }
 
-    /// Writes a last record whose mark covers everything before it, so that damage done to a closed log is told from a
-    /// torn tail.
+    /// Writes a last record whose mark covers everything before it, so that damage done to a closed log is
+    /// distinguishable from a torn tail.
     pub(crate) fn finish(&self) {
         if self.place_mark() {
             self.step();
         }
     }
 
-    /// Queues a mark, unless there is nothing new to cover or no room for it without opening a segment.
+    /// Queues a mark, unless there is nothing new to cover or the mark would need a new segment.
     pub(crate) fn place_mark(&self) -> bool {
         let mut state = self.state.lock();
         let size = record_size(0);
@@ -386,25 +391,25 @@ impl Log {
 }
 
 /// Lists the live records of this segment, in a stable order.
-fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
+fn live_records_of(state: &State, sequence: u64) -> Vec<LiveRecord> {
     let Some(segment) = state.segments.get(&sequence) else {
         return Vec::new();
     };
-    let mut remnants = Vec::new();
+    let mut live_records = Vec::new();
     let mut add = |kind, group, index, term, at: Position, payload: Option<&Bytes>, len| {
         if at.segment == sequence {
-            let place = Place {
+            let location = Location {
                 at,
                 len,
                 file: Arc::clone(&segment.file),
                 payload: payload.cloned(),
             };
-            remnants.push(Remnant {
+            live_records.push(LiveRecord {
                 kind,
                 group,
                 index,
                 term,
-                place,
+                location,
             });
         }
     };
@@ -424,16 +429,16 @@ fn remnants_of(state: &State, sequence: u64) -> Vec<Remnant> {
             );
         }
     }
-    remnants
+    live_records
 }
 
 /// The record's current position, if it still exists.
-fn current_place(state: &State, remnant: &Remnant) -> Option<Position> {
-    let group = state.groups.get(&remnant.group)?;
-    if remnant.kind == Kind::Entry {
-        return group.slot(remnant.index).map(|slot| slot.at);
+fn current_position(state: &State, live_record: &LiveRecord) -> Option<Position> {
+    let group = state.groups.get(&live_record.group)?;
+    if live_record.kind == Kind::Entry {
+        return group.slot(live_record.index).map(|slot| slot.at);
     }
     group
         .state_records()
-        .find_map(|(kind, .., at, _)| (kind == remnant.kind).then_some(at))
+        .find_map(|(kind, .., at, _)| (kind == live_record.kind).then_some(at))
 }

@@ -1,5 +1,5 @@
-//! The log against a model made of maps, and a second store against the same model, under any sequence of calls,
-//! reopenings and crashes.
+//! Model-based tests: the log and a reference store must match the model under any sequence of calls, reopens and
+//! crashes.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 

@@ -11,7 +11,8 @@ use support::*;
 use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, Recovery, SimVfs, Wal};
 
-/// Three groups, some of everything, four segments; closed, so that a mark covers all of it.
+/// A log of three groups and four segments with entries, votes, a truncation and a purge. It is closed, so a mark
+/// covers all records.
 fn sample() -> SimVfs {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
@@ -62,14 +63,14 @@ fn segments(vfs: &SimVfs) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Opens a damaged log and checks the invariants for any damage: no wrong entry, nothing missing in silence.
-fn check_damaged(vfs: &SimVfs, expected: &(Contents, Vec<vivace_wal::GroupState>), what: &str) {
+/// Opens a damaged log and checks the invariants for any damage: no wrong entry, no unreported loss.
+fn check_damaged(vfs: &SimVfs, expected: &(Contents, Vec<vivace_wal::GroupState>), case: &str) {
     let (wal, recovery) = match open(vfs, tiny()) {
         Ok(opened) => opened,
         Err(error) => {
             assert!(
                 matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::Foreign),
-                "{what}: {error}"
+                "{case}: {error}"
             );
             return;
         }
@@ -81,35 +82,36 @@ fn check_damaged(vfs: &SimVfs, expected: &(Contents, Vec<vivace_wal::GroupState>
             assert_eq!(
                 wal.read(key, 0..100, 1).unwrap_err().kind(),
                 ErrorKind::Corrupt,
-                "{what}"
+                "{case}"
             );
             continue;
         }
         if !recovery.damage.is_empty() && !wal.groups().contains(&key) {
-            continue; // The damage is reported; of the group not even the name is left.
+            continue; // The damage is reported, and all records of the group are lost.
         }
         let found = wal.state(key);
         let wanted = &expected.1[group as usize - 1];
-        assert_eq!(&found, wanted, "{what}: group {group}");
+        assert_eq!(&found, wanted, "{case}: group {group}");
         for index in found.first.unwrap()..=found.last.unwrap().0 {
             match wal.read(key, index..index + 1, 1) {
                 Ok(entries) => {
                     let wanted = expected.0[&group].iter().find(|entry| entry.index == index).unwrap();
-                    assert_eq!(&entries[..], std::slice::from_ref(wanted), "{what}: group {group}");
+                    assert_eq!(&entries[..], std::slice::from_ref(wanted), "{case}: group {group}");
                 }
-                Err(error) => assert_eq!(error.kind(), ErrorKind::Corrupt, "{what}: {error}"),
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Corrupt, "{case}: {error}"),
             }
         }
     }
 }
 
 #[test]
-fn every_flipped_bit_is_noticed_or_harmless() {
+fn every_flipped_bit_is_detected_or_harmless() {
     let vfs = sample();
     let expected = expected();
     for (number, path) in segments(&vfs).into_iter().enumerate() {
         let bits = vfs.contents(&path).unwrap().len() as u64 * 8;
-        // A prime step samples every position of every field over the records; headers are taken whole.
+        // A prime step samples every position of every field over the records; every bit of the segment headers is
+        // flipped.
         let header = (0..64 * 8).chain(2048 * 8..(2048 + 64) * 8);
         let records = (4096 * 8..bits).step_by(if number < 4 { 13 } else { 1009 });
         for bit in header.chain(records) {
@@ -121,7 +123,7 @@ fn every_flipped_bit_is_noticed_or_harmless() {
 }
 
 #[test]
-fn every_cut_of_any_segment_is_noticed() {
+fn every_truncation_of_a_segment_is_detected() {
     let vfs = sample();
     let expected = expected();
     for path in segments(&vfs).iter().take(4) {
@@ -133,9 +135,9 @@ fn every_cut_of_any_segment_is_noticed() {
     }
 }
 
-/// A crash may leave any part of the last batch. All that was durable stays, nothing else appears.
+/// A crash may persist any part of the last batch. Every durable entry must survive, and no torn entry may appear.
 #[test]
-fn every_tear_of_the_last_batch_is_cut_off() {
+fn a_torn_last_batch_is_truncated() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 0..3 {
@@ -158,19 +160,19 @@ fn every_tear_of_the_last_batch_is_cut_off() {
             .zip(after.iter().rev())
             .position(|(a, b)| a != b)
             .unwrap();
-    let check = |bytes: Vec<u8>, what: &str| {
+    let check = |bytes: Vec<u8>, case: &str| {
         let copy = durable.crashed_copy(0, Crash::DropUnsynced);
         copy.put(&path, bytes);
-        // Twice, with an append in between, of a size (136 and a mark of 64) that ends where the second torn record
-        // starts: truncated records must not come back.
+        // Recover twice, with an append in between whose size (136 and a mark of 64) makes it end where the second torn
+        // record starts: truncated records must not reappear.
         let (wal, recovery) = open_ok(&copy, tiny());
         assert_eq!(
             (&recovery.damage[..], &recovery.lost_promises[..]),
             (&[][..], &[][..]),
-            "{what}"
+            "{case}"
         );
         let last = wal.state(GroupKey(1)).last.unwrap().0;
-        assert!(last >= 2, "{what}: a durable entry is gone");
+        assert!(last >= 2, "{case}: a durable entry is lost");
         let found = read_all(&wal, 1).unwrap();
         append(&wal, 1, last + 1, 136);
         drain(&wal);
@@ -179,9 +181,9 @@ fn every_tear_of_the_last_batch_is_cut_off() {
         assert_eq!(
             (&recovery.damage[..], &recovery.lost_promises[..]),
             (&[][..], &[][..]),
-            "{what}, again"
+            "{case}, again"
         );
-        assert_eq!(wal.state(GroupKey(1)).last.unwrap().0, last + 1, "{what}, again");
+        assert_eq!(wal.state(GroupKey(1)).last.unwrap().0, last + 1, "{case}, again");
         assert_eq!(read_all(&wal, 1).unwrap()[..last as usize + 1], found);
     };
     for at in from..=to {
@@ -215,7 +217,7 @@ fn bad_payload_below_the_mark_is_an_error_where_it_is_read() {
     );
 }
 
-/// The record numbers of each group tell whose record a hole swallowed.
+/// The per-group sequence numbers identify the group whose record was in a hole.
 #[test]
 fn only_the_group_that_lost_a_record_loses_its_promise() {
     let vfs = sample();
@@ -253,7 +255,7 @@ fn only_the_group_that_lost_a_record_loses_its_promise() {
 }
 
 #[test]
-fn a_missing_segment_costs_every_group_that_cannot_prove_otherwise() {
+fn a_missing_segment_marks_every_possibly_affected_group() {
     let vfs = sample();
     let path = segments(&vfs).remove(1);
     vivace_wal::Vfs::remove(&vfs, &path).unwrap();
@@ -263,7 +265,7 @@ fn a_missing_segment_costs_every_group_that_cannot_prove_otherwise() {
     assert_eq!(recovery.damage[0].path, None);
 }
 
-/// A damaged entry in the middle costs itself alone: later entries may exist nowhere else.
+/// Damage to an entry in the middle must not lose the later entries, which may exist nowhere else.
 #[test]
 fn intact_entries_are_salvaged_on_both_sides_of_damage() {
     let vfs = SimVfs::new(1);

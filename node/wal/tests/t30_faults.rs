@@ -14,27 +14,27 @@ use vivace_wal::{ErrorKind, GroupKey, Level, RealVfs, SimVfs, Space, Vfs, Wal, W
 
 #[test]
 fn a_failed_sync_poisons_the_log_and_calls_on_fatal_first() {
-    for break_it in [SimVfs::fail_sync, SimVfs::fail_write] {
+    for inject_fault in [SimVfs::fail_sync, SimVfs::fail_write] {
         let vfs = SimVfs::new(1);
         let order = Arc::new(AtomicU64::new(0));
-        let told = Arc::clone(&order);
+        let hook_order = Arc::clone(&order);
         let options = WalOptions {
             on_fatal: Box::new(move |error| {
                 assert_eq!(error.kind(), ErrorKind::Fatal);
-                told.compare_exchange(0, 1, SeqCst, SeqCst).unwrap();
+                hook_order.compare_exchange(0, 1, SeqCst, SeqCst).unwrap();
             }),
             ..threaded()
         };
         let (wal, _) = open_ok(&vfs, options);
-        break_it(&vfs, 1);
-        let (done, answer) = waiter();
-        let order_of_answer = Arc::clone(&order);
+        inject_fault(&vfs, 1);
+        let (done, completion) = waiter();
+        let completion_order = Arc::clone(&order);
         let done: vivace_wal::Completion = Box::new(move |result| {
-            assert_eq!(order_of_answer.swap(2, SeqCst), 1, "the hook comes first");
+            assert_eq!(completion_order.swap(2, SeqCst), 1, "on_fatal runs first");
             done(result);
         });
         wal.append(GroupKey(1), vec![entry(1, 1, 1, 100)], done).unwrap();
-        assert_eq!(answer.recv().unwrap().unwrap_err().kind(), ErrorKind::Fatal);
+        assert_eq!(completion.recv().unwrap().unwrap_err().kind(), ErrorKind::Fatal);
         let operations = vfs.operations();
         assert_eq!(
             wal.save_vote(GroupKey(1), payload(1, 0, 0, 8), ignore())
@@ -60,21 +60,21 @@ fn the_duration_of_a_stalled_sync_is_reported() {
     assert_eq!(wal.writing_for(), Duration::ZERO);
     let sync_lock = vfs.sync_lock();
     let stalled = sync_lock.lock();
-    let (done, answer) = waiter();
+    let (done, completion) = waiter();
     wal.append(GroupKey(1), vec![entry(1, 1, 1, 100)], done).unwrap();
     while wal.writing_for() < Duration::from_secs(6) {
         seconds.fetch_add(1, SeqCst);
         std::thread::yield_now();
     }
-    assert!(answer.try_recv().is_err(), "nothing is durable yet");
+    assert!(completion.try_recv().is_err(), "nothing is durable yet");
     drop(stalled);
-    answer.recv().unwrap().unwrap();
+    completion.recv().unwrap().unwrap();
     assert_eq!(wal.writing_for(), Duration::ZERO);
     wal.close();
 }
 
-/// After a failed sync the kernel shows bytes that are not on the disk and calls them clean. Whatever a restarted
-/// process finds, and perhaps votes by, must be there after the power goes too.
+/// After a failed sync the page cache holds bytes that are not on the disk but are marked clean. A restarted process
+/// may vote based on the records that it recovers, so they must also survive a later power failure.
 #[test]
 fn records_recovered_after_a_failed_sync_are_durable() {
     let vfs = SimVfs::new(1);
@@ -93,7 +93,7 @@ fn records_recovered_after_a_failed_sync_are_durable() {
     assert_eq!((wal.state(GroupKey(1)).last, &recovery.damage[..]), (last, &[][..]));
 }
 
-/// Full disk: entries are refused, votes and purges go on, space comes back by itself.
+/// On a full disk entries are refused, votes and purges succeed, and the log recovers without intervention.
 #[test]
 fn full_disk_refuses_and_recovers() {
     for writer_mode in [WriterMode::Manual, WriterMode::Threads] {
@@ -125,14 +125,14 @@ fn full_disk_refuses_and_recovers() {
         assert_eq!(wal.admit(1).unwrap_err().kind(), ErrorKind::Full);
         assert_eq!(wal.usage().level, Level::ReservedOnly);
         if writer_mode == WriterMode::Manual {
-            // (With threads the pool has to notice first, which takes longer than these segments take to fill.)
+            // With threads, the pool takes longer to detect the full disk than these segments take to fill.
             assert!(
                 index >= admitted + 15,
-                "what was admitted had a segment of room left: {admitted} of {index}"
+                "admission must stop one segment before appends fail: {admitted} of {index}"
             );
         }
 
-        // Raft goes on: four whole segments are left for it.
+        // Votes still succeed: four segments are reserved for them.
         for vote in 0..1500 {
             wal.save_vote(GroupKey(2), payload(2, vote, 0, 60), ignore()).unwrap();
             if writer_mode == WriterMode::Manual {
@@ -143,17 +143,17 @@ fn full_disk_refuses_and_recovers() {
             .unwrap();
 
         // Purging frees segments although the disk is as full as before.
-        let (done, answer) = waiter();
+        let (done, completion) = waiter();
         wal.purge_to(GroupKey(1), index - 1, 1, payload(1, 0, 0, 8), done)
             .unwrap();
         if writer_mode == WriterMode::Manual {
             drain(&wal);
         }
-        answer.recv().unwrap().unwrap();
+        completion.recv().unwrap().unwrap();
         wait_until(&wal, |wal| wal.admit(4000).is_ok());
         append(&wal, 1, index, 4000);
 
-        // And so does room on the disk, without any call.
+        // Appends also resume, without any call, when disk space becomes available.
         let mut index = index + 1;
         while wal
             .append(GroupKey(1), vec![entry(1, index, 1, 4000)], ignore())
@@ -184,7 +184,7 @@ fn wait_until(wal: &Wal, ready: impl Fn(&Wal) -> bool) {
         }
         std::thread::sleep(Duration::from_millis(5));
     }
-    panic!("waited in vain: {:?}", wal.usage());
+    panic!("timed out: {:?}", wal.usage());
 }
 
 #[test]
@@ -194,12 +194,12 @@ fn refused_append_leaves_nothing_behind() {
     append(&wal, 1, 0, 10);
     vfs.set_capacity(Some(vfs.used_bytes()));
     let entries: Vec<_> = (1..40).map(|index| entry(1, index, 1, 1000)).collect();
-    let (done, answer) = waiter();
+    let (done, completion) = waiter();
     assert_eq!(
         wal.append(GroupKey(1), entries, done).unwrap_err().kind(),
         ErrorKind::Full
     );
-    assert!(answer.recv().is_err(), "the completion is dropped, not called");
+    assert!(completion.recv().is_err(), "the completion is dropped, not called");
     assert_eq!(wal.state(GroupKey(1)).last, Some((0, 1)));
     append(&wal, 1, 1, 10);
     wal.close();
@@ -237,7 +237,7 @@ fn invalid_appends_are_rejected() {
 }
 
 #[test]
-fn completions_come_in_order_also_for_calls_that_write_nothing() {
+fn completions_run_in_order_even_for_calls_that_write_nothing() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, threaded());
     let (sender, receiver) = std::sync::mpsc::channel();
@@ -269,7 +269,7 @@ fn directory_has_one_owner() {
     append(&wal, 1, 1, 10);
     let error = Wal::open(Arc::clone(&vfs), dir.path(), real()).unwrap_err();
     assert!(matches!(error, WalError::Locked { .. }), "{error}");
-    // Also when somebody tidied up: the folder is locked, not only a file in it.
+    // Deleting the lock file does not release the lock, because the directory is locked too.
     std::fs::remove_file(dir.path().join("LOCK")).unwrap();
     let error = Wal::open(Arc::clone(&vfs), dir.path(), real()).unwrap_err();
     assert!(matches!(error, WalError::Locked { .. }), "{error}");
@@ -287,7 +287,7 @@ fn directory_has_one_owner() {
 }
 
 #[test]
-fn foreign_directories_are_left_alone() {
+fn foreign_directories_are_refused_unmodified() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     append(&wal, 1, 1, 10);

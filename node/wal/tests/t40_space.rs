@@ -43,7 +43,7 @@ fn an_empty_log_takes_one_segment() {
 fn levels_rise_and_fall() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, small());
-    let mut seen = vec![(0, wal.usage().level)];
+    let mut levels = vec![(0, wal.usage().level)];
     let mut index = 0;
     let mut admitted = 0;
     loop {
@@ -57,12 +57,12 @@ fn levels_rise_and_fall() {
         drain(&wal);
         index += 1;
         let usage = wal.usage();
-        if seen.last().unwrap().1 != usage.level {
-            seen.push((usage.used * 100 / usage.quota, usage.level));
+        if levels.last().unwrap().1 != usage.level {
+            levels.push((usage.used * 100 / usage.quota, usage.level));
         }
     }
     assert_eq!(
-        seen,
+        levels,
         [
             (0, Level::Normal),
             (69, Level::FlushAdvised),
@@ -72,7 +72,7 @@ fn levels_rise_and_fall() {
     );
     assert!(
         admitted < index - 1,
-        "append takes more than admit promises: {admitted} of {index}"
+        "append accepts more than admit does: {admitted} of {index}"
     );
 
     purge(&wal, 1, index - 1);
@@ -83,9 +83,9 @@ fn levels_rise_and_fall() {
     assert!(wal.metrics().segments_pool.load(Relaxed) >= 8);
 }
 
-/// Admitted data finds room although the file system has none left, however much of it is still under way.
+/// All admitted bytes in flight must fit into the log, even when the file system has no free space.
 #[test]
-fn room_is_kept_for_admitted_bytes_in_flight() {
+fn space_is_reserved_for_admitted_bytes_in_flight() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, small());
     for index in 0..20 {
@@ -96,29 +96,37 @@ fn room_is_kept_for_admitted_bytes_in_flight() {
     assert_eq!(
         vfs.used_bytes(),
         7 * segment,
-        "one in use, six spares, four of them held back"
+        "one in use, six spares, four of them reserved"
     );
-    let most = |wal: &Wal| {
-        let admitted = |under_way: &usize| wal.admit_beside(100, *under_way).is_ok();
+    let max_admitted = |wal: &Wal| {
+        let admitted = |in_flight: &usize| wal.admit_with_in_flight(100, *in_flight).is_ok();
         (1..1000)
             .map(|thousands| thousands * 1000)
             .take_while(admitted)
             .last()
             .unwrap_or(0) as u64
     };
-    // Without a limit the quota rules.
-    assert!(most(&wal) > 900_000);
+    // On an unlimited file system only the quota applies.
+    assert!(max_admitted(&wal) > 900_000);
     // Two spares and the rest of the first segment, of which half may be wasted.
     vfs.set_capacity(Some(7 * segment));
-    assert!((80_000..=92_000).contains(&most(&wal)), "{}", most(&wal));
-    let refused = wal.admit_beside(100, 100_000).unwrap_err();
+    assert!(
+        (80_000..=92_000).contains(&max_admitted(&wal)),
+        "{}",
+        max_admitted(&wal)
+    );
+    let refused = wal.admit_with_in_flight(100, 100_000).unwrap_err();
     assert!(matches!(refused, WalError::Full { disk_full: true, .. }), "{refused}");
     vfs.set_capacity(Some(9 * segment));
-    assert!((145_000..=158_000).contains(&most(&wal)), "{}", most(&wal));
+    assert!(
+        (145_000..=158_000).contains(&max_admitted(&wal)),
+        "{}",
+        max_admitted(&wal)
+    );
     vfs.set_capacity(Some(7 * segment));
-    // All of it comes at once, in entries that waste as much as they can.
+    // All admitted bytes arrive at once, in entries that waste the most space.
     let mut index = 20;
-    let mut left = most(&wal);
+    let mut left = max_admitted(&wal);
     while left > 0 {
         let bytes = left.min(33_000);
         wal.append(GroupKey(1), vec![entry(1, index, 1, bytes as usize)], ignore())
@@ -128,9 +136,9 @@ fn room_is_kept_for_admitted_bytes_in_flight() {
     }
 }
 
-/// One entry, one vote and one purge mark of quiet groups, then a hundred segments of others.
+/// Idle groups hold one entry, one vote and one purge mark while another group writes a hundred segments.
 #[test]
-fn quiet_groups_are_carried_forward() {
+fn records_of_idle_groups_are_copied_forward() {
     let vfs = SimVfs::new(1);
     let (mut wal, _) = open_ok(&vfs, small());
     wal.save_vote(GroupKey(1), payload(1, 0, 7, 20), ignore()).unwrap();
@@ -154,16 +162,16 @@ fn quiet_groups_are_carried_forward() {
         }
         assert!(wal.metrics().segments_live.load(Relaxed) <= 5, "{:?}", wal.usage());
     }
-    let quiet = wal.state(GroupKey(1));
-    assert_eq!(quiet.vote, Some(payload(1, 0, 7, 20)));
-    assert_eq!(quiet.committed, Some(payload(1, 0, 8, 20)));
+    let idle = wal.state(GroupKey(1));
+    assert_eq!(idle.vote, Some(payload(1, 0, 7, 20)));
+    assert_eq!(idle.committed, Some(payload(1, 0, 8, 20)));
     assert_eq!(wal.state(GroupKey(2)).purged.unwrap().index, 40);
     assert_eq!(read_all(&wal, 2).unwrap(), [entry(2, 41, 1, 60)]);
     assert!(moved > 0);
     assert!(vfs.files().len() < 12, "segments are reused: {:?}", vfs.files());
 }
 
-/// A recycled segment is full of intact records of its former life.
+/// A recycled segment is full of intact records from its previous use.
 #[test]
 fn stale_bytes_of_a_recycled_segment_are_not_records() {
     let vfs = SimVfs::new(1);
@@ -185,7 +193,8 @@ fn stale_bytes_of_a_recycled_segment_are_not_records() {
     }
 }
 
-/// A log may be reopened with other sizes: spares of the old size go, live segments stay until they are free.
+/// A log may be reopened with another segment size: spares of the old size are removed, and live segments stay until
+/// they are free.
 #[test]
 fn the_segment_size_may_change_between_opens() {
     let vfs = SimVfs::new(1);
@@ -210,14 +219,14 @@ fn the_segment_size_may_change_between_opens() {
 }
 
 #[test]
-fn cache_is_bounded_and_reads_come_from_disk_then() {
+fn evicted_entries_are_read_from_disk() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 0..20 {
         append(&wal, 1, index, 1000);
     }
     drain(&wal);
-    // Spoil the first segment: cached entries still read fine; the others are errors.
+    // Corrupt the first segment: evicted entries fail to read, cached entries do not.
     let path = vfs
         .files()
         .into_iter()
@@ -228,8 +237,8 @@ fn cache_is_bounded_and_reads_come_from_disk_then() {
     assert_eq!(wal.read(GroupKey(1), 19..20, 1).unwrap().len(), 1);
 }
 
-/// With no spare left, a segment is reused in the same breath as it is freed, while the newest header on disk still
-/// counts it among the live ones. Wherever the power goes: no damage.
+/// With no spare left, a segment is reused as soon as it is freed, while the newest header on disk still lists it as
+/// live. A power failure at any point must cause no damage.
 #[test]
 fn a_segment_may_be_reused_as_soon_as_it_is_free() {
     for seed in 0..200 {
@@ -266,7 +275,7 @@ fn a_segment_may_be_reused_as_soon_as_it_is_free() {
 }
 
 #[test]
-fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power_goes() {
+fn a_wipe_removes_purged_entries_and_survives_a_crash_at_any_step() {
     let holds_purged = |vfs: &SimVfs| {
         let segments = vfs
             .list(dir())
@@ -300,8 +309,8 @@ fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power
         let kept = read_all(&wal, 2).unwrap();
         assert!(holds_purged(&vfs));
         vfs.crash_in(nth, Crash::Torn);
-        let was_through = wipe(&wal);
-        // A crash that has not come yet must not hit the recovery.
+        let wipe_finished = wipe(&wal);
+        // Postpone a scheduled crash that has not happened, so that it does not hit the recovery.
         vfs.crash_in(1 << 30, Crash::Torn);
         vfs.crash(Crash::DropUnsynced);
         drop(wal);
@@ -312,17 +321,17 @@ fn a_wipe_removes_purged_entries_from_all_files_and_loses_nothing_wherever_power
             (Vec::new(), Vec::new()),
             "step {nth}"
         );
-        assert!(was_through || wipe(&wal), "step {nth}");
+        assert!(wipe_finished || wipe(&wal), "step {nth}");
         assert!(!holds_purged(&vfs), "step {nth}");
         assert_eq!(read_all(&wal, 2).unwrap(), kept, "step {nth}");
-        if was_through {
+        if wipe_finished {
             break;
         }
     }
 }
 
 #[test]
-fn a_wipe_that_meets_a_full_disk_refuses_no_write_and_goes_on_later() {
+fn a_wipe_on_a_full_disk_blocks_no_write_and_resumes_later() {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());
     for index in 0..10 {

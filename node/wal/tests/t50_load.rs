@@ -1,4 +1,4 @@
-//! Tests with real threads, many groups and power failures at any moment that acknowledged entries survive.
+//! Load tests with real threads and many groups: acknowledged entries survive a power failure at any moment.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
@@ -13,15 +13,15 @@ use vivace_wal::{ErrorKind, GroupKey, RealVfs, SimVfs, Wal};
 
 const GROUPS: u64 = 8;
 
-/// Each group has one client that appends and, now and then, purges; `acknowledged` is one more than the last index
-/// whose completion came, `purging` the highest index a purge was asked for.
+/// The progress of one group's client, which appends and occasionally purges. `acknowledged` is one more than the last
+/// completed index; `purging` is the highest index for which a purge was requested.
 #[derive(Default)]
 struct Client {
     acknowledged: Arc<AtomicU64>,
     purging: AtomicU64,
 }
 
-/// Ends the clients whatever ends the check.
+/// Stops the clients when the check ends, including by a panic.
 struct StopOnDrop<'a>(&'a AtomicBool);
 
 impl Drop for StopOnDrop<'_> {
@@ -55,7 +55,7 @@ fn run_client(wal: &Wal, group: u64, client: &Client, stop: &AtomicBool, index_m
             wal.purge_to(key, purge, 1, payload(group, purge, 1, 8), ignore())
                 .unwrap();
         }
-        // Readers go on meanwhile; entries they get are right.
+        // Concurrent reads return correct entries.
         let from = client.acknowledged.load(SeqCst).saturating_sub(4);
         for read in wal.read(key, from..from + 3, 5000).unwrap() {
             assert_eq!(read, entry(group, read.index, 1, read.payload.len()));
@@ -121,7 +121,7 @@ fn acknowledged_entries_survive_any_crash() {
         }
         checked
     });
-    assert!(checked > 1000, "the clients got somewhere: {checked}");
+    assert!(checked > 1000, "the clients made progress: {checked}");
     wal.close();
 }
 

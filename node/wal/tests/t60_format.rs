@@ -1,4 +1,4 @@
-//! Logs written by released versions open for ever. The files in `testdata` are never written again.
+//! Format compatibility: logs written by released versions must always open. The files in `testdata` never change.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
 
@@ -13,7 +13,7 @@ fn testdata(version: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata").join(version)
 }
 
-/// The calls that made `v1`.
+/// The calls that wrote `testdata/v1`.
 fn write_v1(vfs: &SimVfs) {
     let (wal, _) = open_ok(vfs, tiny());
     for index in 10..14 {

@@ -9,7 +9,7 @@ mod replay;
 use support::{append, drain, ignore, open_ok, payload, tiny};
 use vivace_wal::{GroupKey, SimVfs, Vfs};
 
-/// The segments of a log that has some of everything.
+/// The segments of a log with entries, votes, a truncation and a purge.
 fn segments() -> Vec<Vec<u8>> {
     let vfs = SimVfs::new(1);
     let (wal, _) = open_ok(&vfs, tiny());

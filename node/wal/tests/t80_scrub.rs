@@ -26,12 +26,12 @@ fn sample() -> (SimVfs, Wal) {
     (vfs, wal)
 }
 
-/// One pass in steps of so many bytes.
+/// Runs one full scrub in steps of `bytes_max`.
 fn pass(wal: &Wal, bytes_max: usize) -> ScrubStep {
     let (mut scrub, mut sum) = (Scrub::default(), ScrubStep::default());
     while !sum.is_over {
         let step = wal.scrub(&mut scrub, bytes_max);
-        assert!(step.is_over || step.bytes > 0, "it gets on");
+        assert!(step.is_over || step.bytes > 0, "the scrub makes progress");
         sum.bytes += step.bytes;
         sum.damage.extend(step.damage);
         sum.is_over = step.is_over;
@@ -54,21 +54,25 @@ fn segments(vfs: &SimVfs) -> Vec<(u64, PathBuf)> {
 }
 
 #[test]
-fn a_sound_log_has_no_damage_at_any_pace() {
+fn an_intact_log_has_no_damage_at_any_step_size() {
     let (vfs, wal) = sample();
     let sealed = segments(&vfs).len() as u64 - 1;
     assert!(sealed >= 3);
-    let whole = pass(&wal, usize::MAX);
-    assert_eq!(whole.damage, []);
-    assert!(whole.bytes > (sealed * 6) << 10, "{} of {sealed} segments", whole.bytes);
+    let single_step = pass(&wal, usize::MAX);
+    assert_eq!(single_step.damage, []);
+    assert!(
+        single_step.bytes > (sealed * 6) << 10,
+        "{} of {sealed} segments",
+        single_step.bytes
+    );
     for bytes_max in [1, 100, 4096, 10_000] {
-        assert_eq!(pass(&wal, bytes_max), whole, "{bytes_max}");
+        assert_eq!(pass(&wal, bytes_max), single_step, "{bytes_max}");
     }
     let counted = wal.metrics().scrubbed_bytes.load(std::sync::atomic::Ordering::Relaxed);
-    assert_eq!(counted, 5 * whole.bytes);
+    assert_eq!(counted, 5 * single_step.bytes);
 }
 
-/// Each bit of a sealed segment that means anything.
+/// Flips each checksummed bit at the start of a sealed segment.
 #[test]
 fn every_flipped_bit_of_a_sealed_segment_is_found() {
     let (vfs, wal) = sample();
@@ -89,7 +93,7 @@ fn every_flipped_bit_of_a_sealed_segment_is_found() {
                 );
                 in_payloads += u64::from(at >= u64::from(offset) + 64);
             }
-            // Zeros between records are covered by nothing.
+            // The padding between records has no checksum.
             [] => assert_eq!(
                 vfs.contents(&path).unwrap()[(bit / 8) as usize].count_ones(),
                 1,
@@ -111,7 +115,7 @@ fn the_active_segment_is_not_scrubbed() {
     assert_eq!(pass(&wal, 1 << 20).damage, []);
 }
 
-/// Segments go back to the spares, and into their next life, behind the back of a pass that has begun.
+/// Segments are freed and reused between the steps of one scrub.
 #[test]
 fn a_segment_recycled_during_a_scrub_is_not_damage() {
     let (_, wal) = sample();
@@ -132,37 +136,37 @@ fn a_segment_recycled_during_a_scrub_is_not_damage() {
 }
 
 /// A hook that the file system runs once, when the scrub begins a segment.
-type Meanwhile = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
+type Hook = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
-/// A simulated disk on which something happens between two reads of one step.
+/// A simulated disk that runs a hook between two reads of one scrub step.
 #[derive(Clone)]
-struct Busy {
+struct HookedVfs {
     disk: SimVfs,
-    meanwhile: Meanwhile,
+    hook: Hook,
 }
 
 #[derive(Debug)]
-struct BusyFile {
+struct HookedFile {
     file: Arc<dyn VfsFile>,
-    disk: Busy,
+    disk: HookedVfs,
 }
 
-impl std::fmt::Debug for Busy {
+impl std::fmt::Debug for HookedVfs {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Busy")
+        f.write_str("HookedVfs")
     }
 }
 
-impl Busy {
+impl HookedVfs {
     fn file(&self, file: Arc<dyn VfsFile>) -> Arc<dyn VfsFile> {
-        Arc::new(BusyFile {
+        Arc::new(HookedFile {
             file,
             disk: self.clone(),
         })
     }
 }
 
-impl Vfs for Busy {
+impl Vfs for HookedVfs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         self.disk.create_dir(dir)
     }
@@ -192,7 +196,7 @@ impl Vfs for Busy {
     }
 }
 
-impl VfsFile for BusyFile {
+impl VfsFile for HookedFile {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }
@@ -205,19 +209,19 @@ impl VfsFile for BusyFile {
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
-    fn forget_cached(&self) {
-        let meanwhile = self.disk.meanwhile.lock().unwrap().take();
-        if let Some(meanwhile) = meanwhile {
-            meanwhile();
+    fn drop_page_cache(&self) {
+        let hook = self.disk.hook.lock().unwrap().take();
+        if let Some(hook) = hook {
+            hook();
         }
     }
 }
 
 #[test]
 fn a_segment_recycled_within_a_scrub_step_is_not_damage() {
-    let disk = Busy {
+    let disk = HookedVfs {
         disk: SimVfs::new(1),
-        meanwhile: Meanwhile::default(),
+        hook: Hook::default(),
     };
     let (wal, _) = Wal::open(Arc::new(disk.clone()), dir(), tiny()).unwrap();
     for index in 0..40 {
@@ -225,8 +229,8 @@ fn a_segment_recycled_within_a_scrub_step_is_not_damage() {
         drain(&wal);
     }
     let writer = wal.clone();
-    *disk.meanwhile.lock().unwrap() = Some(Box::new(move || {
-        // Every file comes into its next life.
+    *disk.hook.lock().unwrap() = Some(Box::new(move || {
+        // Every segment file is recycled.
         for index in 40..400 {
             append(&writer, 1, index, 700);
             writer
@@ -236,6 +240,6 @@ fn a_segment_recycled_within_a_scrub_step_is_not_damage() {
         }
     }));
     let step = wal.scrub(&mut Scrub::default(), 4096);
-    assert!(disk.meanwhile.lock().unwrap().is_none(), "it happened");
+    assert!(disk.hook.lock().unwrap().is_none(), "the hook ran");
     assert_eq!(step.damage, []);
 }

@@ -1,6 +1,6 @@
-//! The simplest store that does the same: one file for each group, one sync for each call, the whole group in memory.
+//! A reference store with the log's semantics: one file per group, one sync per call, every group fully in memory.
 //!
-//! A second implementation to hold against the first, and the slow one in the benchmark's comparison.
+//! It is checked against the same model as the log. The benchmark measures the same design as its slow baseline.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -27,7 +27,7 @@ fn path(group: u64) -> PathBuf {
     dir().join(format!("{group}"))
 }
 
-/// Sum of bytes, good enough to see the end of the file: it is only ever cut or zeroed in these tests' torn sectors.
+/// FNV-1a; sufficient to detect the end of the file, which these tests only truncate or zero by torn sectors.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
         (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
@@ -56,7 +56,7 @@ impl FilePerGroup {
                 store.apply(group, rest.split_to(len));
                 end += 16 + len as u64;
             }
-            // Durable before anything is built on it, like the log does.
+            // Make the recovered state durable before it is used, as the log does.
             file.write_vectored_at(&[IoSlice::new(&vec![0; 4096])], end).unwrap();
             file.sync_data().unwrap();
             store.vfs.sync_dir(dir()).unwrap();

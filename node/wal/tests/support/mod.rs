@@ -18,7 +18,7 @@ pub fn dir() -> &'static Path {
     Path::new("/data/wal")
 }
 
-/// 8 KiB segments, a quota of 24: everything that takes gigabytes in life happens within kilobytes.
+/// Options with 8 KiB segments and a quota of 24 segments, so that rotation and a full log occur within kilobytes.
 pub fn tiny() -> WalOptions {
     WalOptions {
         segment_bytes: 8 << 10,
@@ -34,7 +34,7 @@ pub fn tiny() -> WalOptions {
     }
 }
 
-/// As [`tiny`] with 64 KiB segments, threads, and a fatal hook that panics nobody.
+/// As [`tiny`], with 64 KiB segments and background threads.
 pub fn threaded() -> WalOptions {
     WalOptions {
         segment_bytes: 64 << 10,
@@ -55,7 +55,7 @@ pub fn open_ok(vfs: &SimVfs, options: WalOptions) -> (Wal, Recovery) {
     open(vfs, options).unwrap()
 }
 
-/// A payload that names its entry, so that a wrong one is seen.
+/// A payload that identifies its entry, so that a wrong payload is detected.
 pub fn payload(group: u64, index: u64, term: u64, len: usize) -> Bytes {
     let tag = format!("g{group} i{index} t{term} ");
     let mut bytes = tag.clone().into_bytes();
@@ -74,12 +74,12 @@ pub fn entry(group: u64, index: u64, term: u64, len: usize) -> EntryRecord {
     }
 }
 
-/// A completion nobody waits for.
+/// A completion that discards its result.
 pub fn ignore() -> Completion {
     Box::new(|_| {})
 }
 
-/// A completion and the channel it answers on.
+/// A completion and the channel that receives its result.
 pub fn waiter() -> (Completion, mpsc::Receiver<Result<(), WalError>>) {
     let (sender, receiver) = mpsc::channel();
     (Box::new(move |result| sender.send(result).unwrap_or(())), receiver)
@@ -95,7 +95,7 @@ pub fn counter(count: &Arc<AtomicU64>) -> Completion {
     })
 }
 
-/// Appends one entry and, under manual drive, makes it durable.
+/// Appends one entry without waiting for it to become durable.
 pub fn append(wal: &Wal, group: u64, index: u64, len: usize) {
     wal.append(GroupKey(group), vec![entry(group, index, 1, len)], ignore())
         .unwrap();
@@ -105,7 +105,7 @@ pub fn drain(wal: &Wal) {
     while wal.drive() {}
 }
 
-/// Reads everything a group has.
+/// Reads all entries of a group.
 pub fn read_all(wal: &Wal, group: u64) -> Result<Vec<EntryRecord>, WalError> {
     let key = GroupKey(group);
     let state = wal.state(key);
@@ -116,7 +116,7 @@ pub fn read_all(wal: &Wal, group: u64) -> Result<Vec<EntryRecord>, WalError> {
     let mut next = first;
     while next <= last {
         let piece = wal.read(key, next..last + 1, 3000)?;
-        assert!(!piece.is_empty(), "group {group} says it has {next}..={last}");
+        assert!(!piece.is_empty(), "group {group} reports entries {next}..={last}");
         next += piece.len() as u64;
         entries.extend(piece);
     }

@@ -65,7 +65,7 @@ impl History {
         self.versions.last().unwrap()
     }
 
-    /// Makes a change; returns the number of the version after it.
+    /// Applies a change; returns the new version number.
     pub fn change(&mut self, change: impl FnOnce(&mut Model)) -> usize {
         let mut next = self.now().clone();
         change(&mut next);
@@ -83,7 +83,7 @@ impl History {
         self.durable = version;
     }
 
-    /// Checks that `found` is a version at or after the durable one, and goes on from there.
+    /// Checks that `found` is a version at or after the durable one, and continues from it.
     pub fn restart_from(&mut self, found: Model) {
         let matching = self.versions[self.durable..].contains(&found);
         assert!(

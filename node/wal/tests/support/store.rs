@@ -1,4 +1,4 @@
-//! One sequence of operations, any store: the differential test.
+//! The differential test: runs one sequence of operations against a store and the model.
 
 use std::sync::{Arc, Mutex};
 
@@ -24,12 +24,12 @@ pub enum Op {
     Committed {
         group: u64,
     },
-    /// Parts of 16 of the entries to keep; 0 removes all, by `None`.
+    /// `keep` is the share of entries to keep, in sixteenths; 0 truncates with `None`.
     Truncate {
         group: u64,
         keep: u64,
     },
-    /// Parts of 16 of the entries to purge; 17 purges beyond the end.
+    /// `parts` is the share of entries to purge, in sixteenths; 17 purges beyond the end.
     Purge {
         group: u64,
         parts: u64,
@@ -45,16 +45,16 @@ pub enum Op {
     },
     Reopen,
     Crash {
-        how: Crash,
+        crash_kind: Crash,
     },
-    /// The power goes in the middle of something, this many writes and syncs later.
+    /// A crash during the write or sync that is `operations` from now.
     CrashLater {
         operations: u64,
-        how: Crash,
+        crash_kind: Crash,
     },
 }
 
-fn how() -> impl Strategy<Value = Crash> {
+fn crash_kind() -> impl Strategy<Value = Crash> {
     prop_oneof![1 => Just(Crash::DropUnsynced), 2 => Just(Crash::Torn), 1 => Just(Crash::KeepAll)]
 }
 
@@ -70,17 +70,17 @@ pub fn ops() -> impl Strategy<Value = Vec<Op>> {
         10 => (1..4usize).prop_map(|batches| Op::Drive { batches }),
         3 => group.prop_map(|group| Op::Check { group }),
         1 => Just(Op::Reopen),
-        2 => how().prop_map(|how| Op::Crash { how }),
-        2 => (1..12u64, how()).prop_map(|(operations, how)| Op::CrashLater { operations, how }),
+        2 => crash_kind().prop_map(|crash_kind| Op::Crash { crash_kind }),
+        2 => (1..12u64, crash_kind()).prop_map(|(operations, crash_kind)| Op::CrashLater { operations, crash_kind }),
     ];
     prop::collection::vec(op, 1..220)
 }
 
 /// The interface of both stores. `Err` of kind `Full` means refused, nothing changed.
 pub trait Store: Sized {
-    /// Says whether the store stands a crash in the middle of a call; the simple one would only panic.
-    const DIES_WELL: bool;
-    /// `None` when the machine went down meanwhile.
+    /// Whether the store tolerates a crash in the middle of a call; `FilePerGroup` would panic.
+    const TOLERATES_CRASH_IN_CALL: bool;
+    /// `None` if a scheduled crash happened while opening.
     fn open(vfs: &SimVfs) -> Option<Self>;
     fn append(&mut self, group: u64, entries: Vec<vivace_wal::EntryRecord>, done: Completion) -> Result<(), WalError>;
     fn save_vote(&mut self, group: u64, payload: Bytes, done: Completion) -> Result<(), WalError>;
@@ -94,7 +94,7 @@ pub trait Store: Sized {
 }
 
 impl Store for Wal {
-    const DIES_WELL: bool = true;
+    const TOLERATES_CRASH_IN_CALL: bool = true;
 
     fn open(vfs: &SimVfs) -> Option<Self> {
         let (wal, recovery) = match open(vfs, tiny()) {
@@ -266,12 +266,14 @@ pub fn check<S: Store>(seed: u64, ops: &[Op]) {
                 crashed = true;
                 store = restart::<S>(&vfs);
             }
-            Op::Crash { how } => {
-                vfs.crash(*how);
+            Op::Crash { crash_kind } => {
+                vfs.crash(*crash_kind);
                 crashed = true;
                 store = restart::<S>(&vfs);
             }
-            Op::CrashLater { operations, how } if S::DIES_WELL => vfs.crash_in(*operations, *how),
+            Op::CrashLater { operations, crash_kind } if S::TOLERATES_CRASH_IN_CALL => {
+                vfs.crash_in(*operations, *crash_kind)
+            }
             Op::CrashLater { .. } => {}
         }
         if vfs.is_dead() {
@@ -293,7 +295,7 @@ pub fn check<S: Store>(seed: u64, ops: &[Op]) {
     history.restart_from(restart::<S>(&vfs).model());
 }
 
-/// Opens the store, again and again while the machine goes down.
+/// Opens the store, retrying after each scheduled crash.
 fn restart<S: Store>(vfs: &SimVfs) -> S {
     loop {
         vfs.restart();
@@ -304,7 +306,7 @@ fn restart<S: Store>(vfs: &SimVfs) -> S {
 }
 
 impl Store for FilePerGroup {
-    const DIES_WELL: bool = false;
+    const TOLERATES_CRASH_IN_CALL: bool = false;
 
     fn open(vfs: &SimVfs) -> Option<Self> {
         Some(FilePerGroup::open(vfs.clone()))
