@@ -1,4 +1,4 @@
-//! Imported blocks enter the catalog by compare-and-swap on its revision.
+//! Adoption of imported blocks: they enter the catalog by compare-and-swap on its revision.
 //!
 //! An imported block covers no log range, so no watermark fences it. The importer checks the blocks of one revision for
 //! duplicates and names that revision. Of two imports of the same spans, or of an attempt and its retry, only one succeeds.

@@ -4,26 +4,26 @@ use model::{BlockId, LogIndex, TenantId};
 
 use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, TraceIndexRecord};
 
-/// A change of the catalog. Encoded with [`Command::encode`].
+/// A change to the catalog. Encoded with [`Command::encode`].
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
     /// A flush: entries (from, to] of a generation are in these blocks, all in one object.
     ///
-    /// No object and no blocks when the entries hold no span that is to be kept; the watermark still moves.
+    /// If the entries hold no span to keep, there is no object and no block, but the watermark still advances.
     AddBlock {
         group: GroupKey,
-        /// Must be the watermark.
+        /// Must equal the generation's watermark.
         from: LogIndex,
         /// The new watermark.
         to: LogIndex,
         /// The uploaded object, if any.
         object: Option<ObjectRecord>,
-        /// One per tenant.
+        /// One block per tenant.
         records: Vec<BlockRecord>,
     },
     /// A compaction: the new blocks hold the spans of the old ones.
     Replace {
-        /// All must be there, of one tenant.
+        /// The blocks to replace; all must be in the catalog and belong to one tenant.
         old: Vec<BlockId>,
         /// The uploaded objects.
         objects: Vec<ObjectRecord>,
@@ -36,19 +36,19 @@ pub enum Command {
         revision: u64,
         /// The uploaded object.
         object: ObjectRecord,
-        /// Its only block.
+        /// The object's only block.
         record: Box<BlockRecord>,
     },
-    /// Removes blocks. Blocks that are already gone are ignored.
+    /// Removes blocks. Ids that are not in the catalog are ignored.
     Delete {
         ids: Vec<BlockId>,
         /// Informational.
         reason: DeleteReason,
     },
-    /// A new merged trace-id index, and old ones that it makes superfluous. Either may be left out.
+    /// Adds a merged trace-id index and removes the indexes that it supersedes. Either part is optional.
     PutTraceIndex {
         tenant: TenantId,
-        /// All must be there, of this tenant.
+        /// The indexes to remove; all must be in the catalog and belong to `tenant`.
         old: Vec<ObjectId>,
         /// The uploaded index.
         new: Option<TraceIndexRecord>,
@@ -72,9 +72,9 @@ pub enum Command {
 /// Why blocks are deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeleteReason {
-    /// Older than the tenant wants to keep.
+    /// The blocks are older than the tenant's retention period.
     Retention,
-    /// The tenant is gone.
+    /// The tenant was removed.
     TenantRemoved,
     /// An operator requested the deletion.
     Operator,
@@ -85,17 +85,18 @@ pub enum DeleteReason {
 pub struct Change {
     /// Blocks that became visible.
     pub added: usize,
-    /// Blocks that are gone.
+    /// Blocks that were removed.
     pub removed: usize,
 }
 
-/// Why a command was refused. Nothing changed.
+/// The reason why a command was refused. A refused command changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CatalogError {
     /// The generation is not open, or was retired.
     #[error("generation {group} is not covered by the catalog")]
     UnknownGroup { group: GroupKey },
-    /// Another leader flushed, or this retries an accepted flush: check the watermark.
+    /// Another leader has flushed, or the command is a retry of an accepted flush. The caller should check the
+    /// watermark.
     #[error("generation {group} is covered up to {watermark}, the flush starts at {from}")]
     NotContiguous {
         group: GroupKey,
@@ -104,14 +105,14 @@ pub enum CatalogError {
     },
     #[error("empty range ({from}, {to}]")]
     EmptyRange { from: LogIndex, to: LogIndex },
-    /// The generation still has entries outside blocks.
+    /// The generation still has entries that no block covers.
     #[error("generation {group} is covered up to {watermark}, its last entry is {last}")]
     NotCovered {
         group: GroupKey,
         watermark: LogIndex,
         last: LogIndex,
     },
-    /// The upload took so long that the object may have been collected.
+    /// The upload took so long that the object may have been garbage-collected.
     #[error("object {} was named {age_nanos} ns ago", object.0)]
     NameTooOld { object: ObjectId, age_nanos: u64 },
     /// A block to be replaced was removed by another compaction or by retention.
@@ -125,16 +126,16 @@ pub enum CatalogError {
     /// A replacement that would move spans between tenants.
     #[error("blocks of several tenants in one replacement")]
     MixedTenants,
-    /// A block id that is in use, or used twice.
+    /// A block id is already in the catalog, or occurs twice in the command.
     #[error("block id is in use")]
     DuplicateBlock,
-    /// An object id that is in use, or used twice.
+    /// An object id is already in the catalog, or occurs twice in the command.
     #[error("object {} is known already", object.0)]
     DuplicateObject { object: ObjectId },
     /// A block's object is not part of the command.
     #[error("object {} is not part of the command", object.0)]
     UnknownObject { object: ObjectId },
-    /// An object that no block is in.
+    /// An object of the command contains no block.
     #[error("object {} has no blocks", object.0)]
     UnusedObject { object: ObjectId },
     /// The fields of the record contradict each other.
@@ -143,13 +144,13 @@ pub enum CatalogError {
     /// A trace-id index to be replaced was removed by a concurrent change.
     #[error("trace index {} is not in the catalog", object.0)]
     NoSuchIndex { object: ObjectId },
-    /// A trace-id index of a tenant that has no blocks.
+    /// The tenant of a trace-id index has no blocks.
     #[error("tenant {tenant} has no blocks to index")]
     NothingToIndex { tenant: TenantId },
-    /// A trace-id index whose numbers contradict each other or its command.
+    /// The fields of a trace-id index contradict each other or the command.
     #[error("the record of trace index {} contradicts itself", object.0)]
     ImplausibleIndex { object: ObjectId },
-    /// No room for more trace-id indexes of a tenant.
+    /// The tenant has the maximum number of trace-id indexes.
     #[error("tenant {tenant} would have more than {indexes_max} trace indexes")]
     TooManyIndexes { tenant: TenantId, indexes_max: usize },
     /// The object is not pending deletion.
@@ -161,7 +162,7 @@ pub enum CatalogError {
         object: ObjectId,
         not_before_unix_nanos: u64,
     },
-    /// No room for more blocks.
+    /// The catalog would exceed its maximum number of blocks.
     #[error("catalog would hold {blocks} of {blocks_max} blocks")]
     Full { blocks: usize, blocks_max: usize },
 }

@@ -98,7 +98,7 @@ impl Command {
             };
             Ok(())
         })?;
-        // An unknown command also ends here: a member that cannot apply it must not go on as if it had.
+        // An unknown command is also an error: a member that cannot apply it must not continue as if it had.
         command.ok_or(DecodeError::Missing("command"))
     }
 }
@@ -256,7 +256,7 @@ pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
     out
 }
 
-/// The reverse of [`encode_view`]; objects come before the blocks that are in them.
+/// The reverse of [`encode_view`]; each object is encoded before its blocks.
 pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
     let mut view = CatalogView::default();
     each_field(fields_of(FORMAT, bytes)?, |entry| {
@@ -616,10 +616,10 @@ fn get_ids(entry: &Entry<'_>) -> Result<Vec<BlockId>> {
     Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
 }
 
-/// Values of sixteen bytes each; `what` is named in the error.
-fn get_packed<'a>(entry: &Entry<'a>, what: &'static str) -> Result<&'a [[u8; 16]]> {
+/// Decodes a packed list of 16-byte values; `field` is named in the error.
+fn get_packed<'a>(entry: &Entry<'a>, field: &'static str) -> Result<&'a [[u8; 16]]> {
     match entry.bytes()?.as_chunks() {
         (values, []) => Ok(values),
-        _ => Err(DecodeError::OutOfRange(what)),
+        _ => Err(DecodeError::OutOfRange(field)),
     }
 }

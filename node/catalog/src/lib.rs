@@ -1,21 +1,21 @@
 //! The block catalog: which blocks exist and which parts of which logs they cover. Pure: commands in, state out, no IO,
 //! no clock.
 //!
-//! The ring replicates it; every node has the same one. Readers hold a [`CatalogView`], which never changes.
+//! The ring replicates it; every node has an identical copy. Readers hold a [`CatalogView`], which never changes.
 //!
 //! Invariants:
-//! - **Contiguity.** A flush covers (from, to] of one generation's log and is taken only if `from` is that generation's
-//!   watermark, which then becomes `to`. So no entry is in two blocks and none is skipped, whichever node flushed: a
-//!   deposed leader, or one that lost the reply and tries again, is refused. This one rule gives fencing against split
-//!   brain, crash safety and exactly-once visibility.
-//! - **All or nothing.** [`Command::Replace`] is taken only if every old block is still there and every new one is new;
-//!   otherwise nothing changes.
-//! - **Nothing is deleted while it may be read.** An object leaves the catalog when no block is in it any more, and is
-//!   then listed for deletion not before [`DELETE_GRACE_NANOS`] later. It is forgotten only after that.
+//! - **Contiguity.** A flush covers (from, to] of one generation's log and is accepted only if `from` is that
+//!   generation's watermark, which then becomes `to`. So no entry is in two blocks and none is skipped, whichever node
+//!   flushed: a deposed leader, or one that lost the reply and retries, is refused. This one rule gives fencing against
+//!   split brain, crash safety and exactly-once visibility.
+//! - **All or nothing.** [`Command::Replace`] is accepted only if every old block is still in the catalog and no new
+//!   block is; otherwise nothing changes.
+//! - **Nothing is deleted while it may be read.** An object leaves the catalog when its last block is removed. It is
+//!   then a pending deletion, whose record is kept for at least [`DELETE_GRACE_NANOS`].
 //! - **Indexes do not affect visibility.** Merged trace-id indexes are objects of a tenant beside its blocks. Adding,
 //!   replacing or removing one changes no block. They are removed with the tenant's last block.
-//! - **Object names expire.** A flush whose object was named more than [`NAME_AGE_MAX_NANOS`] ago is refused. The
-//!   garbage collector deletes only orphans of twice that age, so it never races a slow upload.
+//! - **Object names expire.** A flush whose object id was generated more than [`NAME_AGE_MAX_NANOS`] ago is refused.
+//!   The garbage collector deletes only orphans of twice that age, so it never races a slow upload.
 //! - **Announced before uploaded.** Every object is announced here first, after its content was complete. So an object
 //!   in the bucket that was never announced was not uploaded under this catalog, but perhaps under a newer copy of it,
 //!   and the collector leaves it alone (`shard::garbage_collector`).
@@ -45,18 +45,18 @@ use model::versioned::DecodeError;
 use model::{BlockId, Generation, LogIndex, ShardId, TenantId};
 use seeded_bugs::SeededBug;
 
-/// How long an object is kept after no block is in it any more: the longest query plus as much again.
+/// The grace period for which an object is kept after its last block is removed: twice the longest query.
 pub const DELETE_GRACE_NANOS: u64 = 3_600 * NANOS_PER_SECOND;
-/// How old the name of a flushed object may be. Half of the garbage collector's grace period.
+/// Maximum age of an uploaded object's name. Half of the garbage collector's grace period.
 pub const NAME_AGE_MAX_NANOS: u64 = 12 * 3_600 * NANOS_PER_SECOND;
-/// Most blocks in a catalog: about 300 MB of state, far more than compaction should leave.
+/// Maximum number of blocks in a catalog: about 300 MB of state, far more than compaction should leave.
 pub const BLOCKS_MAX: usize = 1_000_000;
-/// Most trace-id indexes of one tenant: each costs a lookup one small read. Sizes double from one to the next, so a
-/// tenant rarely has twenty.
+/// Maximum number of trace-id indexes per tenant: each adds one small read to a lookup. Sizes double from one to the
+/// next, so a tenant rarely has twenty.
 pub const TRACE_INDEXES_MAX: usize = 64;
-/// Most announced objects that are not in the catalog. Successful flushes leave none, so these are a day's failed
-/// uploads. Beyond the limit the oldest announcement is dropped. Its object, if it exists, then counts as unknown,
-/// which stops deletions until an operator has checked.
+/// Maximum number of announced objects that are not in the catalog. Successful flushes leave none, so these are a day's
+/// failed uploads. Beyond the limit the oldest announcement is dropped. Its object, if it exists, then counts as
+/// unknown, which stops deletions until an operator has checked.
 pub const ANNOUNCED_MAX: usize = 10_000;
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
@@ -102,7 +102,7 @@ impl Catalog {
         Self::default()
     }
 
-    /// An immutable snapshot for readers; free to take.
+    /// An immutable snapshot for readers; cheap to clone.
     pub fn view(&self) -> &Arc<CatalogView> {
         &self.view
     }
@@ -117,7 +117,7 @@ impl Catalog {
         true
     }
 
-    /// Ends the coverage of a generation: everything up to its final entry is in blocks. From then on it is unknown.
+    /// Stops tracking a generation. Blocks must cover its log up to `last`, its final entry.
     pub fn retire_group(&mut self, group: GroupKey, last: LogIndex) -> Result<(), CatalogError> {
         let watermark = self.view.watermark(group).ok_or(CatalogError::UnknownGroup { group })?;
         if watermark != last {
@@ -201,26 +201,26 @@ impl Catalog {
         objects.iter().try_for_each(|object| check_name_age(object.id, now))?;
         self.check_new(&objects, &records, old.len())?;
         let view = self.edit();
-        let gone = if seeded_bugs::is(SeededBug::MergeKeepsOld) {
+        let obsolete = if seeded_bugs::is(SeededBug::MergeKeepsOld) {
             &[]
         } else {
             old
         };
-        let removed = remove(view, gone, now);
+        let removed = remove(view, obsolete, now);
         let added = insert(view, objects, records, now, None);
         Ok(Change { added, removed })
     }
 
     fn delete(&mut self, ids: &[BlockId], now: RingTime) -> Change {
-        let there: Vec<BlockId> = ids
+        let existing: Vec<BlockId> = ids
             .iter()
             .copied()
             .filter(|id| self.view.tenant_of.contains_key(id))
             .collect();
-        if there.is_empty() {
+        if existing.is_empty() {
             return Change::default();
         }
-        let removed = remove(self.edit(), &there, now);
+        let removed = remove(self.edit(), &existing, now);
         Change { added: 0, removed }
     }
 
@@ -238,9 +238,9 @@ impl Catalog {
             let tenant = tenant.clone();
             return Err(CatalogError::NothingToIndex { tenant });
         };
-        let mut gone = std::collections::BTreeSet::new();
+        let mut obsolete = std::collections::BTreeSet::new();
         for object in old {
-            if !blocks.indexes.contains_key(object) || !gone.insert(*object) {
+            if !blocks.indexes.contains_key(object) || !obsolete.insert(*object) {
                 return Err(CatalogError::NoSuchIndex { object: *object });
             }
         }
@@ -253,7 +253,7 @@ impl Catalog {
             if new.tenant != *tenant || !new.is_plausible() {
                 return Err(CatalogError::ImplausibleIndex { object });
             }
-            if blocks.indexes.len() - gone.len() >= TRACE_INDEXES_MAX {
+            if blocks.indexes.len() - obsolete.len() >= TRACE_INDEXES_MAX {
                 return Err(CatalogError::TooManyIndexes {
                     tenant: tenant.clone(),
                     indexes_max: TRACE_INDEXES_MAX,
@@ -261,7 +261,7 @@ impl Catalog {
             }
         }
         let view = self.edit();
-        for object in gone {
+        for object in obsolete {
             remove_index(view, tenant, object, now);
         }
         if let Some(new) = new {
@@ -311,10 +311,15 @@ impl Catalog {
         Ok(Change::default())
     }
 
-    /// Validates blocks that are to be added. The `leaving` blocks do not count towards the limit.
-    fn check_new(&self, objects: &[ObjectRecord], records: &[BlockRecord], leaving: usize) -> Result<(), CatalogError> {
+    /// Validates blocks that are to be added. The `replaced` blocks do not count towards the limit.
+    fn check_new(
+        &self,
+        objects: &[ObjectRecord],
+        records: &[BlockRecord],
+        replaced: usize,
+    ) -> Result<(), CatalogError> {
         let view = &*self.view;
-        check_room(view.tenant_of.len() - leaving, records.len())?;
+        check_capacity(view.tenant_of.len() - replaced, records.len())?;
         let mut named = BTreeMap::new();
         for object in objects {
             if view.knows_object(object.id) || named.insert(object.id, false).is_some() {
@@ -341,14 +346,14 @@ impl Catalog {
         }
     }
 
-    /// Adds the records of another catalog, or of a part of one; existing records are unchanged. Used to rebuild a
+    /// Merges in the records of another catalog, or of a part of one; existing records are unchanged. Used to rebuild a
     /// catalog from the object store before it is in use. Returns the number of new blocks.
     ///
-    /// Errors: [`CatalogError::Full`], and nothing changed.
+    /// Errors: [`CatalogError::Full`], which leaves the catalog unchanged.
     pub fn absorb(&mut self, part: &CatalogView) -> Result<usize, CatalogError> {
         let is_new = |id: &&BlockId| !self.view.tenant_of.contains_key(id);
         let new = part.tenant_of.keys().filter(is_new).count();
-        check_room(self.view.tenant_of.len(), new)?;
+        check_capacity(self.view.tenant_of.len(), new)?;
         let revision = self.view.revision.max(part.revision);
         let view = self.edit();
         view.revision = revision + 1;
@@ -360,9 +365,9 @@ impl Catalog {
             if view.tenant_of.contains_key(&record.id) {
                 continue;
             }
-            if let Entry::Vacant(place) = view.objects.entry(record.object) {
+            if let Entry::Vacant(vacant) = view.objects.entry(record.object) {
                 let record = Arc::clone(&part.objects[&record.object].record);
-                place.insert(view::LiveObject { record, blocks: 0 });
+                vacant.insert(view::LiveObject { record, blocks: 0 });
             }
             view.add((**record).clone());
         }
@@ -420,7 +425,7 @@ impl Catalog {
         }
     }
 
-    /// Equal catalogs have equal bytes.
+    /// Encodes the catalog; equal catalogs yield equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         encoding::encode_view(&self.view)
     }
@@ -442,8 +447,8 @@ fn check_name_age(object: ObjectId, now: RingTime) -> Result<(), CatalogError> {
 }
 
 /// Refuses a change that would exceed the maximum number of blocks.
-fn check_room(staying: usize, coming: usize) -> Result<(), CatalogError> {
-    let (blocks, blocks_max) = (staying + coming, BLOCKS_MAX);
+fn check_capacity(kept: usize, added_blocks: usize) -> Result<(), CatalogError> {
+    let (blocks, blocks_max) = (kept + added_blocks, BLOCKS_MAX);
     if blocks > blocks_max {
         return Err(CatalogError::Full { blocks, blocks_max });
     }
@@ -476,7 +481,7 @@ fn insert(
     added
 }
 
-/// Removes those of the blocks that exist. Objects without blocks become pending deletions.
+/// Removes the blocks of `ids` that exist. An object whose last block is removed becomes a pending deletion.
 fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
     let mut removed = 0;
     for id in ids {
@@ -508,7 +513,7 @@ fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
     removed
 }
 
-/// Makes an unneeded object a pending deletion.
+/// Schedules an unreferenced object for deletion after the grace period.
 fn schedule_deletion(pending: &mut BTreeMap<ObjectId, PendingObject>, object: Arc<ObjectRecord>, now: RingTime) {
     let not_before_unix_nanos = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
     pending.insert(

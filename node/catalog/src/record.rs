@@ -8,23 +8,23 @@ use model::{BlockId, LogIndex, TenantId, TimeCoverage, TraceId};
 
 use super::GroupKey;
 
-/// A block that ends this much later than it was stored has spans with impossible times.
+/// A block whose latest span ends more than this after the block was stored has impossible timestamps.
 pub const AHEAD_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
 
 /// The unique id of an object in the bucket. A version 7 UUID, so it includes its creation time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ObjectId(pub BlockId);
 
-/// Bytes of an object, from `offset` on.
+/// A byte range of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ByteRange {
-    /// First byte.
+    /// Offset of the first byte.
     pub offset: u64,
     pub length: u64,
 }
 
 impl ByteRange {
-    /// The first byte after it; `None` beyond 64 bits.
+    /// The exclusive end offset; `None` on overflow.
     pub fn end(self) -> Option<u64> {
         self.offset.checked_add(self.length)
     }
@@ -53,18 +53,18 @@ pub struct LogRange {
     pub to: LogIndex,
 }
 
-/// One object in the bucket. A flush puts the blocks of all its tenants into one.
+/// One object in the bucket. A flush writes the blocks of all its tenants into one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ObjectRecord {
     /// The unique part of the object's name.
     pub id: ObjectId,
     /// The key in the bucket, relative to the cluster's prefix.
     pub path: Arc<str>,
-    /// The object's size.
+    /// The object's size in bytes.
     pub bytes: u64,
-    /// Where its Parquet footer is.
+    /// The byte range of the Parquet footer.
     pub footer: ByteRange,
-    /// xxh3-64 of all its bytes, as its writer computed it.
+    /// xxh3-64 of the entire object, computed by its writer.
     pub checksum: u64,
     /// The ETag of this version; `None` if the store gives none.
     pub etag: Option<Arc<str>>,
@@ -73,7 +73,7 @@ pub struct ObjectRecord {
 /// Traces of a block that may also be in other blocks, so that a query knows which to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SplitTraces {
-    /// These, sorted. May name traces that are not split after all.
+    /// The sorted trace ids. May contain false positives.
     Listed(Arc<[TraceId]>),
     /// Too many to list: every trace of the block may be split.
     All,
@@ -89,14 +89,15 @@ impl Default for SplitTraces {
 /// write it; the other fields of the record then give the bounds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BlockExtent {
-    /// The times that its spans cover ([`model::SpanTimes`]); if empty, the whole range from its earliest to its
-    /// latest.
+    /// The times that the block's spans cover ([`model::SpanTimes`]); if empty, the entire range from the earliest to
+    /// the latest span.
     pub times: TimeCoverage,
     /// Times of the blocks that the traces in [`BlockRecord::split_traces`] are shared with. `None`: not known.
     pub shared_times: Option<TimeCoverage>,
     /// The smallest and the largest [`TenantId::placement_hash`] of its traces.
     pub hashes: Option<(u64, u64)>,
-    /// Only the traces that rules keep are left. `times` and the summary still cover all spans that the block had.
+    /// The block was thinned: only the traces that rules keep remain. `times` and the summary still cover all of its
+    /// original spans.
     pub is_thinned: bool,
 }
 
@@ -126,7 +127,7 @@ pub struct BlockRecord {
     /// Never reused.
     pub id: BlockId,
     pub tenant: TenantId,
-    /// The object it is in.
+    /// The object that contains the block.
     pub object: ObjectId,
     /// The block's row groups in the object; they hold no other tenant.
     pub row_groups: Range<u32>,
@@ -145,27 +146,27 @@ pub struct BlockRecord {
     pub max_unix_nanos: u64,
     pub min_trace: TraceId,
     pub max_trace: TraceId,
-    /// 0 as flushed, one more for each merge.
+    /// The compaction level: 0 when flushed, incremented by each merge.
     pub level: u8,
     /// The traces that must be joined with other blocks.
     pub split_traces: SplitTraces,
     pub extent: BlockExtent,
-    /// Which entries it covers; `None` for merged blocks. Set by the catalog.
+    /// The log range that the block covers; `None` for merged blocks. Set by the catalog.
     pub source: Option<LogRange>,
-    /// Ring time when it became visible. Set by the catalog.
+    /// Ring time at which the block became visible. Set by the catalog.
     pub created_unix_nanos: u64,
 }
 
-/// A merged trace-id index over many blocks of one tenant. The object lists the blocks. Lookups ignore those that have
+/// A merged trace-id index over many blocks of one tenant. The object lists the blocks. Lookups ignore blocks that have
 /// left the catalog, and read newer blocks one by one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TraceIndexRecord {
     pub tenant: TenantId,
-    /// Its `footer` extends from the start of the index's directory to the end of the object.
+    /// The index object. Its `footer` extends from the start of the index's directory to the end of the object.
     pub object: ObjectRecord,
-    /// How many blocks it was made of.
+    /// The number of blocks that the index was built from.
     pub blocks: u32,
-    /// How many (trace, row group) pairs it holds.
+    /// The number of (trace, row group) pairs in the index.
     pub entries: u64,
 }
 
@@ -178,7 +179,7 @@ impl TraceIndexRecord {
 }
 
 impl BlockRecord {
-    /// The times that its spans cover.
+    /// The times that the block's spans cover.
     pub fn times(&self) -> TimeCoverage {
         match self.extent.times.is_empty() {
             true => TimeCoverage::of(self.min_unix_nanos, self.max_unix_nanos),
@@ -186,7 +187,7 @@ impl BlockRecord {
         }
     }
 
-    /// Whether any of its spans may count for `[start, end]`.
+    /// Whether any of the block's spans may fall within `[start, end]`.
     pub fn overlaps(&self, start_unix_nanos: u64, end_unix_nanos: u64) -> bool {
         match self.extent.times.is_empty() {
             true => self.min_unix_nanos <= end_unix_nanos && self.max_unix_nanos >= start_unix_nanos,
@@ -194,8 +195,8 @@ impl BlockRecord {
         }
     }
 
-    /// The times near which other blocks may hold parts of its traces. Without an extent only the last day counts,
-    /// because one span with a wrong clock would make the block a neighbour of all others.
+    /// Passes `visit` the times near which other blocks may hold parts of this block's traces. Without an extent only
+    /// the last day counts, because one span with a wrong clock would make the block a neighbour of all others.
     fn with_joined_times<T>(&self, visit: impl FnOnce(&[(u64, u64)]) -> T) -> T {
         if !self.extent.times.is_empty() {
             return visit(self.extent.times.intervals());
@@ -204,12 +205,12 @@ impl BlockRecord {
         visit(&[(self.min_unix_nanos.max(last_day), self.max_unix_nanos)])
     }
 
-    /// Whether any of its spans may be close enough to these times for a query to join their traces.
+    /// Whether any of the block's spans may be close enough to these times for a query to join their traces.
     pub fn is_joined_with(&self, times: &TimeCoverage) -> bool {
         self.with_joined_times(|own| are_near(own, times.intervals(), JOINED_WITHIN_NANOS))
     }
 
-    /// Whether traces with such hashes may be in it.
+    /// Whether the block may contain traces with placement hashes in this range.
     pub fn may_hold_hashes(&self, hashes: Option<(u64, u64)>) -> bool {
         match (self.extent.hashes, hashes) {
             (Some(one), Some(other)) => one.0 <= other.1 && other.0 <= one.1,
@@ -235,13 +236,14 @@ impl BlockRecord {
             && self.with_joined_times(|own| other.with_joined_times(|its| are_near(own, its, JOINED_WITHIN_NANOS)))
     }
 
-    /// Whether its latest span has an impossible time: more than [`AHEAD_NANOS`] after the block became visible.
+    /// Whether the block's latest span has an impossible time: more than [`AHEAD_NANOS`] after the block became
+    /// visible.
     pub fn is_ahead(&self) -> bool {
         self.max_unix_nanos > self.created_unix_nanos.saturating_add(AHEAD_NANOS)
     }
 
-    /// The time from which retention counts: its latest span's end, or when it became visible if that end is
-    /// impossible. Otherwise one span with a wrong clock would keep its block for ever.
+    /// The time from which retention counts: the end of the latest span, or the time when the block became visible if
+    /// that end is impossible. Otherwise one span with a wrong clock would keep its block for ever.
     pub fn ages_from_unix_nanos(&self) -> u64 {
         if self.is_ahead() {
             self.created_unix_nanos
@@ -250,12 +252,12 @@ impl BlockRecord {
         }
     }
 
-    /// Whether the trace may be in it, by its id alone.
+    /// Whether the trace id is within the block's range of ids.
     pub fn may_contain(&self, trace: &TraceId) -> bool {
         self.min_trace <= *trace && *trace <= self.max_trace
     }
 
-    /// Whether its fields are consistent, as they are in every record that a block writer made.
+    /// Whether the fields are consistent, as in every record from a block writer.
     pub(super) fn is_plausible(&self) -> bool {
         self.spans > 0
             && self.traces > 0

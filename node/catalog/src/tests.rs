@@ -1,4 +1,4 @@
-//! The catalog's rules, one by one and then in random order.
+//! Tests of the catalog's commands, and fixtures shared with the submodules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,7 +120,7 @@ fn trace_index(n: u64, of: u8, named_unix_nanos: u64) -> TraceIndexRecord {
     }
 }
 
-fn opened() -> Catalog {
+fn open_catalog() -> Catalog {
     let mut catalog = Catalog::new();
     assert!(catalog.open_group(group(0, 1)));
     catalog
@@ -151,8 +151,8 @@ fn of_two_imports_checked_against_one_revision_only_the_first_is_adopted() {
 }
 
 #[test]
-fn a_flush_moves_the_watermark_and_shows_its_blocks() {
-    let mut catalog = opened();
+fn a_flush_advances_the_watermark_and_adds_its_blocks() {
+    let mut catalog = open_catalog();
     let before = catalog.view().clone();
     let change = catalog
         .apply(flush(group(0, 1), 0, 10, 1, &[1, 2]), at(START_NANOS))
@@ -168,12 +168,12 @@ fn a_flush_moves_the_watermark_and_shows_its_blocks() {
     };
     assert_eq!((record.source, record.created_unix_nanos), (Some(range), START_NANOS));
     assert!(catalog.view().revision() > before.revision());
-    assert_eq!(before.block_count(), 0, "a reader's view stays as it was");
+    assert_eq!(before.block_count(), 0, "a reader's view is unchanged");
 }
 
 #[test]
 fn a_flush_must_start_at_the_watermark() {
-    let mut catalog = opened();
+    let mut catalog = open_catalog();
     let of = group(0, 1);
     catalog.apply(flush(of, 0, 10, 1, &[1]), at(START_NANOS)).unwrap();
     let state = catalog.clone();
@@ -199,8 +199,8 @@ fn a_flush_must_start_at_the_watermark() {
 }
 
 #[test]
-fn entries_without_spans_move_the_watermark_alone() {
-    let mut catalog = opened();
+fn a_flush_without_spans_only_advances_the_watermark() {
+    let mut catalog = open_catalog();
     let (from, to) = (LogIndex(0), LogIndex(3));
     let command = Command::AddBlock {
         group: group(0, 1),
@@ -215,8 +215,8 @@ fn entries_without_spans_move_the_watermark_alone() {
 }
 
 #[test]
-fn only_open_generations_are_covered() {
-    let mut catalog = opened();
+fn only_open_generations_accept_flushes() {
+    let mut catalog = open_catalog();
     let unknown = CatalogError::UnknownGroup { group: group(0, 2) };
     assert_eq!(
         catalog
@@ -238,13 +238,13 @@ fn only_open_generations_are_covered() {
             .unwrap_err(),
         retired
     );
-    assert_eq!(ids(&catalog, 1), [101], "its blocks stay");
+    assert_eq!(ids(&catalog, 1), [101], "a retired generation's blocks stay");
 }
 
 #[test]
 fn objects_with_old_names_are_refused() {
     let age = |age_nanos: u64, is_trusted| {
-        let mut catalog = opened();
+        let mut catalog = open_catalog();
         let now = RingTime {
             unix_nanos: START_NANOS + age_nanos,
             is_trusted,
@@ -261,7 +261,7 @@ fn objects_with_old_names_are_refused() {
 
 #[test]
 fn a_replacement_is_all_or_nothing() {
-    let mut catalog = opened();
+    let mut catalog = open_catalog();
     catalog
         .apply(flush(group(0, 1), 0, 10, 1, &[1, 2]), at(START_NANOS))
         .unwrap();
@@ -303,8 +303,8 @@ fn a_replacement_is_all_or_nothing() {
 }
 
 #[test]
-fn an_object_waits_until_nobody_can_be_reading_it() {
-    let mut catalog = opened();
+fn an_unreferenced_object_is_kept_for_the_grace_period() {
+    let mut catalog = open_catalog();
     catalog
         .apply(flush(group(0, 1), 0, 10, 1, &[1, 2]), at(START_NANOS))
         .unwrap();
@@ -316,7 +316,7 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
     assert_eq!(
         catalog.view().pending().count(),
         0,
-        "the other tenant's block is still in it"
+        "the object still holds the other tenant's block"
     );
     let change = catalog.apply(delete(&[101, 102]), at(START_NANOS)).unwrap();
     assert_eq!(change.removed, 1);
@@ -329,7 +329,7 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
     assert_eq!(pending, [(object_id(1), not_before_unix_nanos)]);
     assert!(
         catalog.view().knows_object(object_id(1)),
-        "the collector of orphans must leave it alone"
+        "a pending object is not an orphan"
     );
     let forget = Command::ForgetObject { object: object_id(1) };
     let early = catalog
@@ -342,14 +342,14 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
             not_before_unix_nanos
         }
     );
-    // The ring's time was a day ahead when it was dropped, and is put back.
+    // Ring time was a day ahead when the object became pending, and is now reset.
     let mut ahead = catalog.clone();
     ahead.restart_grace_periods(at(START_NANOS));
-    assert_eq!(ahead, catalog, "it waits for no longer than that already");
+    assert_eq!(ahead, catalog, "a deadline within the grace period is unchanged");
     let day = 24 * DELETE_GRACE_NANOS;
     ahead.restart_grace_periods(at(START_NANOS - day));
-    let waits = ahead.view().pending().map(|pending| pending.not_before_unix_nanos);
-    assert_eq!(waits.collect::<Vec<_>>(), [not_before_unix_nanos - day]);
+    let deadlines = ahead.view().pending().map(|pending| pending.not_before_unix_nanos);
+    assert_eq!(deadlines.collect::<Vec<_>>(), [not_before_unix_nanos - day]);
     catalog.apply(forget.clone(), at(not_before_unix_nanos)).unwrap();
     assert!(!catalog.view().knows_object(object_id(1)));
     assert_eq!(
@@ -360,16 +360,19 @@ fn an_object_waits_until_nobody_can_be_reading_it() {
 
 #[test]
 fn an_announcement_is_kept_until_its_object_is_added() {
-    let mut catalog = opened();
+    let mut catalog = open_catalog();
     let announce = |n: u64| Command::Announce { object: object_id(n) };
     for n in [1, 2, 3, 1] {
         catalog.apply(announce(n), at(START_NANOS)).unwrap();
     }
     let announced = |catalog: &Catalog| catalog.view().announced().collect::<Vec<_>>();
     assert_eq!(announced(&catalog), [1, 2, 3].map(object_id));
-    assert!(!catalog.view().knows_object(object_id(1)), "it is not named");
+    assert!(
+        !catalog.view().knows_object(object_id(1)),
+        "an announced object is not added"
+    );
     assert_eq!(Catalog::decode(&catalog.encode()).as_ref(), Ok(&catalog));
-    // Each of the three ways to be named.
+    // A flush, a merge and a trace-id index each end an announcement.
     catalog
         .apply(flush(group(0, 1), 0, 10, 1, &[1]), at(START_NANOS))
         .unwrap();
@@ -390,7 +393,7 @@ fn an_announcement_is_kept_until_its_object_is_added() {
         assert_eq!(
             refused,
             Err(CatalogError::DuplicateObject { object }),
-            "named or waiting for its deletion"
+            "the object is live or pending deletion"
         );
     }
     catalog.apply(announce(4), at(START_NANOS)).unwrap();
@@ -404,7 +407,7 @@ fn an_announcement_is_kept_until_its_object_is_added() {
     assert_eq!(
         catalog.view().revision(),
         revision + 1,
-        "the second time nothing changed"
+        "the second withdrawal changes nothing"
     );
     let late = at(START_NANOS + NAME_AGE_MAX_NANOS + 1_000_000_000);
     let refused = catalog.apply(announce(5), late);
@@ -412,19 +415,19 @@ fn an_announcement_is_kept_until_its_object_is_added() {
 }
 
 #[test]
-fn a_catalog_has_so_many_blocks() {
-    assert_eq!(check_room(BLOCKS_MAX - 3, 2), Ok(()));
-    assert_eq!(check_room(BLOCKS_MAX - 2, 2), Ok(()));
+fn the_number_of_blocks_is_bounded() {
+    assert_eq!(check_capacity(BLOCKS_MAX - 3, 2), Ok(()));
+    assert_eq!(check_capacity(BLOCKS_MAX - 2, 2), Ok(()));
     let (blocks, blocks_max) = (BLOCKS_MAX + 1, BLOCKS_MAX);
     assert_eq!(
-        check_room(BLOCKS_MAX - 1, 2),
+        check_capacity(BLOCKS_MAX - 1, 2),
         Err(CatalogError::Full { blocks, blocks_max })
     );
 }
 
 #[test]
-fn so_many_objects_are_announced_at_once() {
-    let mut catalog = opened();
+fn the_number_of_announcements_is_bounded() {
+    let mut catalog = open_catalog();
     for n in 0..=ANNOUNCED_MAX as u64 {
         catalog
             .apply(Command::Announce { object: object_id(n) }, at(START_NANOS))
@@ -434,14 +437,17 @@ fn so_many_objects_are_announced_at_once() {
             assert_eq!(catalog.view().announced().count() as u64, expected);
         }
     }
-    assert!(!catalog.view().is_announced(object_id(0)), "the oldest was forgotten");
+    assert!(
+        !catalog.view().is_announced(object_id(0)),
+        "the oldest announcement is dropped"
+    );
     assert!(catalog.view().is_announced(object_id(1)));
 }
 
 #[test]
 fn inconsistent_records_are_refused() {
     let refuse = |change: fn(&mut ObjectRecord, &mut Vec<BlockRecord>)| {
-        let mut catalog = opened();
+        let mut catalog = open_catalog();
         let (mut object, mut records) = (object(object_id(1)), vec![block(1, 1, object_id(1))]);
         change(&mut object, &mut records);
         let (from, to) = (LogIndex(0), LogIndex(1));
@@ -471,7 +477,7 @@ fn inconsistent_records_are_refused() {
     assert_eq!(refuse(|_, records| records[0].row_groups = 2..2), implausible);
 }
 
-/// A command in terms that a shrinker can make smaller.
+/// A command in a form that proptest can shrink.
 #[derive(Debug, Clone)]
 enum Step {
     Flush {
@@ -507,7 +513,7 @@ enum Step {
         shard: u32,
         behind: u64,
     },
-    /// The object of a step that comes later, or of none.
+    /// Announces the object of a later step, or an object that is never added.
     Announce {
         ahead: u64,
     },
@@ -590,8 +596,8 @@ impl Model {
                 }
             }
             Step::Merge { of, first, count } => {
-                let there = catalog.view().blocks_of(&tenant(*of)).skip(*first).take(*count);
-                let old: Vec<_> = there.map(|block| block.id).collect();
+                let existing = catalog.view().blocks_of(&tenant(*of)).skip(*first).take(*count);
+                let old: Vec<_> = existing.map(|block| block.id).collect();
                 let id = object_named(n, self.now);
                 Command::Replace {
                     old,
@@ -612,10 +618,10 @@ impl Model {
                 }
             }
             Step::Index { of, old, with_new } => {
-                let there = catalog.view().trace_indexes_of(&tenant(*of)).take(*old);
+                let existing = catalog.view().trace_indexes_of(&tenant(*of)).take(*old);
                 Command::PutTraceIndex {
                     tenant: tenant(*of),
-                    old: there.map(|index| index.object.id).collect(),
+                    old: existing.map(|index| index.object.id).collect(),
                     new: with_new.then(|| trace_index(n, *of, self.now)),
                 }
             }
@@ -668,17 +674,14 @@ fn check_invariants(view: &CatalogView) {
     assert_eq!(indexes, view.trace_index_count());
     assert!(
         !view.announced().any(|object| view.knows_object(object)),
-        "announced and named"
+        "an object is both announced and added"
     );
     let live: BTreeMap<_, _> = view.objects.iter().map(|(id, live)| (*id, live.blocks)).collect();
-    assert_eq!(
-        live, blocks_in,
-        "every object is listed with its blocks, and none without"
-    );
+    assert_eq!(live, blocks_in, "every live object has a correct, non-zero block count");
     for pending in view.pending() {
         assert!(
             !live.contains_key(&pending.object.id),
-            "an object that is read must not be deleted"
+            "a live object must not be pending deletion"
         );
     }
     for (group, mut ranges) in covered {
@@ -732,12 +735,11 @@ proptest! {
                     let Some(command) = model.command(&catalog, &step) else { continue };
                     let decoded = Command::decode(&command.encode()).unwrap();
                     assert_eq!(decoded, command);
-                    let answer = catalog.apply(command.clone(), at(model.now));
-                    // The other member goes through bytes at every step: serialise then apply equals apply then
-                    // serialise.
+                    let result = catalog.apply(command.clone(), at(model.now));
+                    // The replica is serialised at every step: serialise then apply must equal apply then serialise.
                     replica = Catalog::decode(&replica.encode()).unwrap();
-                    assert_eq!(replica.apply(decoded, at(model.now)), answer);
-                    if let Ok(change) = answer {
+                    assert_eq!(replica.apply(decoded, at(model.now)), result);
+                    if let Ok(change) = result {
                         if let Command::AddBlock { group, from, to, .. } = &command {
                             assert_eq!(Some(*from), view.watermark(*group));
                             assert_eq!(Some(*to), catalog.view().watermark(*group));
@@ -765,7 +767,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_make_decoding_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = Command::decode(&bytes);
         let _ = Catalog::decode(&bytes);
         let mut versioned = vec![1];
@@ -775,19 +777,19 @@ proptest! {
     }
 
     #[test]
-    fn damaged_commands_are_refused_or_differ(at_byte in 0..400usize, flip in 1..=255u8) {
+    fn corrupt_commands_never_panic(at_byte in 0..400usize, flip in 1..=255u8) {
         let mut bytes = flush(group(0, 1), 0, 10, 1, &[1, 2]).encode();
         let position = at_byte % bytes.len();
         bytes[position] ^= flip;
         if let Ok(command) = Command::decode(&bytes) {
-            let _ = opened().apply(command, at(START_NANOS));
+            let _ = open_catalog().apply(command, at(START_NANOS));
         }
     }
 }
 
 #[test]
-fn a_catalog_without_its_objects_is_refused() {
-    let mut catalog = opened();
+fn a_truncated_catalog_is_refused_or_consistent() {
+    let mut catalog = open_catalog();
     catalog
         .apply(flush(group(0, 1), 0, 10, 1, &[1]), at(START_NANOS))
         .unwrap();
@@ -804,7 +806,7 @@ fn a_catalog_without_its_objects_is_refused() {
 
 #[test]
 fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
-    let mut catalog = opened();
+    let mut catalog = open_catalog();
     let now = at(START_NANOS);
     let put = |old: &[u64], new: Option<TraceIndexRecord>| Command::PutTraceIndex {
         tenant: tenant(1),
@@ -849,7 +851,7 @@ fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
             put(&[50, 50], None),
             CatalogError::NoSuchIndex { object: object_id(50) },
         ),
-        // An object of blocks is not an index.
+        // A block object is not a trace-id index.
         (put(&[1], None), CatalogError::NoSuchIndex { object: object_id(1) }),
         (
             put(&[], Some(contradicting)),
@@ -885,10 +887,10 @@ fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
         .apply(put(&[50], Some(trace_index(52, 1, START_NANOS))), now)
         .unwrap();
     assert_eq!(names(&catalog), [object_id(52)]);
-    let waiting =
+    let pending_ids =
         |catalog: &Catalog| -> Vec<ObjectId> { catalog.view().pending().map(|pending| pending.object.id).collect() };
-    assert_eq!(waiting(&catalog), [object_id(50)]);
-    // A name is given once, also while its object waits for its deletion.
+    assert_eq!(pending_ids(&catalog), [object_id(50)]);
+    // An object id cannot be reused while the object is pending deletion.
     assert_eq!(
         catalog.apply(put(&[], first()), now),
         Err(CatalogError::DuplicateObject { object: object_id(50) })
@@ -900,13 +902,13 @@ fn a_trace_index_is_added_replaced_and_removed_with_the_last_block() {
     };
     catalog.apply(delete, now).unwrap();
     assert_eq!(names(&catalog), []);
-    assert_eq!(waiting(&catalog), [object_id(50), object_id(52)]);
+    assert_eq!(pending_ids(&catalog), [object_id(50), object_id(52)]);
     check_invariants(catalog.view());
 }
 
 #[test]
-fn a_tenant_has_so_many_trace_indexes() {
-    let mut catalog = opened();
+fn trace_indexes_per_tenant_are_bounded() {
+    let mut catalog = open_catalog();
     let now = at(START_NANOS);
     catalog.apply(flush(group(0, 1), 0, 10, 1, &[1]), now).unwrap();
     let put = |old: Vec<ObjectId>, n: u64| Command::PutTraceIndex {
@@ -925,17 +927,17 @@ fn a_tenant_has_so_many_trace_indexes() {
     assert_eq!(catalog.view().trace_index_count(), TRACE_INDEXES_MAX);
 }
 
-/// Files of `testdata/v1` are never written again.
+/// The files in `testdata/v1` never change.
 #[test]
-fn catalogs_of_earlier_programs_open() {
+fn catalogs_of_earlier_versions_decode() {
     let open = |name: &str| {
-        let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/v1");
-        let bytes = std::fs::read(folder.join(name)).unwrap();
+        let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/v1");
+        let bytes = std::fs::read(dir.join(name)).unwrap();
         let catalog = Catalog::decode(&bytes).unwrap();
-        assert!(catalog.encode() == bytes, "{name} is written as it was read");
+        assert!(catalog.encode() == bytes, "{name} re-encodes to the same bytes");
         catalog
     };
-    // From before objects were announced.
+    // Written before announcements existed.
     let catalog = open("catalog.bin");
     let view = catalog.view();
     assert_eq!((view.block_count(), view.objects().count()), (2, 2));
@@ -949,7 +951,7 @@ fn catalogs_of_earlier_programs_open() {
 /// The catalog commands in the ring's log, one per line; a new kind of command gets a new line. `WRITE_TESTDATA=1`
 /// writes the file if it is missing.
 #[test]
-fn commands_of_version_1_are_read_and_written_for_ever() {
+fn the_version_1_encoding_of_commands_is_unchanged() {
     let all_split = match merge(&[101, 201], 3, 1) {
         Command::Replace { old, objects, records } => Command::Replace {
             old,

@@ -20,19 +20,19 @@ pub struct CatalogView {
     pub(super) tenants: BTreeMap<TenantId, Arc<TenantBlocks>>,
     pub(super) objects: BTreeMap<ObjectId, LiveObject>,
     pub(super) pending: BTreeMap<ObjectId, PendingObject>,
-    /// About to be uploaded, or uploaded and never named.
+    /// Objects that are about to be uploaded, or were uploaded and never added.
     pub(super) announced: BTreeSet<ObjectId>,
-    /// Finds a block without knowing its tenant.
+    /// The tenant of each block.
     pub(super) tenant_of: BTreeMap<BlockId, TenantId>,
-    /// Finds a trace-id index without knowing its tenant.
+    /// The tenant of each trace-id index.
     pub(super) index_tenants: BTreeMap<ObjectId, TenantId>,
 }
 
-/// An object that blocks are in.
+/// An object that contains at least one live block.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct LiveObject {
     pub(super) record: Arc<ObjectRecord>,
-    /// The number of blocks in it.
+    /// The number of live blocks in the object.
     pub(super) blocks: usize,
 }
 
@@ -43,11 +43,11 @@ pub struct TenantBlocks {
     pub(super) indexes: BTreeMap<ObjectId, Arc<TraceIndexRecord>>,
 }
 
-/// An object that is no longer needed and may be deleted from some time on.
+/// An unreferenced object that may be deleted after its grace period.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PendingObject {
     pub object: Arc<ObjectRecord>,
-    /// Ring time before which a query may still read it.
+    /// Ring time before which a query may still read the object.
     pub not_before_unix_nanos: u64,
 }
 
@@ -57,17 +57,17 @@ impl CatalogView {
         !(self.objects.is_empty() && self.pending.is_empty() && self.index_tenants.is_empty())
     }
 
-    /// Grows with every change.
+    /// The revision, which increases with every change.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Up to where blocks cover the generation's log; `None` if it is not open or was retired.
+    /// The index up to which blocks cover the generation's log; `None` if the generation is not open or was retired.
     pub fn watermark(&self, group: GroupKey) -> Option<LogIndex> {
         self.watermarks.get(&group).copied()
     }
 
-    /// All generations that are covered, with their watermarks.
+    /// All open generations, with their watermarks.
     pub fn watermarks(&self) -> impl Iterator<Item = (GroupKey, LogIndex)> {
         self.watermarks.iter().map(|(group, watermark)| (*group, *watermark))
     }
@@ -95,27 +95,28 @@ impl CatalogView {
         self.tenant_of.len()
     }
 
-    /// The object a block is in.
+    /// The record of an object that contains live blocks.
     pub fn object(&self, id: ObjectId) -> Option<&Arc<ObjectRecord>> {
         self.objects.get(&id).map(|live| &live.record)
     }
 
-    /// Whether the catalog names this object. If not, it is an orphan if it was announced, and not this catalog's otherwise.
+    /// Whether the object is live, a trace-id index or pending deletion. Any other object is an orphan if it was
+    /// announced, and does not belong to this catalog otherwise.
     pub fn knows_object(&self, id: ObjectId) -> bool {
         self.objects.contains_key(&id) || self.pending.contains_key(&id) || self.index_tenants.contains_key(&id)
     }
 
-    /// Whether this object was announced and has not been named since.
+    /// Whether the object was announced and has not been added since.
     pub fn is_announced(&self, id: ObjectId) -> bool {
         self.announced.contains(&id)
     }
 
-    /// Objects that were announced and not named, oldest name first.
+    /// Objects that were announced and not added, oldest id first.
     pub fn announced(&self) -> impl Iterator<Item = ObjectId> {
         self.announced.iter().copied()
     }
 
-    /// The merged trace-id indexes of a tenant, oldest name first.
+    /// The merged trace-id indexes of a tenant, oldest id first.
     pub fn trace_indexes_of<'a>(
         &'a self,
         tenant: &TenantId,
@@ -128,29 +129,29 @@ impl CatalogView {
         self.index_tenants.len()
     }
 
-    /// Objects that blocks are in.
+    /// Objects that contain live blocks.
     pub fn objects(&self) -> impl Iterator<Item = &Arc<ObjectRecord>> {
         self.objects.values().map(|live| &live.record)
     }
 
-    /// Keys of all objects that are still read: of blocks and of trace-id indexes.
+    /// Keys of all live objects, of both blocks and trace-id indexes.
     pub fn object_keys(&self) -> impl Iterator<Item = &str> {
         let indexes = self.tenants.values().flat_map(|blocks| blocks.indexes.values());
         let indexes = indexes.map(|index| &*index.object.path);
         self.objects().map(|object| &*object.path).chain(indexes)
     }
 
-    /// Whether this object waits for its deletion.
+    /// Whether the object is pending deletion.
     pub fn is_pending(&self, id: ObjectId) -> bool {
         self.pending.contains_key(&id)
     }
 
-    /// Objects that wait for their deletion.
+    /// Objects that are pending deletion.
     pub fn pending(&self) -> impl Iterator<Item = &PendingObject> {
         self.pending.values()
     }
 
-    /// Some blocks of this catalog with their objects, and nothing else: neither a revision nor trace-id indexes.
+    /// A view of only these blocks and their objects, without revision and trace-id indexes.
     pub fn only<'a>(&self, records: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> Self {
         let mut part = Self::default();
         for record in records {
@@ -185,7 +186,7 @@ impl CatalogView {
         }
     }
 
-    /// The same catalog, covering no generation.
+    /// A copy without watermarks.
     pub fn without_watermarks(&self) -> Self {
         Self {
             watermarks: BTreeMap::new(),
@@ -193,8 +194,8 @@ impl CatalogView {
         }
     }
 
-    /// The same catalog, but for trace-id indexes, in parts for [`super::Catalog::absorb`]: each has as many blocks as make
-    /// about `bytes` when encoded.
+    /// Splits the catalog, without its trace-id indexes, into parts for [`super::Catalog::absorb`]. Each part encodes
+    /// to about `bytes`.
     pub fn parts(&self, bytes: usize) -> Vec<Self> {
         let mut parts = vec![self.with_only([])];
         let (mut records, mut size) = (Vec::new(), 0);
@@ -213,7 +214,7 @@ impl CatalogView {
         parts
     }
 
-    /// The same catalog with only some of its blocks and without trace-id indexes.
+    /// A copy with only these blocks and without trace-id indexes.
     pub fn with_only<'a>(&self, records: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> Self {
         Self {
             revision: self.revision,
@@ -224,7 +225,7 @@ impl CatalogView {
         }
     }
 
-    /// Lists a trace-id index of a tenant that has blocks.
+    /// Adds a trace-id index; its tenant must have blocks.
     pub(super) fn add_index(&mut self, index: TraceIndexRecord) {
         self.announced.remove(&index.object.id);
         self.index_tenants.insert(index.object.id, index.tenant.clone());
@@ -232,7 +233,7 @@ impl CatalogView {
         Arc::make_mut(blocks).indexes.insert(index.object.id, Arc::new(index));
     }
 
-    /// Lists a block whose object is known.
+    /// Adds a block; its object must have been added.
     pub(super) fn add(&mut self, record: BlockRecord) {
         let object = self
             .objects
@@ -255,7 +256,7 @@ impl TenantBlocks {
         self.blocks.len()
     }
 
-    /// Whether there are none; a tenant without blocks is not listed.
+    /// Always false in a view, which lists no tenant without blocks.
     pub fn is_empty(&self) -> bool {
         self.blocks.is_empty()
     }
