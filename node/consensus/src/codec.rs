@@ -1,7 +1,6 @@
-//! The binary encoding of Raft's state on disk and of its messages. openraft's types are never serialised by anyone
-//! else.
+//! The binary encoding of Raft's state on disk and of its messages. No other module serialises openraft's types.
 //!
-//! Everything is little-endian. Each form opens with a format byte; a reader that meets a newer one fails instead of
+//! Everything is little-endian. Each encoding starts with a format byte; a decoder fails on a newer format instead of
 //! guessing. Checksums are elsewhere: the log checks every record, [`crate::snapshot`] its files, the transport its
 //! frames. Still, no input makes this code panic or allocate more than its own length.
 //!
@@ -33,7 +32,7 @@ use crate::raft::{Entry, LeaderId, LogId, Membership, SnapshotMeta, StoredMember
 /// The only format version so far.
 const FORMAT: u8 = 1;
 const SNAPSHOT_MAGIC: &[u8; 7] = b"VIVSNAP";
-/// Bytes in front of an entry's data.
+/// Size of the header before an entry's data.
 pub(crate) const ENTRY_HEADER_BYTES: usize = 10;
 
 const KIND_BLANK: u8 = 0;
@@ -41,7 +40,7 @@ const KIND_NORMAL: u8 = 1;
 const KIND_MEMBERSHIP: u8 = 2;
 const KIND_CONTROL: u8 = 3;
 
-/// Why bytes could not be decoded.
+/// A decoding error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The input ends too early.
@@ -53,10 +52,10 @@ pub enum CodecError {
     /// Written by a newer program.
     #[error("format {found} is newer than {FORMAT}")]
     Format { found: u8 },
-    /// The name of a tagged type, and a tag of it that no version wrote.
+    /// An unknown tag value, with the name of the tagged type.
     #[error("unknown {0} {1}")]
     Tag(&'static str, u8),
-    /// A list of voters that Raft cannot work with.
+    /// A membership that openraft rejects.
     #[error("membership names a voter that is not a node")]
     Membership,
     /// Not a snapshot file, or its checksum does not match.
@@ -112,7 +111,7 @@ pub(crate) fn encode_entry(entry: &Entry) -> Bytes {
     out.freeze()
 }
 
-/// An entry from the log: `index` (from 1) and `term` come from its record. The data is not copied.
+/// Decodes an entry from the WAL; `index` (from 1) and `term` come from its record. The data is not copied.
 pub(crate) fn decode_entry(index: LogIndex, term: u64, bytes: &Bytes) -> Result<Entry, CodecError> {
     let mut reader = Reader::new(bytes);
     reader.format()?;
@@ -171,7 +170,7 @@ pub(crate) fn encode_snapshot(group: GroupId, meta: &SnapshotMeta, state: &[u8])
     out.freeze()
 }
 
-/// The reverse of [`encode_snapshot`]; refuses one of another group.
+/// The reverse of [`encode_snapshot`]; refuses a snapshot of another group.
 pub(crate) fn decode_snapshot(group: GroupId, bytes: &Bytes) -> Result<(SnapshotMeta, Bytes), CodecError> {
     let (body, crc) = bytes.split_last_chunk::<4>().ok_or(CodecError::Checksum)?;
     if *crc != crc32c(body).to_le_bytes() {
@@ -245,24 +244,24 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(crate) fn take(&mut self, length: usize, what: &'static str) -> Result<&'a [u8], CodecError> {
-        self.bytes.take(length).ok_or(CodecError::Truncated(what))
+    pub(crate) fn take(&mut self, length: usize, field: &'static str) -> Result<&'a [u8], CodecError> {
+        self.bytes.take(length).ok_or(CodecError::Truncated(field))
     }
 
-    pub(crate) fn u8(&mut self, what: &'static str) -> Result<u8, CodecError> {
-        self.bytes.u8().ok_or(CodecError::Truncated(what))
+    pub(crate) fn u8(&mut self, field: &'static str) -> Result<u8, CodecError> {
+        self.bytes.u8().ok_or(CodecError::Truncated(field))
     }
 
-    pub(crate) fn u16(&mut self, what: &'static str) -> Result<u16, CodecError> {
-        self.bytes.u16().ok_or(CodecError::Truncated(what))
+    pub(crate) fn u16(&mut self, field: &'static str) -> Result<u16, CodecError> {
+        self.bytes.u16().ok_or(CodecError::Truncated(field))
     }
 
-    pub(crate) fn u32(&mut self, what: &'static str) -> Result<u32, CodecError> {
-        self.bytes.u32().ok_or(CodecError::Truncated(what))
+    pub(crate) fn u32(&mut self, field: &'static str) -> Result<u32, CodecError> {
+        self.bytes.u32().ok_or(CodecError::Truncated(field))
     }
 
-    pub(crate) fn u64(&mut self, what: &'static str) -> Result<u64, CodecError> {
-        self.bytes.u64().ok_or(CodecError::Truncated(what))
+    pub(crate) fn u64(&mut self, field: &'static str) -> Result<u64, CodecError> {
+        self.bytes.u64().ok_or(CodecError::Truncated(field))
     }
 
     pub(crate) fn format(&mut self) -> Result<(), CodecError> {
@@ -272,11 +271,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(crate) fn flag(&mut self, what: &'static str) -> Result<bool, CodecError> {
-        match self.u8(what)? {
+    pub(crate) fn flag(&mut self, field: &'static str) -> Result<bool, CodecError> {
+        match self.u8(field)? {
             0 => Ok(false),
             1 => Ok(true),
-            found => Err(CodecError::Tag(what, found)),
+            found => Err(CodecError::Tag(field, found)),
         }
     }
 

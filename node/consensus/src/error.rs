@@ -21,11 +21,11 @@ pub enum Kind {
     Rejected,
     /// Slow down; nothing was accepted.
     Throttled,
-    /// Ask the named leader; nothing was accepted.
+    /// Send the request to the named leader; nothing was accepted.
     NotLeader,
-    /// Try again later; a proposal may have been committed anyway.
+    /// Retry later; a proposal may have been committed anyway.
     Unavailable,
-    /// Repair from a peer: bytes that were durable cannot be trusted any more.
+    /// Repair from a peer: data that was durable is corrupt or missing.
     Corrupt,
     /// Stop: the group is closed on this node, and another owner took over.
     Fenced,
@@ -33,10 +33,10 @@ pub enum Kind {
     Internal,
 }
 
-/// Why a group refused or failed.
+/// An error of a Raft group.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsensusError {
-    /// More bytes than one entry may have.
+    /// The entry exceeds the maximum size.
     #[error("entry of {bytes} bytes exceeds the maximum of {bytes_max}")]
     EntryTooLarge { bytes: usize, bytes_max: usize },
     /// The group's budget of uncommitted bytes is used up.
@@ -49,7 +49,7 @@ pub enum ConsensusError {
     /// The node's budget of uncommitted bytes is used up.
     #[error("node has {in_flight_bytes} of {bytes_max} bytes in flight")]
     NodeThrottled { in_flight_bytes: usize, bytes_max: usize },
-    /// The log has no room or its queue is full.
+    /// The WAL or its queue is full.
     #[error("the log takes no more entries now")]
     LogThrottled { source: WalError },
     /// Another member leads, or the leader is unknown (`None`).
@@ -67,7 +67,7 @@ pub enum ConsensusError {
         awaited: &'static str,
         within: Duration,
     },
-    /// This node has no such group open.
+    /// The group is not open on this node.
     #[error("group {group} is not open here")]
     NotOpen { group: GroupId },
     #[error("group {group} is open already")]
@@ -78,7 +78,7 @@ pub enum ConsensusError {
     /// The shard number or generation does not fit the log's group key.
     #[error("group {group} has a number out of range")]
     GroupOutOfRange { group: GroupId },
-    /// The change of members was refused.
+    /// The membership change was refused.
     #[error("change of members of group {group} was refused")]
     Members { group: GroupId, source: Source },
     /// The change would remove the leader from the voters.
@@ -87,7 +87,7 @@ pub enum ConsensusError {
     /// The requested entries were purged.
     #[error("group {group} has purged entries up to {purged}")]
     Purged { group: GroupId, purged: LogIndex },
-    /// Timings that contradict each other.
+    /// The heartbeat and election timeouts contradict each other.
     #[error("bad timing")]
     Timing { source: Source },
     /// A snapshot file could not be read or written.
@@ -110,7 +110,7 @@ pub enum ConsensusError {
     /// The log failed, and the group stopped.
     #[error("log of group {group} failed")]
     Log { group: GroupId, source: WalError },
-    /// The group stopped by itself: its storage failed, or its machine did not understand a committed entry.
+    /// The group stopped because its storage failed or its state machine could not decode a committed entry.
     #[error("group {group} has stopped")]
     Stopped { group: GroupId, source: Source },
 }

@@ -24,10 +24,10 @@ pub fn ring_command(bytes: &[u8]) {
     let Ok(command) = RingCommand::decode(bytes) else {
         return;
     };
-    let again = command.encode();
+    let encoded = command.encode();
     assert_eq!(
-        RingCommand::decode(&again).expect("encoded bytes decode").encode(),
-        again
+        RingCommand::decode(&encoded).expect("encoded bytes decode").encode(),
+        encoded
     );
     let (mut machine, _view) = RingMachine::new();
     let at = Applied {
@@ -35,26 +35,29 @@ pub fn ring_command(bytes: &[u8]) {
         term: 1,
         is_own: false,
     };
-    let applied = machine.apply(at, Payload::new(again));
-    assert!(applied.is_ok(), "a command that can be read stops no group");
+    let applied = machine.apply(at, Payload::new(encoded));
+    assert!(applied.is_ok(), "a decodable command must not stop the group");
     ring_state(&machine.snapshot().state);
 }
 
 /// A decoded ring state must round-trip.
 pub fn ring_state(bytes: &[u8]) {
     let Ok(state) = RingState::decode(bytes) else { return };
-    let again = state.encode();
-    assert_eq!(RingState::decode(&again).expect("encoded bytes decode").encode(), again);
+    let encoded = state.encode();
+    assert_eq!(
+        RingState::decode(&encoded).expect("encoded bytes decode").encode(),
+        encoded
+    );
 }
 
-/// The log's records: an entry, a vote, a position.
+/// Decoded WAL records (entry, vote, log id) must round-trip.
 pub fn log_entry(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     if let Ok(entry) = decode_entry(LogIndex(7), 3, &bytes) {
-        let again = encode_entry(&entry);
+        let encoded = encode_entry(&entry);
         assert_eq!(
-            encode_entry(&decode_entry(LogIndex(7), 3, &again).expect("encoded bytes decode")),
-            again
+            encode_entry(&decode_entry(LogIndex(7), 3, &encoded).expect("encoded bytes decode")),
+            encoded
         );
     }
     if let Ok(vote) = decode_vote(&bytes) {
@@ -65,18 +68,18 @@ pub fn log_entry(bytes: &[u8]) {
     }
 }
 
-/// A snapshot file, without its checksum.
+/// A decoded snapshot must round-trip. `bytes` is a snapshot file without its checksum.
 pub fn snapshot(bytes: &[u8]) {
     let bytes = Bytes::from([bytes, &crc32c(bytes).to_le_bytes()].concat());
     for group in [GroupId::Ring, GroupId::Shard(ShardId(1), Generation(2))] {
         if let Ok((meta, state)) = decode_snapshot(group, &bytes) {
-            let again = encode_snapshot(group, &meta, &state);
-            assert_eq!(decode_snapshot(group, &again), Ok((meta, state)));
+            let encoded = encode_snapshot(group, &meta, &state);
+            assert_eq!(decode_snapshot(group, &encoded), Ok((meta, state)));
         }
     }
 }
 
-/// A message of a peer: `[length of the head][head][part]`, as a request and as each kind of answer.
+/// Decodes a peer message, `[length of the head][head][part]`, as a request and as each kind of response.
 pub fn peer_message(bytes: &[u8]) {
     let Some((length, rest)) = bytes.split_first() else {
         return;
@@ -87,8 +90,8 @@ pub fn peer_message(bytes: &[u8]) {
         parts: vec![Bytes::copy_from_slice(part)],
     };
     if let Ok(request) = Request::decode(&message) {
-        let again = request.encode();
-        assert!(Request::decode(&again).is_ok(), "encoded bytes decode");
+        let encoded = request.encode();
+        assert!(Request::decode(&encoded).is_ok(), "encoded bytes decode");
     }
     let _ = decode_vote_response(&message);
     let _ = decode_append_response(&message);

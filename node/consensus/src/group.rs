@@ -1,7 +1,7 @@
 //! The handle of one Raft group: propose, linearizable read (ReadIndex), watch leadership, compact the log.
 //!
 //! Owned by the caller that opened it through [`crate::Groups`]; clones share it. Invariants:
-//! - [`Group::propose`] answers after the entry is synced on a majority and applied here.
+//! - [`Group::propose`] returns after the entry is synced on a majority and applied locally.
 //! - After a timeout, a change of leader or a stop, the entry may be committed anyway, so the caller must deduplicate
 //!   its retries.
 //! - No bytes are accepted without a share of the budgets of the group and the node.
@@ -37,20 +37,20 @@ use crate::payload::{Applied, GroupId, Payload};
 use crate::raft::{Types, index_of, raft_index};
 use crate::state_machine::{Machine, StateMachine};
 
-/// Maximum entry size. The proposer splits longer requests.
+/// Maximum entry size. The proposer splits larger requests.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
-/// Most bytes of proposals in flight per group.
+/// Maximum bytes of proposals in flight per group.
 pub const GROUP_IN_FLIGHT_BYTES_MAX: usize = 32 << 20;
-/// Most bytes of proposals in flight in all groups of a node.
+/// Maximum bytes of proposals in flight in all groups of a node.
 pub const NODE_IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
 /// An entry's overhead beyond its data: headers in memory, log and messages. Keeps a flood of empty entries bounded.
 const ENTRY_OVERHEAD_BYTES: usize = 512;
-/// How long to wait for openraft to take a snapshot before asking again; it ignores a request while one is being built.
+/// How long to wait for a snapshot before triggering it again; openraft ignores a trigger while it builds a snapshot.
 const SNAPSHOT_RETRY: Duration = Duration::from_millis(200);
 
 pub(crate) type Raft = openraft::Raft<Types, StateMachine>;
 
-/// A handle of one group whose machine is `M`.
+/// A handle of one Raft group with the state machine `M`.
 pub struct Group<M> {
     pub(crate) core: Arc<Core>,
     machine: PhantomData<fn() -> M>,
@@ -76,7 +76,7 @@ impl<M> fmt::Debug for Group<M> {
 
 /// A submitted proposal whose outcome is not known yet.
 ///
-/// Cancel: dropping it loses the outcome, not the entry.
+/// Cancel: dropping this value discards the outcome but does not withdraw the entry.
 #[derive(Debug)]
 pub struct Submitted<M> {
     group: Group<M>,
@@ -84,15 +84,15 @@ pub struct Submitted<M> {
 }
 
 impl<M: Machine> Submitted<M> {
-    /// Waits until the entry is committed and applied here.
+    /// Waits until the entry is committed and applied locally.
     ///
     /// Errors: see [`Group::propose`]. It may wait for as long as there is no majority: set a deadline.
     pub async fn outcome(self) -> Result<(LogIndex, M::Response), ConsensusError> {
         let core = &self.group.core;
         let written = self.outcome.await.map_err(|_| core.stopped())?;
         let written = written.map_err(|error| core.write_error(error))?;
-        let answer = written.data.0.and_then(|answer| answer.downcast::<M::Response>().ok());
-        let response = answer.expect("a normal entry is answered by this group's machine");
+        let typed = written.data.0.and_then(|erased| erased.downcast::<M::Response>().ok());
+        let response = typed.expect("a normal entry has a response of this group's state machine");
         Ok((index_of(Some(&written.log_id)), *response))
     }
 }
@@ -116,7 +116,7 @@ impl<M> Group<M> {
 }
 
 impl<M: Machine> Group<M> {
-    /// Commits an entry; returns its index and the machine's response to it.
+    /// Commits an entry; returns its index and the state machine's response.
     ///
     /// Errors: `Rejected` (larger than [`ENTRY_BYTES_MAX`]), `Throttled` (a budget or the log is full), `NotLeader`,
     /// `Unavailable` (no majority, also on a leader that was just elected and has not heard from one yet; or the leader
@@ -141,7 +141,7 @@ impl<M: Machine> Group<M> {
         let permit = Permit::take(core.id, &core.budget, &core.node_budget, cost)?;
         if !payload.is_control() {
             core.wal
-                .admit_beside(cost, core.node_budget.in_flight_bytes())
+                .admit_with_in_flight(cost, core.node_budget.in_flight_bytes())
                 .map_err(|source| ConsensusError::LogThrottled { source })?;
         }
         let (responder, outcome) = ProposalResponder::new(permit);
@@ -155,7 +155,7 @@ impl<M: Machine> Group<M> {
         })
     }
 
-    /// Waits until everything acknowledged before this call is applied here, and returns how far that is.
+    /// Waits until everything acknowledged before this call is applied locally, and returns that read index.
     ///
     /// Takes one round trip to a majority, shared by all waiting calls. A newly elected leader also waits for the
     /// entries of its predecessors.
@@ -179,8 +179,8 @@ impl<M: Machine> Group<M> {
         Ok(LogIndex(ready.read_log_id().index() + 1))
     }
 
-    /// Committed entries above `after`, up to and including `upto`, oldest first, and how far they reach: all of them,
-    /// or the first ones up to about `bytes_max`. Entries without payload are skipped but count as reached.
+    /// Returns the committed entries in `(after, upto]`, oldest first and up to about `bytes_max`, and the last index
+    /// that was read. Entries without payload are skipped but advance that index.
     ///
     /// `upto` must not exceed the applied index; any index passed to [`Machine::publish`] is safe.
     ///
@@ -207,12 +207,12 @@ impl<M: Machine> Group<M> {
                 source: Box::new(source),
             },
         })?;
-        let begins_there = entries
+        let starts_at_requested_index = entries
             .first()
             .is_some_and(|entry| entry.log_id.index == first_above(after));
-        if !begins_there && after < upto {
-            // Purged between the two reads, or the group was dropped with its log: without an error the caller would
-            // retry for ever.
+        if !starts_at_requested_index && after < upto {
+            // The entries were purged between the two reads, or the group was dropped with its log: without an error
+            // the caller would retry for ever.
             return Err(ConsensusError::Purged {
                 group: core.id,
                 purged: core.status().purged,
@@ -234,10 +234,10 @@ impl<M: Machine> Group<M> {
         Ok((with_payload.collect(), reached))
     }
 
-    /// Takes a snapshot if the machine has newer state, and purges the log up to `upto`, as far as the snapshot covers
-    /// it. Returns the snapshot's index.
+    /// Takes a snapshot if the state machine has newer state, and purges the log up to `upto`, as far as the snapshot
+    /// covers it. Returns the snapshot's index.
     ///
-    /// Every member does this for itself. Entries above `upto` but below the snapshot stay readable.
+    /// Every member compacts its own log. Entries above `upto` but below the snapshot stay readable.
     pub async fn snapshot_and_purge(&self, upto: LogIndex, within: Duration) -> Result<LogIndex, ConsensusError> {
         let core = &self.core;
         let offered = core
@@ -286,13 +286,13 @@ impl<M: Machine> Group<M> {
         LeadershipWatch::new(self.core.node, self.core.raft.server_metrics())
     }
 
-    /// Positions and members, for metrics and decisions.
+    /// The group's log positions and members on this node.
     pub fn status(&self) -> GroupStatus {
         self.core.status()
     }
 
-    /// Waits until the machine has everything that this node may have applied before it was restarted. To be awaited
-    /// once before serving. Needs a leader, hence a majority.
+    /// Waits until the state machine has caught up with every entry that this node may have applied before its restart.
+    /// Await it once before serving. Needs a leader, hence a majority.
     pub async fn wait_recovered(&self, within: Duration) -> Result<(), ConsensusError> {
         let core = &self.core;
         match core.raft.wait_for_recovery(Some(within)).await {
@@ -302,7 +302,7 @@ impl<M: Machine> Group<M> {
         }
     }
 
-    /// Gives leadership to `to`, which must be a voter, and waits until it leads.
+    /// Transfers leadership to `to`, which must be a voter, and waits until `to` is the leader.
     pub async fn transfer_leader(&self, to: NodeId, within: Duration) -> Result<(), ConsensusError> {
         let core = &self.core;
         let now = self.leadership().current();

@@ -1,6 +1,6 @@
 //! Multi-Raft: all groups of one node share one log, one directory of snapshots, one budget, one entry point for peers.
 //!
-//! After a restart [`Groups::on_disk`] lists the groups that this node was a member of; each is opened with a new
+//! After a restart [`Groups::on_disk`] lists the groups that this node was a member of; each is opened with a new state
 //! machine and recovers from its local state. A group whose log is damaged fails to open with [`crate::Kind::Corrupt`]:
 //! it may have lost a vote, so it must not take part again, see [`Groups::forget`].
 
@@ -32,7 +32,7 @@ use crate::raft::{Timing, index_of};
 use crate::snapshot::SnapshotFile;
 use crate::state_machine::{ErasedMachine, Machine, StateMachine};
 
-/// Most bytes of decoded entries cached per group until they are applied. Equals the budget of proposals in flight.
+/// Maximum bytes of decoded entries cached per group until they are applied. Equals the budget of proposals in flight.
 const ENTRY_CACHE_BYTES_MAX: usize = GROUP_IN_FLIGHT_BYTES_MAX;
 /// The timeout of a snapshot transfer: the largest ring at 2 MB/s.
 const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(30);
@@ -41,18 +41,18 @@ const SNAPSHOT_TRANSFER_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct GroupsOptions {
     pub node: NodeId,
-    /// Named in telemetry.
+    /// The cluster's name, for telemetry.
     pub cluster: String,
-    /// Where snapshots live; beside the log, on the same disk. Must exist.
+    /// The directory of snapshots, on the same disk as the log. Must exist.
     pub snapshot_dir: PathBuf,
     /// Heartbeat and election timeouts.
     pub timing: Timing,
-    /// Most bytes of proposals in flight in one group.
+    /// Maximum bytes of proposals in flight in one group.
     pub group_in_flight_bytes_max: usize,
-    /// Most bytes of proposals in flight in all groups.
+    /// Maximum bytes of proposals in flight in all groups.
     pub node_in_flight_bytes_max: usize,
-    /// While this is true, shards here apply no committed entries, as on a machine that is too busy. For simulations;
-    /// `None` on a node.
+    /// While this is true, this node's shards apply no committed entries, as on an overloaded machine. For simulations;
+    /// `None` in production.
     pub applying_waits: Option<watch::Receiver<bool>>,
 }
 
@@ -89,7 +89,7 @@ struct Inner {
 }
 
 impl Groups {
-    /// Groups on this log; none is open yet.
+    /// Creates the node's groups on this WAL; none is open yet.
     pub fn new(
         options: GroupsOptions,
         wal: Wal,
@@ -115,7 +115,7 @@ impl Groups {
         })
     }
 
-    /// Groups that this node's log knows, open or not.
+    /// The groups that have records in this node's WAL, open or not.
     pub fn on_disk(&self) -> Vec<GroupId> {
         self.inner.wal.groups().into_iter().filter_map(group_of).collect()
     }
@@ -125,18 +125,19 @@ impl Groups {
         self.inner.budget.in_flight_bytes()
     }
 
-    /// Opens a group: installs its snapshot into `machine`, applies the entries known to be committed, and takes part.
+    /// Opens a group: installs its snapshot into `machine`, applies the entries known to be committed, and starts to
+    /// participate in Raft.
     ///
     /// A new group is empty and waits for [`Group::found`] or for a leader. A group of one voter leads, with everything
     /// applied, within milliseconds; await [`Group::wait_recovered`] before serving from any group.
     ///
     /// Errors: `Corrupt` when its log or snapshot was damaged.
     ///
-    /// Cancel: do not; the group would stay half open until the node restarts.
+    /// Cancel: not safe; the group would stay half open until the node restarts.
     pub async fn open<M: Machine>(&self, id: GroupId, machine: M) -> Result<Group<M>, ConsensusError> {
         match self.inner.open.lock().entry(id) {
             Entry::Occupied(_) => return Err(ConsensusError::AlreadyOpen { group: id }),
-            Entry::Vacant(place) => place.insert(None),
+            Entry::Vacant(vacant) => vacant.insert(None),
         };
         let built = self.build(id, Box::new(machine)).await;
         let mut open = self.inner.open.lock();
@@ -172,9 +173,9 @@ impl Groups {
             });
         }
         let tasks = TaskTracker::new();
-        let waits = inner.options.applying_waits.clone().filter(|_| id != GroupId::Ring);
+        let paused = inner.options.applying_waits.clone().filter(|_| id != GroupId::Ring);
         let machine = StateMachine::new(id, machine, file.clone(), cache)
-            .tracked_by(&tasks, waits)
+            .tracked_by(&tasks, paused)
             .with_own_entries(log.own_entries(inner.options.node));
         let limits = StreamLimits {
             stall_max: inner.options.timing.election_max,
@@ -208,12 +209,12 @@ impl Groups {
         Ok(core)
     }
 
-    /// Answers a peer.
+    /// Handles one RPC from a peer.
     pub async fn answer(&self, to: GroupId, message: PeerMessage) -> Result<PeerMessage, PeerError> {
         self.open_core(to)?.answer(message).await
     }
 
-    /// Answers a stream of appends from a peer, in order; ends when the requests end.
+    /// Handles a stream of appends from a peer, in order; the responses end when the requests end.
     pub fn answer_stream(
         &self,
         to: GroupId,
@@ -227,14 +228,14 @@ impl Groups {
         core.ok_or_else(|| PeerError::Refused(ConsensusError::NotOpen { group: to }.into()))
     }
 
-    /// Before a planned stop, transfers every leadership that another voter can take. Groups without a successor, such
-    /// as those of one voter, keep their leader.
+    /// Before a planned stop, transfers the leadership of every group that has another voter. Groups without a
+    /// successor, such as those of one voter, keep their leader.
     pub async fn resign(&self, within: Duration) {
         let cores = self.cores();
         join_all(cores.iter().map(|core| core.resign(within))).await;
     }
 
-    /// Closes one group; its data stays. Unanswered proposals have an unknown outcome.
+    /// Closes one group; its data stays. Pending proposals have an unknown outcome.
     pub async fn close(&self, id: GroupId) {
         let core = self.inner.open.lock().remove(&id).flatten();
         if let Some(core) = core {
@@ -242,14 +243,13 @@ impl Groups {
         }
     }
 
-    /// Closes a group and removes it from this node for good: a generation that was retired, or one whose log is damaged.
-    /// The group's committed entries are applied first: its state machine must not find the log empty.
+    /// Closes a group and deletes its data from this node; for a generation that was retired or whose log is damaged.
+    /// The group's committed entries are applied first, because its state machine must not find the log empty.
     pub async fn forget(&self, id: GroupId) -> Result<(), ConsensusError> {
         self.close(id).await;
         let inner = &*self.inner;
         let key = group_key(id)?;
-        // The log first: a snapshot without a log is found and removed here again, a log without its snapshot could not
-        // be opened.
+        // Drop the log first: a retry removes a leftover snapshot, but a log without its snapshot could not be opened.
         let (completion, durable) = awaited_completion();
         let log_error = |source| ConsensusError::Log { group: id, source };
         inner.wal.drop_group(key, completion).map_err(log_error)?;

@@ -1,4 +1,5 @@
-//! Nodes for tests: a simulated disk that survives the node, a network in memory, and a machine that keeps a journal.
+//! Test harness: nodes with a simulated disk that survives restarts, an in-memory network, and a state machine that
+//! records its input.
 
 mod network;
 
@@ -23,18 +24,18 @@ use crate::{
 
 pub(crate) const WAL_DIR: &str = "/data/wal";
 pub(crate) const SNAPSHOT_DIR: &str = "/data/snapshots";
-/// For everything that should take milliseconds; only a failing test waits this long.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+/// Timeout for operations that should take milliseconds; only a failing test waits this long.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The record of one state machine's input. The test keeps a clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Journal(Arc<Mutex<Seen>>);
+pub(crate) struct Journal(Arc<Mutex<JournalState>>);
 
 #[derive(Debug, Default)]
-struct Seen {
-    /// Payloads in the order they were applied; from a snapshot or one by one.
+struct JournalState {
+    /// Payloads in log order, whether installed from a snapshot or applied.
     entries: Vec<(u64, Bytes)>,
-    /// How many of them this machine applied itself.
+    /// The number of entries that this state machine applied, excluding those from snapshots.
     applied: usize,
     with_hint: usize,
     /// Payloads that this node proposed since it opened the group.
@@ -90,16 +91,16 @@ impl Machine for JournalMachine {
         if payload.data() == "poison" {
             return Err(MachineError("an entry of a newer program".into()));
         }
-        let mut seen = self.0.0.lock();
-        let last = seen.entries.last().map_or(0, |(index, _)| *index);
+        let mut journal = self.0.0.lock();
+        let last = journal.entries.last().map_or(0, |(index, _)| *index);
         assert!(at.index.0 > last, "entry {} applied after {last}", at.index);
-        seen.with_hint += usize::from(payload.hint::<String>().is_some());
-        seen.applied += 1;
+        journal.with_hint += usize::from(payload.hint::<String>().is_some());
+        journal.applied += 1;
         if at.is_own {
-            seen.own.push(String::from_utf8_lossy(payload.data()).into_owned());
+            journal.own.push(String::from_utf8_lossy(payload.data()).into_owned());
         }
-        seen.entries.push((at.index.0, payload.data().clone()));
-        Ok(seen.entries.len())
+        journal.entries.push((at.index.0, payload.data().clone()));
+        Ok(journal.entries.len())
     }
 
     fn publish(&mut self, applied: LogIndex) {
@@ -107,11 +108,11 @@ impl Machine for JournalMachine {
     }
 
     fn snapshot(&self) -> MachineSnapshot {
-        let seen = self.0.0.lock();
-        let point = seen.snapshot_at.map_or(SnapshotPoint::Applied, SnapshotPoint::At);
+        let journal = self.0.0.lock();
+        let point = journal.snapshot_at.map_or(SnapshotPoint::Applied, SnapshotPoint::At);
         let mut state = Vec::new();
-        for (index, data) in &seen.entries {
-            if seen.snapshot_at.is_none_or(|at| *index <= at.0) {
+        for (index, data) in &journal.entries {
+            if journal.snapshot_at.is_none_or(|at| *index <= at.0) {
                 state.extend_from_slice(&index.to_le_bytes());
                 state.extend_from_slice(&(data.len() as u64).to_le_bytes());
                 state.extend_from_slice(data);
@@ -132,27 +133,27 @@ impl Machine for JournalMachine {
             entries.push((index, Bytes::copy_from_slice(&rest[16..16 + length])));
             rest = &rest[16 + length..];
         }
-        let mut seen = self.0.0.lock();
-        seen.entries = entries;
-        seen.installs.push(at);
+        let mut journal = self.0.0.lock();
+        journal.entries = entries;
+        journal.installs.push(at);
         Ok(())
     }
 }
 
-/// One node that is up.
+/// One running node.
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) vfs: SimVfs,
     pub(crate) wal: Wal,
     pub(crate) groups: Groups,
-    /// Writes the log and looks after leaders when time is simulated; `None` when the log has threads of its own.
+    /// Drives the WAL and leader failover in simulated time; `None` when the WAL has its own threads.
     driver: Option<JoinHandle<((), ())>>,
-    /// Whether the driver leaves the log alone.
-    stands_still: Arc<AtomicBool>,
+    /// While set, the driver writes nothing, which simulates a stalled disk.
+    is_stalled: Arc<AtomicBool>,
 }
 
-/// Fast, but not so fast that a busy machine deposes leaders.
-pub(crate) fn quick() -> Timing {
+/// Short timeouts that are still long enough for a loaded machine not to depose leaders.
+pub(crate) fn fast_timing() -> Timing {
     Timing {
         heartbeat: Duration::from_millis(100),
         election_min: Duration::from_millis(400),
@@ -163,7 +164,7 @@ pub(crate) fn quick() -> Timing {
 impl Node {
     pub(crate) fn options(id: NodeId) -> GroupsOptions {
         GroupsOptions {
-            timing: quick(),
+            timing: fast_timing(),
             ..GroupsOptions::new(id, "test", SNAPSHOT_DIR)
         }
     }
@@ -177,15 +178,15 @@ impl Node {
         Self::start_driven(options, vfs, network, WriterMode::Threads)
     }
 
-    /// Starts a node whose log is written by a task, once per simulated millisecond: with paused time nothing depends on
-    /// how busy the machine is.
+    /// Starts a node whose log is written by a task, once per simulated millisecond: with paused time, results do not
+    /// depend on the machine's load.
     pub(crate) fn start_simulated(options: GroupsOptions, vfs: SimVfs, network: &MemoryNetwork) -> Self {
         let mut node = Self::start_driven(options, vfs, network, WriterMode::Manual);
-        let (wal, groups, stands_still) = (node.wal.clone(), node.groups.clone(), Arc::clone(&node.stands_still));
+        let (wal, groups, is_stalled) = (node.wal.clone(), node.groups.clone(), Arc::clone(&node.is_stalled));
         node.driver = Some(tokio::spawn(async move {
             let writing = async {
                 loop {
-                    while !stands_still.load(Ordering::Relaxed) && wal.drive() {}
+                    while !is_stalled.load(Ordering::Relaxed) && wal.drive() {}
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             };
@@ -213,16 +214,16 @@ impl Node {
             wal,
             groups,
             driver: None,
-            stands_still: Arc::default(),
+            is_stalled: Arc::default(),
         }
     }
 
     /// Stalls or resumes the disk of a simulated node.
-    pub(crate) fn stand_still(&self, yes: bool) {
-        self.stands_still.store(yes, Ordering::Relaxed);
+    pub(crate) fn set_disk_stalled(&self, yes: bool) {
+        self.is_stalled.store(yes, Ordering::Relaxed);
     }
 
-    /// Opens the ring with a new machine.
+    /// Opens the ring with a new state machine.
     pub(crate) async fn open(&self) -> (Group<JournalMachine>, Journal) {
         let journal = Journal::default();
         let group = self
@@ -238,7 +239,7 @@ impl Node {
         self.vfs.crashed_copy(1, crash)
     }
 
-    /// Ends the node as a test that is done with it does.
+    /// Shuts the node down cleanly and returns its disk.
     pub(crate) async fn stop(self) -> SimVfs {
         self.groups.shutdown().await;
         if let Some(driver) = self.driver {
@@ -249,7 +250,7 @@ impl Node {
     }
 }
 
-/// A node that is alone, with its ring founded.
+/// A single-voter node with a founded ring.
 pub(crate) async fn single() -> (Node, Group<JournalMachine>, Journal) {
     let node = Node::start(1, SimVfs::new(1), &MemoryNetwork::new());
     let (group, journal) = node.open().await;
@@ -264,15 +265,15 @@ pub(crate) async fn propose(group: &Group<JournalMachine>, text: &str) -> Result
         .map(|(index, _)| index)
 }
 
-/// Waits for a condition that some task will make true.
-pub(crate) async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+/// Polls until the condition holds; panics after the timeout.
+pub(crate) async fn until(description: &str, mut is_true: impl FnMut() -> bool) {
     let waiting = async {
         while !is_true() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     assert!(
-        tokio::time::timeout(SOON, waiting).await.is_ok(),
-        "{what} did not come true"
+        tokio::time::timeout(TIMEOUT, waiting).await.is_ok(),
+        "timed out waiting for {description}"
     );
 }

@@ -1,6 +1,6 @@
 //! Raft for one node: many groups on one log, each replicating a small state machine of its own.
 //!
-//! Called by `server`. Everything of openraft stays in here; disk and network use our own encoding.
+//! Called by `server`. No openraft type leaves this crate; disk and network use our own encoding.
 //!
 //! ```text
 //! propose ─► Group ─► openraft ─► LogStore ─► wal (one segmented log for all groups)
@@ -24,7 +24,7 @@
 //! };
 //! use wal::{SimVfs, Vfs, Wal, WalOptions};
 //!
-//! /// Adds up how many bytes it has seen.
+//! /// Sums the sizes of the applied payloads.
 //! struct Total(u64);
 //!
 //! impl Machine for Total {
@@ -58,16 +58,16 @@
 //!
 //! let (index, total) = ring.propose(Payload::new("hello")).await?; // synced on a majority, and applied
 //! assert_eq!(total, 5);
-//! assert!(ring.read_index().await? >= index); // whatever was acknowledged before is applied now
+//! assert!(ring.read_index().await? >= index); // every acknowledged entry is now applied
 //! groups.shutdown().await;
 //! # Ok::<(), Box<dyn std::error::Error>>(()) }).unwrap();
 //! ```
 //!
 //! Invariants:
-//! - An answered proposal is synced on a majority of the voters and applied here; it survives the loss of power of all
-//!   nodes and the loss of any minority of disks.
-//! - Every member applies the same entries in the same order; a machine that is new after a restart sees each committed
-//!   entry once, on top of its last snapshot.
+//! - A successful proposal is synced on a majority of the voters and applied locally; it survives a power failure of
+//!   all nodes and the loss of any minority of disks.
+//! - Every member applies the same entries in the same order; after a restart, the new state machine sees each
+//!   committed entry once, on top of its last snapshot.
 //! - Nothing is accepted without a share of a byte budget: 32 MiB in flight per group, 256 MiB per node.
 //! - [`ConsensusError::kind`] gives the caller's next step. A retry may apply a request twice.
 //!

@@ -3,23 +3,23 @@
 //! Invariants:
 //! - An entry is readable when [`LogStore::append`] returns, and its callback runs after the sync, on the log's writer
 //!   thread, in order. [`LogStore::save_vote`] returns after the sync.
-//! - Votes, appends, truncations and purges go through one ordered stream, so no crash can keep a later one and lose an
-//!   earlier one. That is why truncations and purges need not be awaited.
+//! - Votes, appends, truncations and purges go through one ordered stream, so no crash can keep a later write and lose
+//!   an earlier one. That is why truncations and purges need not be awaited.
 //! - Positions are counted from 1 in the log and from 0 in openraft; the conversion is in this file and in
 //!   [`crate::codec`].
 //!
-//! An error of the log stops the group: openraft cannot go on without it. Space must therefore be refused earlier, as
-//! [`crate::Group::propose`] does.
+//! A WAL error stops the group, because openraft cannot continue without its log. Entries that would not fit must
+//! therefore be refused earlier, as [`crate::Group::propose`] does.
 //!
 //! # Reads that end early
-//! openraft's state machine worker asks for a range of committed entries and counts all of it as applied when the stream
+//! openraft's state machine worker requests a range of committed entries and counts all of it as applied when the stream
 //! ends; it compares the two only in builds with debug assertions. So [`LogStore::entries_stream`] ends with an error, never
-//! quietly, when it lacks an entry at or below the commit position, which openraft saves before it asks.
+//! silently, when it lacks an entry at or below the commit position, which openraft saves before the request.
 //!
-//! An entry can be missing there only if the group was removed from this node while its worker still had entries to
-//! apply. [`crate::Groups::forget`] therefore waits for the worker first. Nothing else removes such entries: a purge
-//! waits for a snapshot, which the same worker takes or installs after applying the entries below it; a truncation
-//! removes nothing committed; damage is a read error.
+//! An entry can be missing from that range only if the group was removed from this node while its worker still had
+//! entries to apply. [`crate::Groups::forget`] therefore waits for the worker first. Nothing else removes such entries:
+//! a purge waits for a snapshot, which the same worker takes or installs after applying the entries below it; a
+//! truncation removes nothing committed; damage is a read error.
 
 mod cache;
 
@@ -47,8 +47,8 @@ use crate::error::ConsensusError;
 use crate::payload::GroupId;
 use crate::raft::{Entry, LogId, Types, Vote, index_of, raft_index};
 
-/// Most bytes of entries in one message to a follower, and in one step of applying. openraft counts entries only; with
-/// 64 KiB entries its 300 would be 19 MB.
+/// Maximum bytes of entries in one message to a follower, and in one apply batch. openraft counts entries only; with 64
+/// KiB entries its 300 would be 19 MB.
 pub(crate) const READ_BYTES_MAX: usize = 2 << 20;
 
 /// The log of one group. Clones share it.
@@ -120,8 +120,8 @@ impl LogStore {
         OwnEntries { node, after_term }
     }
 
-    /// Entries `from..end` (openraft positions) that are there, without holes: all of them, or the first ones up to
-    /// about `bytes_max` but at least one.
+    /// Reads the existing entries of `from..end` (openraft positions), without gaps, up to about `bytes_max` but at
+    /// least one entry.
     pub(crate) fn read(&self, from: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         loop {
             if let Some(entries) = self.read_unless_changed(from, end, bytes_max)? {
@@ -192,8 +192,8 @@ impl LogStore {
             Ok(entries) => entries,
             Err(error) => return Some(Err(error)),
         };
-        let is_there = entries.first().is_some_and(|entry| entry.log_id.index == next);
-        if !is_there && next < self.shared.committed.load(Ordering::Acquire) {
+        let starts_at_next = entries.first().is_some_and(|entry| entry.log_id.index == next);
+        if !starts_at_next && next < self.shared.committed.load(Ordering::Acquire) {
             let group = self.shared.group;
             tracing::error!(%group, index = next + 1, "a committed entry is missing in the log; the group stops");
             return Some(Err(missing(next)));
@@ -232,7 +232,7 @@ impl Shared {
     }
 }
 
-/// The log's number for a group: shard + 1 in the upper half, generation in the lower; the ring is 1.
+/// The WAL's key for a group: shard + 1 in the upper half, generation in the lower; the ring is 1.
 pub(crate) fn group_key(group: GroupId) -> Result<GroupKey, ConsensusError> {
     match group {
         GroupId::Ring => Ok(GroupKey(1)),
@@ -247,7 +247,7 @@ pub(crate) fn group_key(group: GroupId) -> Result<GroupKey, ConsensusError> {
     }
 }
 
-/// The reverse of [`group_key`]; `None` for a number no group has.
+/// The reverse of [`group_key`]; `None` for a key that no group has.
 pub(crate) fn group_of(key: GroupKey) -> Option<GroupId> {
     let low = key.0 & 0xffff_ffff;
     match (key.0 >> 32) as u32 {
@@ -294,7 +294,7 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     (start, end)
 }
 
-/// An entry's weight in the bounds of cache and reads.
+/// The bytes that an entry counts against the cache and read limits.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     match &entry.payload {
         EntryPayload::Normal(payload) => ENTRY_HEADER_BYTES + payload.data().len(),
@@ -302,7 +302,7 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     }
 }
 
-/// Encodes an entry and lets its payload live in the encoded buffer, so that log and cache share one copy.
+/// Encodes an entry and points its payload into the encoded buffer, so that log and cache share one copy.
 fn encode_shared(mut entry: Entry) -> (Entry, EntryRecord) {
     let payload = encode_entry(&entry);
     let record = EntryRecord {
@@ -349,7 +349,8 @@ impl RaftLogReader<Types> for LogStore {
         Ok(entries)
     }
 
-    /// In steps of [`READ_BYTES_MAX`]: a follower that catches up must not load a whole tail at once.
+    /// Reads in batches of [`READ_BYTES_MAX`], so that a follower that catches up does not load its entire tail at
+    /// once.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -409,7 +410,7 @@ impl RaftLogStorage<Types> for LogStore {
             .map_err(|error| self.shared.failed(error))
     }
 
-    /// Never above the last entry: openraft would look for the entries in between.
+    /// Clamped to the last entry, because openraft would try to read the entries in between.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let saved = stored_log_id(self.shared.state().committed)?;
         let last = self.last_log_id()?;
@@ -424,7 +425,7 @@ impl RaftLogStorage<Types> for LogStore {
         let (entries, records): (Vec<_>, Vec<_>) = entries.into_iter().map(encode_shared).unzip();
         let space = space_for(&entries);
         let first = entries.first().map(|entry| entry.log_id.index);
-        // The cache first: the callback may run, and the entries be applied, before `append` returns.
+        // Fill the cache first: the callback may run, and the entries be applied, before `append` returns.
         self.shared.cache.append(entries);
         let shared = self.shared.clone();
         let completion = Box::new(move |result: Result<(), WalError>| {

@@ -4,12 +4,12 @@
 //! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
 //! Requirements on an implementation:
-//! - Deliver to the addressed member, or fail. Never answer on its behalf: a fabricated vote loses data.
-//! - [`PeerNetwork::stream`] keeps requests in order and pipelined, answers in the same order, and ends its answers
-//!   when the requests end.
+//! - Deliver to the addressed member, or fail. Never respond on its behalf: a fabricated vote loses data.
+//! [`PeerNetwork::stream`] pipelines requests in order, returns the responses in the same order, and ends them when the
+//! requests end.
 //! - Keep [`TrafficClass::Control`] off the connection that carries entries, so that a large append cannot delay a heartbeat.
 //!
-//! Out of scope: authentication and address lookup (`server` asks the ring).
+//! Out of scope: authentication and address lookup (`server` looks addresses up in the ring).
 
 mod client;
 
@@ -43,7 +43,7 @@ pub enum TrafficClass {
     Snapshot,
 }
 
-/// Why a message has no answer.
+/// The reason why a message got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerError {
     /// The node cannot be reached; wait before trying again.
@@ -52,14 +52,14 @@ pub enum PeerError {
     /// The connection broke during the call; an immediate retry may succeed.
     #[error("connection to peer broke")]
     Broken(#[source] Source),
-    /// The node is there but refused: it has no such group, or did not understand.
+    /// The node is reachable but refused the message: it has no such group, or could not decode it.
     #[error("peer refused the message")]
     Refused(#[source] Source),
 }
 
 /// Carries messages between nodes. See the header of this file for the requirements.
 pub trait PeerNetwork: Debug + Send + Sync + 'static {
-    /// Sends one message and waits for its answer, at most `within`.
+    /// Sends one message and waits at most `within` for its response.
     fn call(
         &self,
         to: Peer,
@@ -68,7 +68,7 @@ pub trait PeerNetwork: Debug + Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>>;
 
-    /// Opens a stream of appends. Errors end the answers. Dropping the answers cancels the stream.
+    /// Opens a stream of appends. An error ends the responses. Dropping the responses cancels the stream.
     fn stream(
         &self,
         to: Peer,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Generation, LogIndex, ShardId};
 
-/// Names one Raft group of a cluster.
+/// Identifies one Raft group of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum GroupId {
     /// Membership, shard map, block catalog, leases. One per cluster.
@@ -51,7 +51,7 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// A payload of bytes alone.
+    /// A payload without a hint.
     pub fn new(data: impl Into<Bytes>) -> Self {
         Self {
             data: data.into(),
@@ -69,8 +69,8 @@ impl Payload {
         }
     }
 
-    /// A small payload without which the node cannot make room: a seal, a flush record. It may use the space that the
-    /// log keeps free for such records, on every member.
+    /// A small control payload that the node needs in order to free space, such as a seal or a flush record. On every
+    /// member it may use the log's reserved segments.
     pub fn control(data: impl Into<Bytes>) -> Self {
         Self {
             data: data.into(),

@@ -16,7 +16,7 @@ use openraft::{Config, EntryPayload, RaftTypeConfig, SnapshotPolicy};
 
 use crate::group::proposal::ProposalResponder;
 use crate::payload::Payload;
-use crate::state_machine::Answer;
+use crate::state_machine::ErasedResponse;
 
 /// The type parameters of every group: ring and shards share one instance of openraft's code.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub(crate) struct Types;
 
 impl RaftTypeConfig for Types {
     type D = Payload;
-    type R = Answer;
+    type R = ErasedResponse;
     type NodeId = u64;
     type Node = EmptyNode;
     type Term = u64;
@@ -53,12 +53,12 @@ pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, Emp
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
 pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, bytes::Bytes>;
 
-/// Our position for openraft's: one more, and 0 for none.
+/// Converts openraft's log id to our index, which is one higher; 0 for `None`.
 pub(crate) fn index_of(log_id: Option<&LogId>) -> LogIndex {
     LogIndex(log_id.map_or(0, |id| id.index + 1))
 }
 
-/// openraft's position for ours, `None` for "before the first entry".
+/// Converts our index to openraft's; `None` means "before the first entry".
 pub(crate) fn raft_index(index: LogIndex) -> Option<u64> {
     index.0.checked_sub(1)
 }
@@ -66,12 +66,12 @@ pub(crate) fn raft_index(index: LogIndex) -> Option<u64> {
 /// Heartbeat and election timeouts. The defaults suit disks whose sync takes tens of milliseconds; tests shorten them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats of a leader.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// Least time between the end of a leader's lease and openraft's own election. Must be longer than a heartbeat.
+    /// Minimum time between the end of a leader's lease and openraft's own election. Must be longer than a heartbeat.
     pub election_min: Duration,
-    /// Most time between the two. Also the length of a leader's lease: a leader that is silent for so long is replaced
-    /// ([`crate::Groups::replace_silent_leaders`]).
+    /// Maximum time between the end of the lease and openraft's own election. Also the length of a leader's lease: a
+    /// leader that is silent for this long is replaced ([`crate::Groups::replace_silent_leaders`]).
     pub election_max: Duration,
 }
 
@@ -103,12 +103,13 @@ impl Timing {
             // A restarted leader stands for election instead of serving from a state it may not have recovered.
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(false),
-            // Snapshots follow the flush watermark, which only the machine knows.
+            // Snapshots follow the flush watermark, which only the state machine knows.
             snapshot_policy: SnapshotPolicy::Never,
-            // Openraft never purges by itself: entries below a snapshot stay until their readers are done, and
-            // `snapshot_and_purge` says when.
+            // openraft never purges by itself: entries below a snapshot stay until their readers are done and
+            // `snapshot_and_purge` is called.
             max_in_snapshot_log_to_keep: u64::MAX,
-            // Means "caught up" for add_learner; the default of 5000 entries would be gigabytes.
+            // The lag at which `add_learner` counts a learner as caught up; the default of 5000 entries would be
+            // gigabytes.
             replication_lag_threshold: 8,
             // Counts entries; bytes are capped in the log reader.
             max_payload_entries: 300,

@@ -2,17 +2,17 @@
 //!
 //! [`RingState`] is deterministic: it applies or refuses a command using only the command's timestamp. [`RingMachine`]
 //! lets a [`crate::Group`] replicate it and gives readers an immutable copy after every run of commands. The ring is
-//! not on the write path: without it, spans are still accepted and recent queries answered; only flushes and changes of
-//! the map wait.
+//! not on the write path: without it, spans are still accepted and queries of recent data are served; only flushes and
+//! changes of the map wait.
 //!
 //! Invariants:
 //! - The shards' ranges partition the hash space. A generation number is used once per shard, ever.
-//! - A generation that was replaced stays listed as [`Sealed`] until blocks cover its log up to its last entry, so readers
-//!   never lose sight of entries that an unaware leader still acknowledged.
+//! - A generation that was replaced stays listed as [`Sealed`] until blocks cover its log up to its last entry, so
+//!   readers never miss entries that a leader with a stale map still acknowledged.
 //! - Ring time goes backwards only by [`Body::ResetClock`]. After a jump of more than [`JUMP_NANOS`] it is untrusted
 //!   until it has advanced steadily for as long; meanwhile nothing may be deleted for its age.
 //! - Every lease holder has a fencing token that was never issued before.
-//! - Equal states encode to equal bytes; a snapshot taken and installed changes nothing.
+//! - Equal states encode to equal bytes; installing a snapshot restores the state exactly.
 //!
 //! Out of scope: choosing the commands (`server`), the catalog's rules ([`catalog`]).
 
@@ -53,9 +53,9 @@ pub struct RingView {
     pub state: RingState,
 }
 
-/// Most results that a member keeps. A node that forwarded a command to the leader waits seconds for its result here,
-/// and the ring commits some tens of commands per second.
-const ANSWERS_MAX: usize = 4_096;
+/// Maximum number of results that a member keeps. A node that forwarded a command to the leader waits seconds for its
+/// result here, and the ring commits some tens of commands per second.
+const RESULTS_MAX: usize = 4_096;
 
 /// The results of the ring's latest commands, on this member.
 ///
@@ -67,8 +67,8 @@ pub struct RingAnswers {
 }
 
 impl RingAnswers {
-    /// The answer to the command at `index`. `None` when it was not applied here yet, came with a snapshot, or was too
-    /// long ago.
+    /// The result of the command at `index`. `None` if the command is not applied here yet, was covered by a snapshot,
+    /// or its result was evicted.
     pub fn at(&self, index: LogIndex) -> Option<RingResponse> {
         let latest = self.latest.lock();
         let at = latest.binary_search_by_key(&index, |(index, _)| *index).ok()?;
@@ -77,14 +77,14 @@ impl RingAnswers {
 
     fn push(&self, index: LogIndex, response: &RingResponse) {
         let mut latest = self.latest.lock();
-        if latest.len() == ANSWERS_MAX {
+        if latest.len() == RESULTS_MAX {
             latest.pop_front();
         }
         latest.push_back((index, response.clone()));
     }
 }
 
-/// The machine of [`crate::GroupId::Ring`].
+/// The state machine of [`crate::GroupId::Ring`].
 #[derive(Debug)]
 pub struct RingMachine {
     state: RingState,
@@ -93,7 +93,7 @@ pub struct RingMachine {
 }
 
 impl RingMachine {
-    /// An empty ring, and the view that readers keep. The view follows the state, also over installs of snapshots.
+    /// Returns an empty ring and the readers' view, which follows the state, including across snapshot installs.
     pub fn new() -> (Self, watch::Receiver<Arc<RingView>>) {
         let (readers, view) = watch::channel(Arc::default());
         (
@@ -106,7 +106,7 @@ impl RingMachine {
         )
     }
 
-    /// The latest answers, from now on.
+    /// A handle to the results of the latest commands.
     pub fn answers(&self) -> RingAnswers {
         self.answers.clone()
     }

@@ -1,8 +1,8 @@
 //! Salvages the intact entries of a group with a corrupt log, bypassing Raft.
 //!
-//! A group that lost an entry must neither vote nor answer, but its intact entries may exist nowhere else: the copy of
-//! a group of one voter, or the only disk that was found again. Each entry read here was appended once; whether it was
-//! committed is unknown.
+//! A group that lost an entry must neither vote nor acknowledge, but its intact entries may exist nowhere else: the
+//! group may have one voter, or this may be the only recovered disk. Each entry read here was appended once; whether it
+//! was committed is unknown.
 
 use model::LogIndex;
 use openraft::EntryPayload;
@@ -13,25 +13,25 @@ use crate::error::ConsensusError;
 use crate::log_store::{group_key, group_of};
 use crate::payload::{Applied, GroupId, Payload};
 
-/// A part of a group's log.
+/// One batch of salvaged entries.
 #[derive(Debug, Clone, Default)]
 pub struct Salvaged {
     /// The intact entries that carry a payload, oldest first.
     pub entries: Vec<(Applied, Payload)>,
-    /// How far this part reaches; `None` when there was nothing left.
+    /// The last index that was examined; `None` if no entry was left.
     pub reached: Option<LogIndex>,
-    /// Entries up to there that are damaged or gone.
+    /// The number of entries up to `reached` that are corrupt or missing.
     pub lost: u64,
 }
 
-/// Groups of which the log has anything.
+/// The groups that have records in the WAL.
 pub fn groups_in(wal: &Wal) -> Vec<GroupId> {
     wal.groups().into_iter().filter_map(group_of).collect()
 }
 
 /// Reads intact entries above `after`, about `bytes_max` of them and at least one entry.
 ///
-/// Errors: there is no such group.
+/// Errors: the group's id is out of range.
 pub fn salvage(wal: &Wal, group: GroupId, after: LogIndex, bytes_max: usize) -> Result<Salvaged, ConsensusError> {
     let key = group_key(group)?;
     // Purged entries are in blocks, not lost.
@@ -79,7 +79,7 @@ mod tests {
         }
         let (id, vfs) = (node.id, node.stop().await);
         flip(&vfs, b"entry 2", 0);
-        // In the header of the record, which hides it.
+        // Corrupting the record's header hides the record from recovery.
         flip(&vfs, b"entry 4", 60);
         let options = WalOptions {
             segment_bytes: 1 << 20,
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(lost, 2);
     }
 
-    /// Flips a bit so many bytes before some text in the log.
+    /// Flips a bit `before` bytes ahead of `text` in the log.
     fn flip(vfs: &SimVfs, text: &[u8], before: usize) {
         for path in vfs.list(Path::new(WAL_DIR)).unwrap() {
             let bytes = vfs.contents(&path).unwrap_or_default();

@@ -1,16 +1,18 @@
-//! The Raft snapshot file of one group, the basis of log compaction: its newest one, replaced as a whole.
+//! The Raft snapshot file of one group, the basis of log compaction. It holds the newest snapshot and is replaced
+//! atomically.
 //!
-//! A snapshot is small (a watermark and dedup headers, or the ring's state of at most 20 MB), so it is written in one go
-//! beside the log: to a temporary name, synced, renamed, directory synced. Only then may the log below it be purged.
+//! A snapshot is small (a watermark and dedup headers, or the ring's state of at most 20 MB), so it is written in one
+//! write beside the log: to a temporary name, synced, renamed, directory synced. Only then may the log below it be
+//! purged.
 //!
 //! Invariants:
 //! - The file under the group's name is complete. A power failure at any step leaves the old or the new snapshot.
-//! - It never goes backwards: a snapshot at or below the current one is not written. A slow builder that finishes after
+//! - The snapshot never regresses: one at or below the current index is not written. A slow builder that finishes after
 //!   a newer snapshot was installed from the leader therefore changes nothing.
 //! - A snapshot from the leader is on disk before it is passed to openraft, which stops the group if an install fails.
 //!   A snapshot refused earlier is sent again.
 //!
-//! Out of scope: a snapshot's contents (the machine), when one is taken ([`crate::Group::snapshot_and_purge`]).
+//! Out of scope: a snapshot's contents (the state machine), when one is taken ([`crate::Group::snapshot_and_purge`]).
 
 use std::fmt;
 use std::io::{self, IoSlice};
@@ -26,7 +28,7 @@ use crate::error::ConsensusError;
 use crate::payload::GroupId;
 use crate::raft::{SnapshotMeta, index_of};
 
-/// Largest snapshot that is read back: ten times the ring's maximum size.
+/// Maximum size of a snapshot file that is loaded: ten times the ring's maximum size.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The newest snapshot of one group, on disk.
@@ -34,7 +36,8 @@ pub(crate) struct SnapshotFile {
     vfs: Arc<dyn Vfs>,
     dir: PathBuf,
     group: GroupId,
-    /// The current snapshot's metadata; `None` until the first one. Held while writing, so writers take turns.
+    /// The current snapshot's metadata; `None` until the first one. The lock is held while writing, which serialises
+    /// writers.
     current: Mutex<Option<SnapshotMeta>>,
     /// The metadata of a snapshot that is received but not yet installed.
     received: Mutex<Option<SnapshotMeta>>,
@@ -54,9 +57,11 @@ impl SnapshotFile {
             .vfs
             .list(dir)
             .map_err(|source| file.failed(dir.to_path_buf(), source))?;
-        for left in [file.temporary(), file.received_path()] {
-            if existing.contains(&left) {
-                file.vfs.remove(&left).map_err(|source| file.failed(left, source))?;
+        for leftover in [file.temporary(), file.received_path()] {
+            if existing.contains(&leftover) {
+                file.vfs
+                    .remove(&leftover)
+                    .map_err(|source| file.failed(leftover, source))?;
             }
         }
         if existing.contains(&file.path()) {
@@ -87,13 +92,13 @@ impl SnapshotFile {
         self.current.lock().clone()
     }
 
-    /// Writes a snapshot unless a newer one is there; returns the metadata that is current afterwards.
+    /// Writes a snapshot unless the current one is at least as new; returns the metadata that is current afterwards.
     pub(crate) fn store(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<SnapshotMeta> {
         let mut current = self.current.lock();
-        if let Some(there) = current.as_ref()
-            && index_of(there.last_log_id.as_ref()) >= index_of(meta.last_log_id.as_ref())
+        if let Some(stored) = current.as_ref()
+            && index_of(stored.last_log_id.as_ref()) >= index_of(meta.last_log_id.as_ref())
         {
-            return Ok(there.clone());
+            return Ok(stored.clone());
         }
         let temporary = self.temporary();
         self.write(&temporary, meta, state)?;
@@ -102,7 +107,7 @@ impl SnapshotFile {
         Ok(meta.clone())
     }
 
-    /// Writes a snapshot that came from the leader beside the current one, for [`Self::install`]. One at a time.
+    /// Writes a snapshot from the leader beside the current one, for [`Self::install`]. Only one can be pending.
     pub(crate) fn receive(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<()> {
         let mut received = self.received.lock();
         *received = None;
@@ -112,7 +117,7 @@ impl SnapshotFile {
     }
 
     /// Discards a received snapshot that was not installed.
-    pub(crate) fn forget_received(&self) {
+    pub(crate) fn discard_received(&self) {
         if self.received.lock().take().is_some() {
             // If the removal fails, the next snapshot overwrites the file.
             let _ = self.vfs.remove(&self.received_path());
@@ -127,7 +132,7 @@ impl SnapshotFile {
             return self.store(meta, state).map(drop);
         }
         let mut current = self.current.lock();
-        if index_of(current.as_ref().and_then(|there| there.last_log_id.as_ref()))
+        if index_of(current.as_ref().and_then(|stored| stored.last_log_id.as_ref()))
             >= index_of(meta.last_log_id.as_ref())
         {
             return Ok(());
@@ -138,9 +143,9 @@ impl SnapshotFile {
         Ok(())
     }
 
-    /// Leaves a whole, synced file or none.
+    /// Writes and syncs a complete file; removes it on failure.
     fn write(&self, path: &Path, meta: &SnapshotMeta, state: &[u8]) -> io::Result<()> {
-        if self.vfs.list(&self.dir)?.iter().any(|there| there == path) {
+        if self.vfs.list(&self.dir)?.iter().any(|stored| stored == path) {
             self.vfs.remove(path)?;
         }
         let bytes = encode_snapshot(self.group, meta, state);
@@ -151,14 +156,15 @@ impl SnapshotFile {
         };
         let written = write();
         if written.is_err() {
-            // A full disk needs the room; if the removal fails, the file goes with the next attempt or the next start.
+            // Free the space, since the disk may be full. If the removal fails, the next attempt or the next start
+            // removes the file.
             let _ = self.vfs.remove(path);
         }
         written
     }
 
-    fn replace(&self, by: &Path) -> io::Result<()> {
-        self.vfs.rename(by, &self.path())?;
+    fn replace(&self, source_path: &Path) -> io::Result<()> {
+        self.vfs.rename(source_path, &self.path())?;
         self.vfs.sync_dir(&self.dir)
     }
 
@@ -171,7 +177,7 @@ impl SnapshotFile {
         self.load().map(Some)
     }
 
-    /// Removes the snapshot of a group that is gone, if there is one.
+    /// Removes the snapshot of a deleted group, if there is one.
     pub(crate) fn remove(vfs: &dyn Vfs, dir: &Path, group: GroupId) -> Result<(), ConsensusError> {
         let path = file_path(dir, group);
         let removed = || -> io::Result<()> {

@@ -1,12 +1,12 @@
 //! Adapts our state machine trait to openraft's.
 //!
-//! A [`Machine`] is a synchronous object that applies committed entries in order, once each. This file feeds it in runs
-//! and yields to the runtime between them. Proposers are answered only after the machine has published a run to its
-//! readers, so that a proposer can read its own writes.
+//! A [`Machine`] is a synchronous object that applies committed entries in order, once each. This adapter feeds it runs
+//! (batches) of entries and yields to the runtime between them. Proposals complete only after the machine has published
+//! a run to its readers, so that a proposer can read its own writes.
 //!
-//! A snapshot may describe an older state than the one applied ([`SnapshotPoint::At`]): a shard's snapshot stands at its
-//! flush watermark and the log keeps the live tail above it. To label such a snapshot, [`History`] remembers which
-//! leader wrote which range since the last snapshot, and which membership held.
+//! A snapshot may describe an older state than the one applied ([`SnapshotPoint::At`]): a shard's snapshot is taken at
+//! its flush watermark and the log keeps the live tail above it. To label such a snapshot, [`History`] records which
+//! leader wrote which range since the last snapshot, and which membership was in force.
 
 use std::any::Any;
 use std::error::Error;
@@ -28,7 +28,7 @@ use crate::payload::{Applied, GroupId, Payload};
 use crate::raft::{Entry, LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, index_of};
 use crate::snapshot::SnapshotFile;
 
-/// A run ends after this many bytes, on which a decoding machine spends about 2 ms.
+/// A run ends after this many bytes, on which a decoding state machine spends about 2 ms.
 const RUN_BYTES: usize = 512 << 10;
 /// A run also ends after this many entries.
 const RUN_ENTRIES: usize = 64;
@@ -43,12 +43,12 @@ pub trait Machine: Send + 'static {
 
     /// Applies one committed entry. Must depend only on the state and the arguments.
     ///
-    /// Errors stop the group for good, on every member alike: they are for entries that cannot be understood, such as
-    /// those of a newer program. A command that is understood but refused is a response.
+    /// An error stops the group permanently on every member, so it is only for entries that cannot be decoded, such as
+    /// those of a newer version. A command that is decoded but refused yields a response.
     fn apply(&mut self, at: Applied, payload: Payload) -> Result<Self::Response, MachineError>;
 
-    /// Makes everything up to `applied` visible to readers; called after every run of entries, before their proposers
-    /// are answered, and after [`Machine::install`]. `applied` also counts entries that carry no payload.
+    /// Makes everything up to `applied` visible to readers; called after every run of entries, before their proposals
+    /// complete, and after [`Machine::install`]. `applied` also counts entries that carry no payload.
     fn publish(&mut self, applied: LogIndex) {
         let _ = applied;
     }
@@ -56,50 +56,50 @@ pub trait Machine: Send + 'static {
     /// The state to persist. The log may then be purged up to its point.
     fn snapshot(&self) -> MachineSnapshot;
 
-    /// Replaces the state by a snapshot that was taken at `at`.
+    /// Replaces the state with a snapshot that was taken at `at`.
     fn install(&mut self, at: LogIndex, state: Bytes) -> Result<(), MachineError>;
 }
 
-/// A machine's state at some point of its log.
+/// A state machine's snapshot at some index of its log.
 #[derive(Debug, Clone)]
 pub struct MachineSnapshot {
-    /// The entries that it covers.
+    /// The entries that the snapshot covers.
     pub point: SnapshotPoint,
-    /// The state, in the machine's own versioned bytes.
+    /// The state, in the state machine's own versioned encoding.
     pub state: Bytes,
 }
 
 /// Which entries a snapshot contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotPoint {
-    /// All that were applied.
+    /// All applied entries.
     Applied,
     /// The entries up to this index and none above; must not exceed the applied index. Index 0 means that there is
     /// nothing to keep yet.
     At(LogIndex),
 }
 
-/// A committed entry or a snapshot that the machine does not understand.
+/// A committed entry or a snapshot that the state machine cannot decode.
 #[derive(Debug, thiserror::Error)]
 #[error("the state machine failed")]
 pub struct MachineError(#[source] pub Box<dyn Error + Send + Sync + 'static>);
 
 /// A response whose type only the group's handle knows. `None` for entries without payload.
 #[derive(Debug)]
-pub(crate) struct Answer(pub(crate) Option<Box<dyn Any + Send + Sync>>);
+pub(crate) struct ErasedResponse(pub(crate) Option<Box<dyn Any + Send + Sync>>);
 
-/// A machine whose response type is erased, so that openraft is compiled once for all groups.
+/// A state machine whose response type is erased, so that openraft is compiled once for all groups.
 pub(crate) trait ErasedMachine: Send {
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<Answer, MachineError>;
+    fn apply(&mut self, at: Applied, payload: Payload) -> Result<ErasedResponse, MachineError>;
     fn publish(&mut self, applied: LogIndex);
     fn snapshot(&self) -> MachineSnapshot;
     fn install(&mut self, at: LogIndex, state: Bytes) -> Result<(), MachineError>;
 }
 
 impl<M: Machine> ErasedMachine for M {
-    fn apply(&mut self, at: Applied, payload: Payload) -> Result<Answer, MachineError> {
+    fn apply(&mut self, at: Applied, payload: Payload) -> Result<ErasedResponse, MachineError> {
         let response = Machine::apply(self, at, payload)?;
-        Ok(Answer(Some(Box::new(response))))
+        Ok(ErasedResponse(Some(Box::new(response))))
     }
 
     fn publish(&mut self, applied: LogIndex) {
@@ -144,14 +144,14 @@ impl History {
         self.memberships = vec![meta.last_membership.clone()];
     }
 
-    /// The position in `leaders` of the one that wrote this entry.
+    /// The position in `leaders` of the leader that wrote this entry.
     fn leader_at(&self, raft_index: u64) -> Option<usize> {
         self.leaders
             .partition_point(|(first, _)| *first <= raft_index)
             .checked_sub(1)
     }
 
-    /// The position in `memberships` of the one in force at this entry.
+    /// The position in `memberships` of the membership in force at this entry.
     fn membership_at(&self, raft_index: u64) -> Option<usize> {
         let has_begun = |membership: &&StoredMembership| membership.log_id().is_none_or(|id| id.index <= raft_index);
         self.memberships.iter().take_while(has_begun).count().checked_sub(1)
@@ -177,7 +177,7 @@ impl History {
 /// The adapter: one per group, owned by openraft's worker task.
 pub(crate) struct StateMachine {
     group: GroupId,
-    /// A mutex only because openraft wants `Sync`; it is never contended.
+    /// A mutex only because openraft requires `Sync`; it is never contended.
     machine: Mutex<Box<dyn ErasedMachine>>,
     applied: Option<LogId>,
     history: History,
@@ -186,7 +186,7 @@ pub(crate) struct StateMachine {
     /// Makes the group's shutdown wait for this state machine and its snapshots.
     alive: Option<TaskTrackerToken>,
     /// See [`crate::GroupsOptions::applying_waits`].
-    waits: Option<watch::Receiver<bool>>,
+    paused: Option<watch::Receiver<bool>>,
     own: Option<OwnEntries>,
 }
 
@@ -205,29 +205,29 @@ impl StateMachine {
             file,
             cache,
             alive: None,
-            waits: None,
+            paused: None,
             own: None,
         }
     }
 
-    /// Tells the machine which entries this node proposed.
+    /// Enables [`Applied::is_own`] for the entries that this node proposed.
     pub(crate) fn with_own_entries(mut self, own: OwnEntries) -> Self {
         self.own = Some(own);
         self
     }
 
-    /// Makes `tasks` wait for this state machine, and pauses applying while `waits` is true.
-    pub(crate) fn tracked_by(mut self, tasks: &TaskTracker, waits: Option<watch::Receiver<bool>>) -> Self {
+    /// Makes `tasks` wait for this state machine, and pauses applying while `paused` is true.
+    pub(crate) fn tracked_by(mut self, tasks: &TaskTracker, paused: Option<watch::Receiver<bool>>) -> Self {
         self.alive = Some(tasks.token());
-        self.waits = waits;
+        self.paused = paused;
         self
     }
 
-    fn apply_entry(&mut self, entry: Entry) -> io::Result<Answer> {
+    fn apply_entry(&mut self, entry: Entry) -> io::Result<ErasedResponse> {
         self.history.note(&entry);
         let log_id = entry.log_id;
-        let answer = match entry.payload {
-            EntryPayload::Blank | EntryPayload::Membership(_) => Answer(None),
+        let response = match entry.payload {
+            EntryPayload::Blank | EntryPayload::Membership(_) => ErasedResponse(None),
             EntryPayload::Normal(payload) => {
                 let at = Applied {
                     index: index_of(Some(&log_id)),
@@ -241,7 +241,7 @@ impl StateMachine {
             }
         };
         self.applied = Some(log_id);
-        Ok(answer)
+        Ok(response)
     }
 
     fn stop(&self, index: LogIndex, error: MachineError) -> io::Error {
@@ -249,11 +249,11 @@ impl StateMachine {
         io::Error::other(error)
     }
 
-    fn finish_run(&mut self, run: &mut Vec<(ApplyResponder<Types>, Answer)>) {
+    fn finish_run(&mut self, run: &mut Vec<(ApplyResponder<Types>, ErasedResponse)>) {
         let applied = index_of(self.applied.as_ref());
         self.machine.get_mut().publish(applied);
         self.cache.release(applied);
-        run.drain(..).for_each(|(responder, answer)| responder.send(answer));
+        run.drain(..).for_each(|(responder, response)| responder.send(response));
     }
 
     /// The last entry that a snapshot taken now, or the current one, covers.
@@ -307,9 +307,9 @@ impl RaftStateMachine<Types> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + Send,
     {
-        if let Some(waits) = &mut self.waits {
-            // An error means that the sender is gone, which also ends the wait.
-            let _ = waits.wait_for(|waits| !waits).await;
+        if let Some(paused) = &mut self.paused {
+            // An error means that the sender was dropped, which also ends the wait.
+            let _ = paused.wait_for(|paused| !paused).await;
         }
         let mut run = Vec::new();
         let (mut entries_in_run, mut bytes_in_run) = (0, 0);
@@ -319,8 +319,8 @@ impl RaftStateMachine<Types> for StateMachine {
             if let EntryPayload::Normal(payload) = &entry.payload {
                 bytes_in_run += payload.data().len();
             }
-            let answer = self.apply_entry(entry)?;
-            run.extend(responder.map(|responder| (responder, answer)));
+            let response = self.apply_entry(entry)?;
+            run.extend(responder.map(|responder| (responder, response)));
             if entries_in_run >= RUN_ENTRIES || bytes_in_run >= RUN_BYTES {
                 self.finish_run(&mut run);
                 (entries_in_run, bytes_in_run) = (0, 0);
@@ -364,7 +364,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Writes a snapshot whose content was taken when the builder was made.
+/// Writes a snapshot whose content was captured when the builder was created.
 pub(crate) struct SnapshotBuilder {
     file: Arc<SnapshotFile>,
     /// `None` when there is nothing newer than the stored snapshot.
@@ -379,7 +379,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     /// Writes on a blocking thread, because a few megabytes and a sync would hold up one of the runtime's few workers.
     ///
     /// A failed write is not returned as an error, on which openraft would stop the group; the log just stays longer. A
-    /// caller that waits for the snapshot asks again.
+    /// caller that waits for the snapshot triggers it again.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let (file, next) = (self.file.clone(), self.next.take());
         let write = move || {
@@ -392,7 +392,7 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
                     }
                 }
             }
-            // Without a snapshot, returns an empty one. openraft asks for a snapshot when it opens a purged log, and
+            // Without a snapshot, returns an empty one. openraft requests a snapshot when it opens a purged log, and
             // `Groups::open` refuses a purged log that has none.
             let (meta, snapshot) = file.read()?.unwrap_or_else(|| (SnapshotMeta::default(), Bytes::new()));
             Ok(Snapshot { meta, snapshot })

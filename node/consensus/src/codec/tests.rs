@@ -1,4 +1,4 @@
-//! Encoded values round-trip, and other input never panics. One line of each form is frozen.
+//! Codec tests: encoded values round-trip, arbitrary input never panics, and one golden value per type is unchanged.
 
 use std::collections::BTreeSet;
 
@@ -49,8 +49,8 @@ fn entry() -> impl Strategy<Value = Entry> {
     (log_id(), payload()).prop_map(|(log_id, payload)| Entry::new(log_id, payload))
 }
 
-/// Entries have no equality of their own: payloads are compared by kind, bytes and members.
-fn same(a: &Entry, b: &Entry) -> bool {
+/// `Entry` has no `PartialEq`, so entries are compared by log id, kind and encoded data.
+fn entries_equal(a: &Entry, b: &Entry) -> bool {
     a.log_id == b.log_id && entry_parts(a) == entry_parts(b)
 }
 
@@ -58,8 +58,8 @@ proptest! {
     #[test]
     fn entries_round_trip(entry in entry()) {
         let bytes = encode_entry(&entry);
-        let back = decode_entry(index_of(Some(&entry.log_id)), entry.log_id.leader_id.term, &bytes).unwrap();
-        prop_assert!(same(&entry, &back));
+        let decoded = decode_entry(index_of(Some(&entry.log_id)), entry.log_id.leader_id.term, &bytes).unwrap();
+        prop_assert!(entries_equal(&entry, &decoded));
     }
 
     #[test]
@@ -101,33 +101,33 @@ proptest! {
         target in any::<u64>(),
         snapshot in proptest::collection::vec(any::<u8>(), 0..50),
     ) {
-        let mut asked = VoteRequest::new(vote, previous);
-        asked.leadership_transfer = leadership_transfer;
-        match Request::decode(&Request::Vote(asked.clone()).encode()).unwrap() {
-            Request::Vote(back) => prop_assert_eq!(&back, &asked),
+        let mut request = VoteRequest::new(vote, previous);
+        request.leadership_transfer = leadership_transfer;
+        match Request::decode(&Request::Vote(request.clone()).encode()).unwrap() {
+            Request::Vote(decoded) => prop_assert_eq!(&decoded, &request),
             other => prop_assert!(false, "{other:?}"),
         }
-        match Request::decode(&Request::PreVote(asked.clone()).encode()).unwrap() {
-            Request::PreVote(back) => prop_assert_eq!(back, asked),
+        match Request::decode(&Request::PreVote(request.clone()).encode()).unwrap() {
+            Request::PreVote(decoded) => prop_assert_eq!(decoded, request),
             other => prop_assert!(false, "{other:?}"),
         }
         let append = AppendEntriesRequest { vote, prev_log_id: previous, entries, leader_commit: committed };
         match Request::decode(&Request::Append(append.clone()).encode()).unwrap() {
-            Request::Append(back) => {
-                prop_assert_eq!((back.vote, back.prev_log_id, back.leader_commit), (vote, previous, committed));
-                prop_assert_eq!(back.entries.len(), append.entries.len());
-                prop_assert!(back.entries.iter().zip(&append.entries).all(|(a, b)| same(a, b)));
+            Request::Append(decoded) => {
+                prop_assert_eq!((decoded.vote, decoded.prev_log_id, decoded.leader_commit), (vote, previous, committed));
+                prop_assert_eq!(decoded.entries.len(), append.entries.len());
+                prop_assert!(decoded.entries.iter().zip(&append.entries).all(|(a, b)| entries_equal(a, b)));
             }
             other => prop_assert!(false, "{other:?}"),
         }
         let snapshot = Bytes::from(snapshot);
         match Request::decode(&Request::Snapshot { vote, snapshot: snapshot.clone() }.encode()).unwrap() {
-            Request::Snapshot { vote: back, snapshot: bytes } => prop_assert_eq!((back, bytes), (vote, snapshot)),
+            Request::Snapshot { vote: decoded, snapshot: bytes } => prop_assert_eq!((decoded, bytes), (vote, snapshot)),
             other => prop_assert!(false, "{other:?}"),
         }
         let transfer = TransferLeaderRequest::new(vote, target, committed);
         match Request::decode(&Request::TransferLeader(transfer.clone()).encode()).unwrap() {
-            Request::TransferLeader(back) => prop_assert_eq!(back, transfer),
+            Request::TransferLeader(decoded) => prop_assert_eq!(decoded, transfer),
             other => prop_assert!(false, "{other:?}"),
         }
     }
@@ -136,14 +136,14 @@ proptest! {
     fn responses_round_trip(
         vote in vote(),
         other in vote(),
-        some in proptest::option::of(log_id()),
+        last_log_id in proptest::option::of(log_id()),
         conflict in log_id(),
         granted in any::<bool>(),
     ) {
-        let response = VoteResponse::new(vote, some, granted);
+        let response = VoteResponse::new(vote, last_log_id, granted);
         prop_assert_eq!(decode_vote_response(&encode_vote_response(&response)), Ok(response));
         for response in [
-            Ok(some),
+            Ok(last_log_id),
             Err(StreamAppendError::Conflict(conflict)),
             Err(StreamAppendError::HigherVote(vote)),
         ] {
@@ -154,7 +154,7 @@ proptest! {
         for response in [
             Ok(()),
             Err(TransferLeaderError::VoteChanged { expected: vote, actual: other }),
-            Err(TransferLeaderError::LogNotFlushed { expected: some, actual: Some(conflict) }),
+            Err(TransferLeaderError::LogNotFlushed { expected: last_log_id, actual: Some(conflict) }),
         ] {
             prop_assert_eq!(decode_transfer_response(&encode_transfer_response(&response)), Ok(response));
         }
@@ -172,7 +172,7 @@ proptest! {
         let _ = decode_log_id(&bytes);
         let _ = decode_snapshot(GroupId::Ring, &bytes);
         let parts: Vec<Bytes> = parts.into_iter().map(Bytes::from).collect();
-        // With a valid start the rest of each decoder is reached too.
+        // A valid prefix lets the input reach the rest of each decoder.
         for start in [vec![], vec![FORMAT], vec![FORMAT, kind]] {
             let head = Bytes::from([start, head.clone()].concat());
             let _ = decode_entry(LogIndex(1), 1, &head);
@@ -190,7 +190,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Written by version 1. These bytes are on disks: they must read the same for ever.
+/// Version 1 wrote these bytes to disk, so their encoding must never change.
 #[test]
 fn the_encoding_of_version_1_is_unchanged() {
     let leader = LeaderId {
@@ -229,7 +229,7 @@ fn the_encoding_of_version_1_is_unchanged() {
 }
 
 #[test]
-fn newer_formats_are_named_as_such() {
+fn a_newer_format_is_a_format_error() {
     let bytes = Bytes::from_static(&[9; 40]);
     assert_eq!(
         decode_entry(LogIndex(1), 1, &bytes).unwrap_err(),

@@ -1,7 +1,7 @@
 //! The encoding of Raft RPCs between peers.
 //!
 //! A [`PeerMessage`] is a small head and the data of the entries as separate buffers, so that a transport that can
-//! gather buffers copies each entry once. Heads open with a format byte and a kind byte.
+//! gather buffers copies each entry once. Heads start with a format byte and a kind byte.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::TransferLeaderError;
@@ -18,12 +18,12 @@ use crate::raft::{Types, Vote};
 pub struct PeerMessage {
     /// The encoded message header.
     pub head: Bytes,
-    /// The data of the entries it carries, or a snapshot; empty for most kinds.
+    /// The data of the message's entries, or a snapshot; empty for most kinds.
     pub parts: Vec<Bytes>,
 }
 
 impl PeerMessage {
-    /// How much memory the message takes, roughly.
+    /// The approximate size of the message in memory.
     pub fn bytes(&self) -> usize {
         self.head.len() + self.parts.iter().map(Bytes::len).sum::<usize>()
     }

@@ -18,7 +18,7 @@ mod replay;
 
 use replay::replay;
 
-/// Some tenths of a second each in a build that is not optimised.
+/// Takes some tenths of a second per target in an unoptimised build.
 const ROUNDS: u32 = 2_000;
 const START: u64 = 1_700_000_000_000_000_000;
 

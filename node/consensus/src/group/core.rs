@@ -32,14 +32,15 @@ pub(crate) struct Core {
     pub(crate) receiving: tokio::sync::Mutex<()>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) node_budget: Arc<Budget>,
-    /// Shutdown was requested; otherwise a stop is a failure.
+    /// Whether shutdown was requested; any other stop is a failure.
     pub(crate) closing: AtomicBool,
     /// This member never campaigns again.
     pub(crate) has_resigned: AtomicBool,
 }
 
 impl Core {
-    /// Ends the group. Afterwards nothing of it reads the log or writes a snapshot: committed entries are applied.
+    /// Stops the group. When this returns, committed entries are applied and no task of the group reads the log or
+    /// writes a snapshot.
     pub(crate) async fn shutdown(&self) {
         self.closing.store(true, Ordering::Release);
         if self.raft.shutdown().await.is_err() {
@@ -61,11 +62,11 @@ impl Core {
     /// yet.
     pub(crate) async fn is_sole_voter(&self) -> Result<bool, ConsensusError> {
         let node = self.node.0;
-        let only_me = move |state: &openraft::RaftState<Types>| {
+        let is_only_voter = move |state: &openraft::RaftState<Types>| {
             state.membership_state.effective().membership().voter_ids().eq([node])
         };
         self.raft
-            .with_raft_state(only_me)
+            .with_raft_state(is_only_voter)
             .await
             .map_err(|fatal| self.fatal(fatal))
     }
@@ -122,7 +123,7 @@ impl Core {
                     .await
                     .map_err(|fatal| self.fatal(fatal))?;
                 let mut metrics = self.raft.metrics();
-                let is_there = async {
+                let snapshot_taken = async {
                     while index_of(metrics.borrow_watched().snapshot.as_ref()) < wanted {
                         if metrics.changed().await.is_err() {
                             return Err(self.stopped());
@@ -130,8 +131,8 @@ impl Core {
                     }
                     Ok(())
                 };
-                if let Ok(is_there) = tokio::time::timeout(SNAPSHOT_RETRY, is_there).await {
-                    is_there?;
+                if let Ok(snapshot_taken) = tokio::time::timeout(SNAPSHOT_RETRY, snapshot_taken).await {
+                    snapshot_taken?;
                 }
             }
             Ok(())
@@ -187,7 +188,7 @@ impl Core {
         }
     }
 
-    /// Why the group no longer runs: it was told to stop, or it failed.
+    /// The error for a group that no longer runs: `Closed` after a shutdown, otherwise its failure.
     pub(crate) fn stopped(&self) -> ConsensusError {
         if self.closing.load(Ordering::Acquire) {
             return ConsensusError::Closed { group: self.id };
@@ -197,7 +198,8 @@ impl Core {
     }
 }
 
-/// Why a group stopped by itself. openraft keeps only the text of the log's error, so the log is asked.
+/// The error for a group that failed. openraft keeps only the text of a log error, so the typed error is taken from the
+/// log store.
 pub(crate) fn stopped_by(group: GroupId, log: &LogStore, fatal: Fatal<Types>) -> ConsensusError {
     match log.failure() {
         Some(source) => ConsensusError::Log { group, source },

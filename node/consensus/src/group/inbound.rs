@@ -21,16 +21,16 @@ use crate::network::PeerError;
 use crate::raft::{Snapshot, Types, Vote};
 
 /// The polling interval while the log's queue is full; it drains at the speed of the disk.
-const ROOM_RETRY: Duration = Duration::from_millis(5);
-/// One second in total, well within the leader's RPC timeout.
-const ROOM_TRIES: u32 = 200;
+const CAPACITY_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Polls for one second in total, well within the leader's RPC timeout.
+const CAPACITY_POLLS_MAX: u32 = 200;
 
 fn refused(error: impl Into<Source>) -> PeerError {
     PeerError::Refused(error.into())
 }
 
 impl Core {
-    /// Answers one message.
+    /// Handles one RPC and returns its response.
     pub(crate) async fn answer(&self, message: PeerMessage) -> Result<PeerMessage, PeerError> {
         match Request::decode(&message).map_err(refused)? {
             Request::Vote(request) => {
@@ -42,7 +42,7 @@ impl Core {
                 Ok(encode_vote_response(&response))
             }
             Request::Append(request) => {
-                self.make_room(&request).await?;
+                self.wait_for_capacity(&request).await?;
                 let previous = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                 let response = self.raft.append_entries(request).await.map_err(refused)?;
@@ -60,37 +60,37 @@ impl Core {
         }
     }
 
-    /// Answers a pipelined stream of appends in order. Ends with its input, or after an error.
+    /// Handles a pipelined stream of appends in order. The responses end with the input, or after an error.
     pub(crate) fn answer_stream(
         self: &Arc<Self>,
         messages: BoxStream<'static, PeerMessage>,
     ) -> BoxStream<'static, Result<PeerMessage, PeerError>> {
-        let bad = Arc::new(Mutex::new(None::<PeerError>));
-        let found = bad.clone();
+        let rejection = Arc::new(Mutex::new(None::<PeerError>));
+        let rejection_slot = rejection.clone();
         let this = self.clone();
         let requests = messages
             .then(move |message| {
                 let this = this.clone();
                 async move {
                     match Request::decode(&message) {
-                        Ok(Request::Append(request)) => this.make_room(&request).await.map(|()| request),
-                        Ok(_) => Err(refused("only appends come in streams")),
+                        Ok(Request::Append(request)) => this.wait_for_capacity(&request).await.map(|()| request),
+                        Ok(_) => Err(refused("a stream may contain only appends")),
                         Err(error) => Err(refused(error)),
                     }
                 }
             })
-            .scan(found, |found, request| {
-                let request = request.map_err(|error| *found.lock() = Some(error)).ok();
+            .scan(rejection_slot, |rejection_slot, request| {
+                let request = request.map_err(|error| *rejection_slot.lock() = Some(error)).ok();
                 futures::future::ready(request)
             });
-        let answers = self.raft.stream_append(requests).map(|answer| match answer {
+        let responses = self.raft.stream_append(requests).map(|result| match result {
             Ok(result) => Ok(encode_append_response(&result)),
             Err(fatal) => Err(refused(fatal)),
         });
         // A rejected request ends the input stream; its error becomes the last response.
-        let last =
-            stream::once(async move { bad.lock().take() }).filter_map(|bad| futures::future::ready(bad.map(Err)));
-        Box::pin(answers.chain(last))
+        let last = stream::once(async move { rejection.lock().take() })
+            .filter_map(|rejection| futures::future::ready(rejection.map(Err)));
+        Box::pin(responses.chain(last))
     }
 
     /// Persists a snapshot, then installs it in place of the group's state.
@@ -104,22 +104,23 @@ impl Core {
             refused(error)
         })?;
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-        self.snapshots.forget_received();
+        self.snapshots.discard_received();
         installed.map_err(refused)
     }
 
-    /// Waits until the log can take these entries without blocking, and refuses them otherwise.
+    /// Waits until the log can accept these entries without blocking; refuses them if it is full or stays busy.
     ///
     /// openraft stops the group if an append fails; a request refused here is retried by the leader instead. This check
-    /// is more lenient than that of [`super::Group::propose`], so that an entry that a leader has accepted finds room.
-    async fn make_room(&self, request: &AppendEntriesRequest<Types>) -> Result<(), PeerError> {
+    /// is more lenient than that of [`super::Group::propose`], so that an entry that a leader has accepted still fits
+    /// on its followers.
+    async fn wait_for_capacity(&self, request: &AppendEntriesRequest<Types>) -> Result<(), PeerError> {
         if request.entries.is_empty() || space_for(&request.entries) == Space::Reserved {
             return Ok(());
         }
         let bytes = request.entries.iter().map(entry_bytes).sum();
-        for _ in 0..ROOM_TRIES {
+        for _ in 0..CAPACITY_POLLS_MAX {
             match self.wal.admit(bytes) {
-                Err(WalError::Throttled { .. }) => tokio::time::sleep(ROOM_RETRY).await,
+                Err(WalError::Throttled { .. }) => tokio::time::sleep(CAPACITY_POLL_INTERVAL).await,
                 Err(full @ WalError::Full { .. }) if self.wal.level() >= Level::ReservedOnly => {
                     return Err(refused(full));
                 }

@@ -14,14 +14,15 @@ use crate::state_machine::Machine;
 
 /// The interval of a founder's pre-votes to members that may not have opened the group yet.
 const PRE_VOTE_INTERVAL: Duration = Duration::from_millis(100);
-/// Most such pre-votes; openraft's own elections continue afterwards.
+/// Maximum number of these pre-votes; openraft's own elections continue afterwards.
 const PRE_VOTES_MAX: usize = 20;
 
 /// A learner this close to the leader's last entry has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 8;
 
 impl<M: Machine> Group<M> {
-    /// Founds the group with these voters, of which this node must be one; nothing happens if it has been founded.
+    /// Founds (bootstraps) the group with these voters, which must include this node. Does nothing if the group is
+    /// already founded.
     ///
     /// A call by one voter is enough; the others learn of the group from the first leader. Several may call it
     /// with the same voters. A sole voter leads within milliseconds, before this returns. With several voters, a
@@ -36,7 +37,7 @@ impl<M: Machine> Group<M> {
             Err(RaftError::Fatal(fatal)) => return Err(core.fatal(fatal)),
         }
         if voters.len() > 1 {
-            return self.campaign_until_heard().await;
+            return self.campaign_until_election().await;
         }
         core.elect().await?;
         let within = Duration::from_secs(10);
@@ -49,26 +50,26 @@ impl<M: Machine> Group<M> {
     /// openraft campaigns once when a group is founded, and again after its election timeout. Members open a group at
     /// different times and cannot vote before that. So the founder repeats a pre-vote, which is not disruptive, until a
     /// majority grants it, and then waits for the election.
-    async fn campaign_until_heard(&self) -> Result<(), ConsensusError> {
+    async fn campaign_until_election(&self) -> Result<(), ConsensusError> {
         let (core, mut leadership) = (&self.core, self.leadership());
         let mut term = u64::MAX;
         for _ in 0..PRE_VOTES_MAX {
             // In term 0 the founder is reported as leader although it was not elected.
-            let is_over = |now: Leadership| now.term > term || now.term > 0 && now.leader.is_some();
-            if let Ok(over) = tokio::time::timeout(PRE_VOTE_INTERVAL, leadership.wait_for(is_over)).await {
+            let election_started = |now: Leadership| now.term > term || now.term > 0 && now.leader.is_some();
+            if let Ok(over) = tokio::time::timeout(PRE_VOTE_INTERVAL, leadership.wait_for(election_started)).await {
                 return over.map(|_| ()).ok_or_else(|| core.stopped());
             }
             // openraft has campaigned in term 1.
             term = leadership.current().term.max(1);
-            let asking = core.raft.trigger().elect(true).await;
-            asking.map_err(|fatal| core.fatal(fatal))?;
+            let pre_vote = core.raft.trigger().elect(true).await;
+            pre_vote.map_err(|fatal| core.fatal(fatal))?;
         }
         Ok(())
     }
 
-    /// Adds a member without a vote and waits until it lacks at most eight entries of the log.
+    /// Adds a learner and waits until it lags by at most eight entries.
     ///
-    /// openraft's own waiting is not used: it returned for a learner that had nothing at all.
+    /// openraft's blocking mode is not used, because it can return for a learner whose log is still empty.
     pub async fn add_learner(&self, node: NodeId, within: Duration) -> Result<(), ConsensusError> {
         let core = &self.core;
         let added = core.raft.add_learner(node.0, EmptyNode {}, false).await;
@@ -98,7 +99,7 @@ impl<M: Machine> Group<M> {
 
     /// Makes these nodes, and no others, the voters; they must be members already. Former voters stay as learners.
     ///
-    /// Errors: `Rejected` when this node is not one of them. openraft lets a leader without a vote continue, and panics
+    /// Errors: `Rejected` when this node is not in `voters`. openraft lets a leader without a vote continue, and panics
     /// at its next change of members: such a leader must transfer leadership first.
     pub async fn set_voters(&self, voters: &BTreeSet<NodeId>) -> Result<(), ConsensusError> {
         let core = &self.core;
@@ -110,7 +111,7 @@ impl<M: Machine> Group<M> {
         changed.map(|_| ()).map_err(|error| core.change_error(error))
     }
 
-    /// Removes a member without a vote.
+    /// Removes a learner.
     pub async fn remove_learner(&self, node: NodeId) -> Result<(), ConsensusError> {
         let core = &self.core;
         let change = openraft::ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));

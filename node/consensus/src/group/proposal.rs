@@ -31,7 +31,7 @@ impl Budget {
         })
     }
 
-    /// Bytes taken now.
+    /// The bytes currently reserved.
     pub(crate) fn in_flight_bytes(&self) -> usize {
         self.in_flight_bytes.load(Ordering::Relaxed)
     }
@@ -73,23 +73,23 @@ pub(crate) struct Permit {
 impl Permit {
     pub(crate) fn take(
         group: GroupId,
-        of_group: &Arc<Budget>,
-        of_node: &Arc<Budget>,
+        group_budget: &Arc<Budget>,
+        node_budget: &Arc<Budget>,
         bytes: usize,
     ) -> Result<Self, ConsensusError> {
         let throttled = |in_flight_bytes| ConsensusError::GroupThrottled {
             group,
             in_flight_bytes,
-            bytes_max: of_group.bytes_max,
+            bytes_max: group_budget.bytes_max,
         };
-        let share = of_group.take(bytes).map_err(throttled)?;
+        let share = group_budget.take(bytes).map_err(throttled)?;
         let throttled = |in_flight_bytes| ConsensusError::NodeThrottled {
             in_flight_bytes,
-            bytes_max: of_node.bytes_max,
+            bytes_max: node_budget.bytes_max,
         };
         Ok(Self {
             _group: share,
-            _node: of_node.take(bytes).map_err(throttled)?,
+            _node: node_budget.take(bytes).map_err(throttled)?,
         })
     }
 }
@@ -110,7 +110,7 @@ impl<T> ProposalResponder<T> {
 impl<T: Send + 'static> Responder<Types, T> for ProposalResponder<T> {
     fn on_complete(self, result: T) {
         drop(self.permit);
-        // The caller may be gone; the entry is committed anyway.
+        // The caller may have stopped waiting; that does not affect the entry.
         let _ = self.done.send(result);
     }
 }
@@ -146,7 +146,7 @@ mod tests {
         assert_eq!(
             other.in_flight_bytes(),
             0,
-            "a refusal by the node gives the group's share back"
+            "a refusal by the node's budget releases the group's share"
         );
         let fits = permit(&other, &node, 50).unwrap();
         drop((most, rest, fits));

@@ -1,4 +1,4 @@
-//! Single-voter groups, as on a standalone node.
+//! Tests of single-voter groups, as on a standalone node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{JournalMachine, MemoryNetwork, Node, SOON, propose, single, until};
+use crate::harness::{JournalMachine, MemoryNetwork, Node, TIMEOUT, propose, single, until};
 use crate::{ConsensusError, ENTRY_BYTES_MAX, GroupId, GroupsOptions, Kind, Payload, Timing};
 
 /// In simulated time, with production timeouts: an election takes more than 3 s, and openraft's clock ticks every 100
 /// ms.
 #[tokio::test(start_paused = true)]
-async fn a_group_of_one_leads_at_once() {
+async fn a_sole_voter_leads_immediately() {
     let at_once = Duration::from_millis(50);
     let options = GroupsOptions {
         timing: Timing::default(),
@@ -31,14 +31,14 @@ async fn a_group_of_one_leads_at_once() {
     let node = Node::start_simulated(options, node.stop().await, &MemoryNetwork::new());
     let started = Instant::now();
     let (group, journal) = node.open().await;
-    group.wait_recovered(SOON).await.unwrap();
-    assert!(started.elapsed() < at_once, "coming back took {:?}", started.elapsed());
+    group.wait_recovered(TIMEOUT).await.unwrap();
+    assert!(started.elapsed() < at_once, "the restart took {:?}", started.elapsed());
     assert_eq!(journal.texts(), ["before"]);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_proposal_is_answered_when_it_can_be_read() {
+async fn a_proposal_is_readable_when_it_returns() {
     let (node, group, journal) = single().await;
     let first = propose(&group, "a").await.unwrap();
     let (second, count) = group.propose(Payload::new("b")).await.unwrap();
@@ -46,7 +46,7 @@ async fn a_proposal_is_answered_when_it_can_be_read() {
     assert_eq!(count, 2);
     assert!(group.read_index().await.unwrap() >= second);
     assert_eq!(journal.texts(), ["a", "b"]);
-    assert!(journal.published() >= second, "published before it was answered");
+    assert!(journal.published() >= second, "published before the proposal returned");
     let status = group.status();
     assert_eq!(status.voters, BTreeSet::from([node.id]));
     assert_eq!((status.leadership.leader, group.is_leader()), (Some(node.id), true));
@@ -78,7 +78,7 @@ async fn submitted_entries_keep_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_proposer_gets_its_hint_back() {
+async fn the_proposers_hint_reaches_the_state_machine() {
     let (node, group, journal) = single().await;
     let hint = Arc::new(String::from("decoded"));
     group
@@ -86,19 +86,19 @@ async fn the_proposer_gets_its_hint_back() {
         .await
         .unwrap();
     assert_eq!(journal.with_hint(), 1);
-    until("letting go of the hint", || Arc::strong_count(&hint) == 1).await;
+    until("release of the hint", || Arc::strong_count(&hint) == 1).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn entries_are_bounded_one_by_one_and_together() {
+async fn entry_size_is_bounded_and_refusals_release_the_budget() {
     let options = GroupsOptions {
         group_in_flight_bytes_max: 2 * ENTRY_BYTES_MAX,
         ..Node::options(NodeId(1))
     };
     let node = Node::start_with(options, SimVfs::new(1), &MemoryNetwork::new());
     let (group, _) = node.open().await;
-    // Not founded: nothing can be committed, but the budget is asked first.
+    // The group is not founded, so nothing can be committed, but the size and the budget are checked first.
     let largest = vec![7; ENTRY_BYTES_MAX];
     let refused = group
         .propose(Payload::new(vec![7; ENTRY_BYTES_MAX + 1]))
@@ -162,7 +162,7 @@ async fn the_log_can_be_read_back_above_the_watermark() {
     node.stop().await;
 }
 
-/// A tail replay asks for the rest until it has all: an answer without entries would keep it asking for ever.
+/// A tail replay reads until it reaches its end index, so an empty result would make it loop for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reading_the_log_of_a_removed_group_is_an_error() {
     let (node, group, _) = single().await;
@@ -175,14 +175,14 @@ async fn reading_the_log_of_a_removed_group_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_below_the_end_leaves_the_tail_in_the_log() {
+async fn a_snapshot_below_the_applied_index_keeps_the_log_tail() {
     let (node, group, journal) = single().await;
     let mut indexes = Vec::new();
     for n in 0..20 {
         indexes.push(propose(&group, &n.to_string()).await.unwrap());
     }
     journal.snapshot_at(indexes[9]);
-    let reached = group.snapshot_and_purge(indexes[4], SOON).await.unwrap();
+    let reached = group.snapshot_and_purge(indexes[4], TIMEOUT).await.unwrap();
     assert_eq!(reached, indexes[9]);
     until("purge", || group.status().purged == indexes[4]).await;
     let refused = group
@@ -191,15 +191,18 @@ async fn a_snapshot_below_the_end_leaves_the_tail_in_the_log() {
     assert!(matches!(refused, ConsensusError::Purged { .. }), "{refused:?}");
     let (entries, _) = group.committed_entries(indexes[4], indexes[19], usize::MAX).unwrap();
     assert_eq!(entries.len(), 15);
-    // Nothing newer to keep: the same snapshot, more of the log.
-    assert_eq!(group.snapshot_and_purge(indexes[19], SOON).await.unwrap(), indexes[9]);
+    // The state machine offers no newer snapshot, so the log is purged up to the existing one.
+    assert_eq!(
+        group.snapshot_and_purge(indexes[19], TIMEOUT).await.unwrap(),
+        indexes[9]
+    );
     until("purge", || group.status().purged == indexes[9]).await;
 
     let disk = node.disk_after(Crash::DropUnsynced);
     node.stop().await;
     let node = Node::start(1, disk, &MemoryNetwork::new());
     let (group, journal) = node.open().await;
-    group.wait_recovered(SOON).await.unwrap();
+    group.wait_recovered(TIMEOUT).await.unwrap();
     assert_eq!(journal.installs(), [indexes[9]]);
     assert_eq!(journal.applied_here(), 10, "the tail is applied on top of the snapshot");
     assert_eq!(journal.texts(), (0..20).map(|n| n.to_string()).collect::<Vec<_>>());
@@ -207,11 +210,11 @@ async fn a_snapshot_below_the_end_leaves_the_tail_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_without_room_for_a_snapshot_stops_no_group() {
+async fn a_snapshot_on_a_full_disk_does_not_stop_the_group() {
     let (node, group, journal) = single().await;
     let first = propose(&group, "a").await.unwrap();
     journal.snapshot_at(first);
-    group.snapshot_and_purge(first, SOON).await.unwrap();
+    group.snapshot_and_purge(first, TIMEOUT).await.unwrap();
     let second = propose(&group, "b").await.unwrap();
     journal.snapshot_at(second);
     node.vfs.set_capacity(Some(node.vfs.used_bytes()));
@@ -227,16 +230,16 @@ async fn a_disk_without_room_for_a_snapshot_stops_no_group() {
         ),
         "{error:?}"
     );
-    // The group goes on, keeps its log, and takes the snapshot when there is room.
+    // The group keeps running, keeps its log, and takes the snapshot when space is available.
     let third = propose(&group, "c").await.unwrap();
     assert_eq!(group.status().snapshot, first);
     node.vfs.set_capacity(None);
-    assert_eq!(group.snapshot_and_purge(second, SOON).await.unwrap(), second);
+    assert_eq!(group.snapshot_and_purge(second, TIMEOUT).await.unwrap(), second);
     let disk = node.disk_after(Crash::DropUnsynced);
     node.stop().await;
     let node = Node::start(1, disk, &MemoryNetwork::new());
     let (group, journal) = node.open().await;
-    group.wait_recovered(SOON).await.unwrap();
+    group.wait_recovered(TIMEOUT).await.unwrap();
     assert_eq!(journal.installs(), [second]);
     assert_eq!(journal.texts(), ["a", "b", "c"]);
     assert!(group.status().applied >= third);
@@ -249,7 +252,7 @@ async fn no_snapshot_is_taken_at_index_zero() {
     propose(&group, "a").await.unwrap();
     journal.snapshot_at(LogIndex(0));
     assert_eq!(
-        group.snapshot_and_purge(LogIndex(100), SOON).await.unwrap(),
+        group.snapshot_and_purge(LogIndex(100), TIMEOUT).await.unwrap(),
         LogIndex(0)
     );
     assert_eq!(group.status().purged, LogIndex(0));
@@ -267,7 +270,7 @@ async fn a_closed_group_refuses_calls() {
         .open(GroupId::Ring, JournalMachine(Default::default()))
         .await
         .unwrap();
-    reopened.wait_recovered(SOON).await.unwrap();
+    reopened.wait_recovered(TIMEOUT).await.unwrap();
     node.stop().await;
 }
 
@@ -278,7 +281,7 @@ async fn shorten_log_bounds_the_length_of_the_log() {
     for n in 1..=30u64 {
         let index = propose(&group, &n.to_string()).await.unwrap();
         until("the metrics", || group.status().applied == index).await;
-        if group.shorten_log(10, SOON).await.unwrap() {
+        if group.shorten_log(10, TIMEOUT).await.unwrap() {
             assert_eq!(group.status().snapshot, index);
             shortened.push(index.0);
         }

@@ -16,7 +16,7 @@ use crate::raft::{Types, index_of};
 /// A group's leadership, as one node sees it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// `None` while an election is on, or when the leader has not been heard of yet.
+    /// `None` during an election, or before this node has heard from the leader.
     pub leader: Option<NodeId>,
     /// The term of this information. With `leader` it identifies one period of leadership.
     pub term: u64,
@@ -59,7 +59,7 @@ impl LeadershipWatch {
         }
     }
 
-    /// Waits until it differs from `known`; `None` when the group is shut down.
+    /// Waits until the leadership differs from `known`; `None` when the group is shut down.
     pub async fn changed_from(&mut self, known: Leadership) -> Option<Leadership> {
         self.wait_for(|now| now != known).await
     }
@@ -93,9 +93,9 @@ pub struct GroupStatus {
     pub learners: BTreeSet<NodeId>,
     /// The match index of each other member; only on the leader.
     pub matched: BTreeMap<NodeId, LogIndex>,
-    /// The time since each member last answered; only on the leader.
+    /// The time since each member last responded; only on the leader.
     pub silent: BTreeMap<NodeId, Duration>,
-    /// Whether the group still works; it stops when its storage fails.
+    /// Whether the group is running; it stops when its storage fails.
     pub is_running: bool,
 }
 
@@ -105,7 +105,7 @@ impl GroupStatus {
         let is_leader = metrics.state == ServerState::Leader && leader == Some(NodeId(metrics.id));
         let membership = metrics.membership_config.membership();
         let replication = metrics.replication.iter().flatten();
-        let heard = metrics.heartbeat.iter().flatten();
+        let heartbeats = metrics.heartbeat.iter().flatten();
         Self {
             leadership: Leadership {
                 leader,
@@ -122,7 +122,7 @@ impl GroupStatus {
             matched: replication
                 .map(|(node, matched)| (NodeId(*node), index_of(matched.as_ref())))
                 .collect(),
-            silent: heard
+            silent: heartbeats
                 .map(|(node, at)| (NodeId(*node), at.as_ref().map_or(Duration::MAX, |at| at.elapsed())))
                 .collect(),
             is_running: metrics.running_state.is_ok(),

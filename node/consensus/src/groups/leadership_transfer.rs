@@ -1,10 +1,10 @@
 //! Raft leader election and failover: which member starts an election when the leader falls silent, and when.
 //!
 //! openraft waits for the leader's lease to end and then for a random timeout, which keeps followers from competing:
-//! 4.5 to 6 s in all with [`Timing::default`]. Here followers take turns instead: the first campaigns when the lease
-//! ends, the next one [`TURN`] later. openraft's own timeouts remain as a fallback.
+//! 4.5 to 6 s in all with [`Timing::default`]. Here followers are staggered instead: the first campaigns when the lease
+//! ends, the next one [`CANDIDATE_DELAY`] later. openraft's own timeouts remain as a fallback.
 //!
-//! Invariants: a member first asks for a pre-vote, which members refuse if they have heard from the leader within its
+//! Invariants: a member first requests a pre-vote, which members refuse if they have heard from the leader within its
 //! lease. A slow disk does not silence a leader, because heartbeats need no sync.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ type Instant = InstantOf<Types>;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay between successive candidates: a vote is two messages and a sync, whose p99 is 10 to 60 ms.
-const TURN: Duration = Duration::from_millis(200);
+const CANDIDATE_DELAY: Duration = Duration::from_millis(200);
 
 impl Groups {
     /// Starts elections soon after a leader falls silent. Never returns.
@@ -51,25 +51,25 @@ impl Groups {
 }
 
 impl Core {
-    /// Campaigns if the leader is silent and it is this member's turn. Returns when to check again.
+    /// Campaigns if the leader is silent and this member's election deadline has passed. Returns when to check again.
     async fn campaign_if_silent(&self, timing: Timing) -> Instant {
         let (me, salt, lease) = (
             self.node.0,
             group_key(self.id).map_or(0, |key| key.0),
             timing.election_max,
         );
-        let turn = self.raft.with_raft_state(move |state| {
+        let deadline = self.raft.with_raft_state(move |state| {
             let vote = state.vote_ref();
             let voters = state.membership_state.effective().membership().voter_ids();
-            let place = succession_rank(voters, vote.leader_id.node_id, me, salt)?;
+            let position = succession_rank(voters, vote.leader_id.node_id, me, salt)?;
             let follows = vote.committed && state.server_state == ServerState::Follower;
-            follows.then_some(state.vote_last_modified()? + lease + TURN * place)
+            follows.then_some(state.vote_last_modified()? + lease + CANDIDATE_DELAY * position)
         });
         let now = Instant::now();
-        match turn.await {
-            Ok(Some(turn)) if turn > now => turn,
+        match deadline.await {
+            Ok(Some(deadline)) if deadline > now => deadline,
             Ok(Some(_)) if self.may_campaign() => {
-                // Fails only if the group has ended. Without a majority this repeats at the heartbeat interval.
+                // Fails only if the group has stopped. Without a majority this repeats at the heartbeat interval.
                 let _ = self.raft.trigger().elect(true).await;
                 now + timing.heartbeat
             }
@@ -95,20 +95,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn successors_take_turns_and_no_node_is_always_the_first() {
-        let place = |me, salt| succession_rank([1, 2, 3].into_iter(), 2, me, salt);
+    fn successors_have_distinct_ranks_that_vary_by_group() {
+        let position = |me, salt| succession_rank([1, 2, 3].into_iter(), 2, me, salt);
         let mut first = [0, 0];
         for salt in 0..100 {
-            let places = [place(1, salt), place(3, salt)];
+            let positions = [position(1, salt), position(3, salt)];
             assert!(
-                places == [Some(0), Some(1)] || places == [Some(1), Some(0)],
-                "{places:?}"
+                positions == [Some(0), Some(1)] || positions == [Some(1), Some(0)],
+                "{positions:?}"
             );
-            first[usize::from(places[1] == Some(0))] += 1;
+            first[usize::from(positions[1] == Some(0))] += 1;
         }
         assert!(first.iter().all(|count| *count > 20), "{first:?}");
         assert_eq!(
-            (place(2, 0), place(4, 0)),
+            (position(2, 0), position(4, 0)),
             (None, None),
             "the leader and a non-voter have no rank"
         );

@@ -1,4 +1,4 @@
-//! Restarts: acknowledged entries are applied again, once, in order.
+//! Restart tests: acknowledged entries are reapplied exactly once, in order.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use model::{Generation, LogIndex, NodeId, ShardId};
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{Journal, JournalMachine, MemoryNetwork, Node, SNAPSHOT_DIR, SOON, propose, single, until};
+use crate::harness::{Journal, JournalMachine, MemoryNetwork, Node, SNAPSHOT_DIR, TIMEOUT, propose, single, until};
 use crate::{ConsensusError, GroupId, GroupsOptions, Kind, Payload};
 
-/// A single-node restart once came back with nothing applied: the committed log must be re-applied.
+/// After a restart a single node must reapply its committed log, not start with nothing applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn t90_a_single_node_applies_its_log_again_after_a_crash() {
     for crash in [Crash::DropUnsynced, Crash::KeepAll, Crash::Torn] {
@@ -24,7 +24,7 @@ async fn t90_a_single_node_applies_its_log_again_after_a_crash() {
         let node = Node::start(1, disk, &MemoryNetwork::new());
         assert_eq!(node.groups.on_disk(), [GroupId::Ring]);
         let (group, journal) = node.open().await;
-        group.wait_recovered(SOON).await.unwrap();
+        group.wait_recovered(TIMEOUT).await.unwrap();
         assert_eq!(journal.texts(), acknowledged, "after {crash:?}");
         assert_eq!(journal.applied_here(), 50);
         propose(&group, "after").await.unwrap();
@@ -42,29 +42,32 @@ async fn acknowledged_proposals_survive_a_power_failure() {
         for n in 0..40u64 {
             waiting.push((n, group.submit(Payload::new(n.to_string())).await.unwrap()));
         }
-        let mut answered = Vec::new();
+        let mut committed = Vec::new();
         for (n, submitted) in waiting.drain(..5 * seed as usize) {
             submitted.outcome().await.unwrap();
-            answered.push(n);
+            committed.push(n);
         }
         let disk = node.vfs.crashed_copy(seed, Crash::Torn);
         node.stop().await;
         let node = Node::start(1, disk, &MemoryNetwork::new());
         let (group, journal) = node.open().await;
-        group.wait_recovered(SOON).await.unwrap();
+        group.wait_recovered(TIMEOUT).await.unwrap();
         let found: Vec<u64> = journal.texts().iter().map(|text| text.parse().unwrap()).collect();
         assert_eq!(
             found,
             (0..found.len() as u64).collect::<Vec<_>>(),
             "once each, in order, seed {seed}"
         );
-        assert!(found.len() >= answered.len(), "lost an answered entry, seed {seed}");
+        assert!(
+            found.len() >= committed.len(),
+            "lost an acknowledged entry, seed {seed}"
+        );
         node.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn groups_of_one_log_do_not_mix() {
+async fn groups_that_share_a_log_are_isolated() {
     let network = MemoryNetwork::new();
     let node = Node::start(1, SimVfs::new(1), &network);
     let ids = [
@@ -91,16 +94,16 @@ async fn groups_of_one_log_do_not_mix() {
     for id in node.groups.on_disk() {
         let journal = Journal::default();
         let group = node.groups.open(id, JournalMachine(journal.clone())).await.unwrap();
-        group.wait_recovered(SOON).await.unwrap();
+        group.wait_recovered(TIMEOUT).await.unwrap();
         assert_eq!(journal.texts(), (0..5).map(|n| format!("{id} {n}")).collect::<Vec<_>>());
     }
     node.stop().await;
 }
 
-/// Regression: the state machine found the log empty, and took everything for applied.
+/// If the log were dropped first, the state machine would find it empty and count every entry as applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_is_forgotten_when_what_it_committed_is_applied() {
-    let (waits, applying_waits) = tokio::sync::watch::channel(false);
+async fn a_group_is_removed_only_after_its_committed_entries_are_applied() {
+    let (paused, applying_waits) = tokio::sync::watch::channel(false);
     let options = GroupsOptions {
         applying_waits: Some(applying_waits),
         ..Node::options(NodeId(1))
@@ -110,30 +113,34 @@ async fn a_group_is_forgotten_when_what_it_committed_is_applied() {
     let group = node.groups.open(id, JournalMachine(journal.clone())).await.unwrap();
     group.found(&BTreeSet::from([node.id])).await.unwrap();
     let first = propose(&group, "first").await.unwrap();
-    waits.send_replace(true);
+    paused.send_replace(true);
     for text in ["second", "third"] {
         group.submit(Payload::new(text)).await.unwrap();
     }
     until("commit", || group.status().committed.0 == first.0 + 2).await;
     assert_eq!(journal.texts(), ["first"]);
-    let forgetting = tokio::spawn({
+    let removal = tokio::spawn({
         let groups = node.groups.clone();
         async move { groups.forget(id).await }
     });
-    until("the end of the group", || !group.status().is_running).await;
-    assert_eq!(node.groups.on_disk(), [id], "it has yet to apply what is there");
-    waits.send_replace(false);
-    forgetting.await.unwrap().unwrap();
+    until("group shutdown", || !group.status().is_running).await;
+    assert_eq!(
+        node.groups.on_disk(),
+        [id],
+        "the log is kept until its entries are applied"
+    );
+    paused.send_replace(false);
+    removal.await.unwrap().unwrap();
     assert_eq!(journal.texts(), ["first", "second", "third"]);
     assert!(node.groups.on_disk().is_empty());
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_forgotten_group_leaves_no_snapshot() {
+async fn a_removed_group_leaves_no_snapshot() {
     let (node, group, _) = single().await;
     let index = propose(&group, "a").await.unwrap();
-    group.snapshot_and_purge(index, SOON).await.unwrap();
+    group.snapshot_and_purge(index, TIMEOUT).await.unwrap();
     let snapshots = |vfs: &SimVfs| vfs.files().iter().filter(|path| path.starts_with(SNAPSHOT_DIR)).count();
     assert_eq!(snapshots(&node.vfs), 1);
     node.groups.forget(GroupId::Ring).await.unwrap();
@@ -144,7 +151,7 @@ async fn a_forgotten_group_leaves_no_snapshot() {
     node.stop().await;
 }
 
-/// A log that lost a durable record may have promised a vote that is gone.
+/// A log that lost a durable record may have lost a vote that it granted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_log_keeps_its_group_closed() {
     let (node, group, _) = single().await;
@@ -173,12 +180,12 @@ async fn a_damaged_log_keeps_its_group_closed() {
     node.stop().await;
 }
 
-/// Entries that left the log for a snapshot are gone; without the snapshot the group must not pretend to be new.
+/// Purged entries exist only in the snapshot; without it the group must not open as if it were new.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_snapshot_keeps_its_group_closed() {
     let (node, group, _) = single().await;
     let index = propose(&group, "a").await.unwrap();
-    group.snapshot_and_purge(index, SOON).await.unwrap();
+    group.snapshot_and_purge(index, TIMEOUT).await.unwrap();
     until("purge", || group.status().purged == index).await;
     let disk = node.stop().await;
     let snapshot = disk

@@ -1,6 +1,6 @@
-//! Several nodes in one process, with links that can be cut and slowed.
+//! An in-memory network between the nodes of one process, with links that can be cut and delayed.
 //!
-//! Messages go through the same bytes as on a wire. Nothing here is random: a link keeps its last configured state.
+//! Messages are encoded as on a real network. Nothing here is random: a link keeps its last configured state.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use crate::groups::{Groups, WeakGroups};
 use crate::network::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 
-/// Messages of one stream on a link at once.
+/// Maximum messages of one stream in flight on a link.
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The state of one direction between two nodes.
@@ -24,20 +24,20 @@ const IN_FLIGHT_MAX: usize = 64;
 pub(crate) enum Link {
     /// Delivers at once.
     Up,
-    /// Delivers after a while.
+    /// Delivers after this delay.
     Slow(Duration),
     /// Delivers nothing.
     Cut,
 }
 
-/// The wires between the nodes of a test. Clones share them.
+/// The network between the nodes of a test. Clones share it.
 #[derive(Clone, Default)]
 pub(crate) struct MemoryNetwork {
-    wires: Arc<Mutex<Wires>>,
+    topology: Arc<Mutex<Topology>>,
 }
 
 #[derive(Default)]
-struct Wires {
+struct Topology {
     nodes: HashMap<NodeId, WeakGroups>,
     links: HashMap<(NodeId, NodeId), Link>,
     /// The number of attempted messages and streams.
@@ -59,39 +59,39 @@ impl MemoryNetwork {
 
     /// Makes the groups of `node` reachable, replacing those from before a restart.
     pub(crate) fn attach(&self, node: NodeId, groups: &Groups) {
-        self.wires.lock().nodes.insert(node, groups.downgrade());
+        self.topology.lock().nodes.insert(node, groups.downgrade());
     }
 
-    /// Makes the node unreachable, as if its process were gone.
+    /// Makes the node unreachable, as if its process had died.
     pub(crate) fn detach(&self, node: NodeId) {
-        self.wires.lock().nodes.remove(&node);
+        self.topology.lock().nodes.remove(&node);
     }
 
     /// Sets one direction of a link.
     pub(crate) fn set_link(&self, from: NodeId, to: NodeId, link: Link) {
-        self.wires.lock().links.insert((from, to), link);
+        self.topology.lock().links.insert((from, to), link);
     }
 
     /// Sets both directions between `node` and every other node.
     pub(crate) fn set_all_links(&self, node: NodeId, link: Link) {
-        let mut wires = self.wires.lock();
-        let others: Vec<NodeId> = wires.nodes.keys().copied().filter(|other| *other != node).collect();
+        let mut topology = self.topology.lock();
+        let others: Vec<NodeId> = topology.nodes.keys().copied().filter(|other| *other != node).collect();
         for other in others {
-            wires.links.insert((node, other), link);
-            wires.links.insert((other, node), link);
+            topology.links.insert((node, other), link);
+            topology.links.insert((other, node), link);
         }
     }
 
-    /// How many messages and streams were tried so far, whatever became of them.
+    /// The number of messages and streams attempted so far, successful or not.
     pub(crate) fn attempts(&self) -> u64 {
-        self.wires.lock().attempts
+        self.topology.lock().attempts
     }
 
     fn link(&self, from: NodeId, to: NodeId) -> Link {
-        self.wires.lock().links.get(&(from, to)).copied().unwrap_or(Link::Up)
+        self.topology.lock().links.get(&(from, to)).copied().unwrap_or(Link::Up)
     }
 
-    /// One message over one direction of a link.
+    /// Simulates the delivery of one message over one direction of a link.
     async fn pass(&self, from: NodeId, to: NodeId) -> Result<(), PeerError> {
         match self.link(from, to) {
             Link::Up => Ok(()),
@@ -104,7 +104,7 @@ impl MemoryNetwork {
     }
 
     fn groups(&self, node: NodeId) -> Result<Groups, PeerError> {
-        let groups = self.wires.lock().nodes.get(&node).and_then(WeakGroups::upgrade);
+        let groups = self.topology.lock().nodes.get(&node).and_then(WeakGroups::upgrade);
         groups.ok_or_else(|| PeerError::Unreachable("node is down".into()))
     }
 }
@@ -112,7 +112,7 @@ impl MemoryNetwork {
 impl fmt::Debug for MemoryNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MemoryNetwork")
-            .field("links", &self.wires.lock().links)
+            .field("links", &self.topology.lock().links)
             .finish_non_exhaustive()
     }
 }
@@ -133,11 +133,11 @@ impl PeerNetwork for NodeNetwork {
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>> {
         let (from, network) = (self.from, self.network.clone());
         async move {
-            network.wires.lock().attempts += 1;
+            network.topology.lock().attempts += 1;
             network.pass(from, to.node).await?;
-            let answer = network.groups(to.node)?.answer(to.group, request).await?;
+            let response = network.groups(to.node)?.answer(to.group, request).await?;
             network.pass(to.node, from).await?;
-            Ok(answer)
+            Ok(response)
         }
         .boxed()
     }
@@ -149,30 +149,30 @@ impl PeerNetwork for NodeNetwork {
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>> {
         let (from, network) = (self.from, self.network.clone());
         async move {
-            network.wires.lock().attempts += 1;
+            network.topology.lock().attempts += 1;
             network.pass(from, to.node).await?;
             let groups = network.groups(to.node)?;
-            let forth = network.clone();
-            // Many messages are on a slow link at once, and still arrive in order.
+            let outbound = network.clone();
+            // Many messages are in flight on a slow link, and still arrive in order.
             let requests = requests
                 .map(move |request| {
-                    let forth = forth.clone();
-                    async move { forth.pass(from, to.node).await.ok().map(|()| request) }
+                    let outbound = outbound.clone();
+                    async move { outbound.pass(from, to.node).await.ok().map(|()| request) }
                 })
                 .buffered(IN_FLIGHT_MAX)
                 .take_while(|request| future::ready(request.is_some()))
                 .filter_map(future::ready);
-            let answers = groups.answer_stream(to.group, requests.boxed())?;
-            let answers = answers
-                .map(move |answer| {
-                    let back = network.clone();
+            let responses = groups.answer_stream(to.group, requests.boxed())?;
+            let responses = responses
+                .map(move |response| {
+                    let inbound = network.clone();
                     async move {
-                        back.pass(to.node, from).await?;
-                        answer
+                        inbound.pass(to.node, from).await?;
+                        response
                     }
                 })
                 .buffered(IN_FLIGHT_MAX);
-            Ok(answers.boxed())
+            Ok(responses.boxed())
         }
         .boxed()
     }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use super::entry_bytes;
 use crate::raft::{Entry, index_of};
 
-/// Entries not applied yet.
+/// A group's entries that are not applied yet.
 #[derive(Debug)]
 pub(crate) struct EntryCache {
     bytes_max: usize,
@@ -37,7 +37,7 @@ impl EntryCache {
         }
     }
 
-    /// Takes entries that follow the newest one; a gap or an overlap empties the cache first.
+    /// Appends entries; a gap or an overlap with the newest cached entry empties the cache first.
     pub(crate) fn append(&self, entries: Vec<Entry>) {
         let mut inner = self.inner.lock();
         for entry in entries {
@@ -58,7 +58,7 @@ impl EntryCache {
         }
     }
 
-    /// Forgets entries above the openraft position `last`, all for `None`.
+    /// Removes entries above the openraft position `last`, all for `None`.
     pub(crate) fn truncate_after(&self, last: Option<u64>) {
         let mut inner = self.inner.lock();
         let is_above = |entry: &mut Entry| last.is_none_or(|last| entry.log_id.index > last);
@@ -67,7 +67,7 @@ impl EntryCache {
         }
     }
 
-    /// Forgets entries up to `applied`.
+    /// Evicts entries up to `applied`.
     pub(crate) fn release(&self, applied: LogIndex) {
         let mut inner = self.inner.lock();
         let is_applied = |entry: &mut Entry| index_of(Some(&entry.log_id)) <= applied;
@@ -76,8 +76,8 @@ impl EntryCache {
         }
     }
 
-    /// The cached entries of `from..end` (openraft positions), contiguous, and where they start; `end` and nothing when
-    /// there are none. Stops after about `bytes_max`, with at least one, but only if it could start at `from`.
+    /// Returns the first cached position in `from..end` (openraft positions) and the contiguous entries from there, up
+    /// to about `bytes_max` but at least one; `end` and no entries if none is cached.
     pub(crate) fn tail(&self, from: u64, end: u64, bytes_max: usize) -> (u64, Vec<Entry>) {
         let inner = self.inner.lock();
         let Some(first) = inner.entries.front().map(|entry| entry.log_id.index) else {

@@ -1,4 +1,4 @@
-//! openraft's own suite for log stores, and the faults that other log stores had.
+//! Tests of the log store: openraft's conformance suite, and bugs known from other log stores.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -80,8 +80,8 @@ async fn texts(store: &LogStore) -> Vec<String> {
     entries.iter().map(text).collect()
 }
 
-/// One store called back before its write was on disk and one never synced the writes after a rotation. Here the log is
-/// driven by hand, so that the moment between the two can be looked at.
+/// Other stores have run the callback before the write was on disk, or skipped the sync after a rotation. The WAL is
+/// driven manually, so that the state between append and sync can be checked.
 #[tokio::test]
 async fn t90_the_callback_waits_for_the_sync() {
     let vfs = SimVfs::new(1);
@@ -117,7 +117,10 @@ async fn t90_a_vote_is_saved_only_when_it_is_durable() {
         }
     });
     tokio::task::yield_now().await;
-    assert!(!saved.load(Ordering::SeqCst), "said to be saved before it was written");
+    assert!(
+        !saved.load(Ordering::SeqCst),
+        "save_vote returned before the vote was written"
+    );
     while wal.drive() {}
     task.await.unwrap();
     assert_eq!(store.read_vote().await.unwrap(), Some(vote));
@@ -136,7 +139,7 @@ async fn t90_a_failed_sync_is_reported_and_remembered() {
     assert_eq!(store.failure().unwrap().kind(), wal::ErrorKind::Fatal);
     assert!(
         store.blocking_append(entries(1, 2..3)).await.is_err(),
-        "a later sync that works proves nothing"
+        "the log stays failed after one failed sync"
     );
 }
 
@@ -170,11 +173,11 @@ async fn truncation_and_purge_survive_a_restart_and_leave_no_hole() {
     assert_eq!(
         store.read_committed().await.unwrap(),
         Some(log_id(2, 7)),
-        "with the node that led, not only the term"
+        "the log id includes the leader's node id"
     );
 }
 
-/// Found by the simulation: a member far behind was sent the unpurged entries as if they followed its own.
+/// Otherwise a lagging member would receive the unpurged entries as if they followed its own.
 #[tokio::test]
 async fn replication_from_a_purged_entry_gets_no_later_entries() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);
@@ -186,7 +189,7 @@ async fn replication_from_a_purged_entry_gets_no_later_entries() {
     assert_eq!(from_first.first().map(|entry| entry.log_id.index), Some(4));
 }
 
-/// openraft counts the whole requested range as applied when the stream ends, however much came.
+/// openraft counts the whole requested range as applied when the stream ends, even if entries were missing.
 #[tokio::test]
 async fn a_stream_that_lacks_a_committed_entry_ends_with_an_error() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);
@@ -203,25 +206,25 @@ async fn a_stream_that_lacks_a_committed_entry_ends_with_an_error() {
     assert_eq!(
         streamed(6..20).await,
         [Ok(6), Ok(7), Ok(8), Ok(9)],
-        "nobody said that there is more"
+        "a stream may end early above the commit position"
     );
     assert_eq!(
         streamed(2..8).await,
         [Err(io::ErrorKind::NotFound)],
-        "its beginning is purged"
+        "the start of the range is purged"
     );
     wal.drop_group(group_key(GroupId::Ring).unwrap(), Box::new(|_| ()))
         .unwrap();
     assert_eq!(
         streamed(6..8).await,
         [Err(io::ErrorKind::NotFound)],
-        "its group is gone"
+        "the group was dropped"
     );
 }
 
 /// The commit position is written lazily; it must never point beyond the log.
 #[tokio::test]
-async fn a_commit_position_beyond_the_log_is_cut_to_it() {
+async fn a_commit_position_beyond_the_log_is_clamped() {
     let wal = open_wal(&SimVfs::new(1), WriterMode::Threads);
     let mut store = open_store(&wal);
     assert_eq!(store.read_committed().await.unwrap(), None);
@@ -265,14 +268,14 @@ async fn a_message_is_capped_by_bytes_and_never_empty() {
 }
 
 #[test]
-fn the_cache_keeps_what_is_not_applied_within_its_bound() {
+fn the_cache_keeps_unapplied_entries_within_its_limit() {
     let size = entry_bytes(&entry(1, 0, "1.0"));
     let cache = EntryCache::new(4 * size);
     cache.append(entries(1, 0..4));
     assert_eq!((cache.bytes(), cache.tail(0, 9, usize::MAX).0), (4 * size, 0));
     cache.append(entries(1, 4..5));
     assert_eq!(cache.bytes(), 4 * size);
-    assert_eq!(cache.tail(0, 9, usize::MAX).0, 1, "the oldest went");
+    assert_eq!(cache.tail(0, 9, usize::MAX).0, 1, "the oldest entry is evicted");
     assert_eq!(cache.tail(3, 5, usize::MAX).1.len(), 2);
     assert_eq!(cache.tail(3, 5, 1).1.len(), 1);
     let (start, found) = cache.tail(5, 9, usize::MAX);
@@ -282,7 +285,7 @@ fn the_cache_keeps_what_is_not_applied_within_its_bound() {
     cache.truncate_after(Some(3));
     assert_eq!(cache.bytes(), size);
     cache.append(entries(2, 7..8));
-    assert_eq!(cache.tail(0, 9, usize::MAX).0, 7, "a gap empties it");
+    assert_eq!(cache.tail(0, 9, usize::MAX).0, 7, "a gap empties the cache");
     cache.truncate_after(None);
     assert_eq!(cache.bytes(), 0);
 }

@@ -36,14 +36,14 @@ type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 /// Timeouts of a peer's client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StreamLimits {
-    /// A request unanswered for this long breaks the stream, so that a hung peer does not hold a window of entries.
-    /// Longer than a slow sync; openraft's own limit would be one heartbeat.
+    /// A request without a response for this long breaks the stream, so that a hung peer does not hold a window of
+    /// entries. Longer than a slow sync; openraft's own limit would be one heartbeat.
     pub(crate) stall_max: Duration,
-    /// For a whole snapshot.
+    /// Timeout of one snapshot transfer.
     pub(crate) snapshot_max: Duration,
 }
 
-/// Makes clients for the members of one group.
+/// Creates clients for the members of one group.
 #[derive(Debug, Clone)]
 pub(crate) struct Peers {
     pub(crate) network: Arc<dyn PeerNetwork>,
@@ -102,12 +102,12 @@ impl PeerClient {
             Request::Snapshot { .. } => TrafficClass::Snapshot,
             _ => TrafficClass::Control,
         };
-        let answer = self.network.call(self.to, class, request.encode(), within);
-        let answer = match tokio::time::timeout(within, answer).await {
-            Ok(answer) => answer.map_err(rpc_error)?,
+        let response = self.network.call(self.to, class, request.encode(), within);
+        let response = match tokio::time::timeout(within, response).await {
+            Ok(response) => response.map_err(rpc_error)?,
             Err(_) => return Err(stalled()),
         };
-        decode(&answer).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+        decode(&response).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
 }
 
@@ -139,11 +139,11 @@ impl NetStreamAppend<Types> for PeerClient {
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         if self.class == TrafficClass::Control {
-            // Heartbeats: one call each.
+            // Heartbeats are not pipelined: each is a single call.
             let this = &*self;
-            let answers = input
+            let responses = input
                 .then(move |request| this.call(Request::Append(request), option.soft_ttl(), decode_append_response));
-            return Box::pin(async move { Ok(Box::pin(answers) as BoxStream<'s, Appended>) });
+            return Box::pin(async move { Ok(Box::pin(responses) as BoxStream<'s, Appended>) });
         }
         let pipeline = Pipeline::Waiting {
             network: self.network.clone(),
@@ -169,19 +169,19 @@ fn end_when_stuck(
     let mut was_stuck = false;
     input.take_while(move |request| {
         let is_stuck = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
-        let goes_on = !(is_stuck && was_stuck);
+        let should_continue = !(is_stuck && was_stuck);
         was_stuck = is_stuck;
-        futures::future::ready(goes_on)
+        futures::future::ready(should_continue)
     })
 }
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
-type Answers = BoxStream<'static, Result<PeerMessage, PeerError>>;
+type Responses = BoxStream<'static, Result<PeerMessage, PeerError>>;
 
-/// A stream of appends, from its first request to its last answer.
+/// The state of a stream of appends, from its first request to its last response.
 enum Pipeline {
-    /// Nothing to send yet. openraft waits between tries inside its stream of requests, so the connection must not be
-    /// opened before the first one comes: a peer that is down would otherwise be tried in a tight loop.
+    /// Nothing to send yet. openraft backs off inside its stream of requests, so the connection must not be opened
+    /// before the first request arrives: a peer that is down would otherwise be retried in a tight loop.
     Waiting {
         network: Arc<dyn PeerNetwork>,
         to: Peer,
@@ -189,7 +189,7 @@ enum Pipeline {
     },
     /// Many requests may be in flight.
     Open {
-        answers: Answers,
+        responses: Responses,
         outstanding: Arc<AtomicUsize>,
     },
     /// An error was the last item.
@@ -211,39 +211,39 @@ impl Pipeline {
                     .chain(rest)
                     .map(|request| Request::Append(request).encode());
                 match tokio::time::timeout(stall_max, network.stream(to, Box::pin(requests))).await {
-                    Ok(Ok(answers)) => next_answer(answers, outstanding, stall_max).await,
+                    Ok(Ok(responses)) => next_response(responses, outstanding, stall_max).await,
                     Ok(Err(_)) if seeded_bugs::is(SeededBug::CountUnreachable) => Some((Ok(Ok(last)), Self::Ended)),
                     Ok(Err(error)) => Some((Err(rpc_error(error)), Self::Ended)),
                     Err(_) => Some((Err(stalled()), Self::Ended)),
                 }
             }
-            Self::Open { answers, outstanding } => next_answer(answers, outstanding, stall_max).await,
+            Self::Open { responses, outstanding } => next_response(responses, outstanding, stall_max).await,
             Self::Ended => None,
         }
     }
 }
 
-/// The next answer; an error is the last item. A stall is an error only if a request was outstanding for the whole last
-/// half of `stall_max`, so a request sent just before the check gets its full time.
-async fn next_answer(
-    mut answers: Answers,
+/// The next response; an error is the last item. A stall is an error only if a request was outstanding for the whole
+/// last half of `stall_max`, so a request sent just before the check gets its full time.
+async fn next_response(
+    mut responses: Responses,
     outstanding: Arc<AtomicUsize>,
     stall_max: Duration,
 ) -> Option<(Appended, Pipeline)> {
     let mut was_outstanding = false;
-    let answer = loop {
-        match tokio::time::timeout(stall_max / 2, answers.next()).await {
-            Ok(answer) => break answer?,
+    let response = loop {
+        match tokio::time::timeout(stall_max / 2, responses.next()).await {
+            Ok(response) => break response?,
             Err(_) if outstanding.load(Ordering::Acquire) == 0 => was_outstanding = false,
             Err(_) if was_outstanding => return Some((Err(stalled()), Pipeline::Ended)),
             Err(_) => was_outstanding = true,
         }
     };
     outstanding.fetch_sub(1, Ordering::AcqRel);
-    match answer {
+    match response {
         Ok(message) => match decode_append_response(&message) {
-            Ok(result) if result.is_ok() => Some((Ok(result), Pipeline::Open { answers, outstanding })),
-            // A conflict or a higher vote: openraft opens a new stream from elsewhere, or none.
+            Ok(result) if result.is_ok() => Some((Ok(result), Pipeline::Open { responses, outstanding })),
+            // A conflict or a higher vote ends the stream; openraft may open a new one at another index.
             Ok(result) => Some((Ok(result), Pipeline::Ended)),
             Err(error) => Some((Err(RPCError::Unreachable(Unreachable::new(&error))), Pipeline::Ended)),
         },
@@ -297,7 +297,7 @@ impl NetTransferLeader<Types> for PeerClient {
         request: TransferLeaderRequest<Types>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
-        // The target waits for its log to be synced before it answers, up to an election timeout.
+        // The target waits for its log to be synced before it responds, up to an election timeout.
         let within = self.limits.stall_max;
         self.call(Request::TransferLeader(request), within, decode_transfer_response)
             .await
@@ -331,15 +331,15 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_asks_for_entries_that_are_gone_ends() {
+    fn a_stream_stuck_on_purged_entries_ends() {
         let sent = |requests: Vec<AppendEntriesRequest<Types>>| {
             let all = end_when_stuck(stream::iter(requests)).count();
             all.now_or_never().unwrap()
         };
-        let gone = || append(5, 0, 9);
-        assert_eq!(sent(vec![append(2, 3, 2), gone(), gone(), gone()]), 2);
-        // Commits that are made known, and a read that found something later.
+        let stuck = || append(5, 0, 9);
+        assert_eq!(sent(vec![append(2, 3, 2), stuck(), stuck(), stuck()]), 2);
+        // Empty requests that announce a commit do not end the stream, nor do stuck requests followed by entries.
         assert_eq!(sent(vec![append(9, 0, 8), append(9, 0, 9), append(9, 0, 9)]), 3);
-        assert_eq!(sent(vec![gone(), append(5, 4, 9), gone(), append(5, 4, 9)]), 4);
+        assert_eq!(sent(vec![stuck(), append(5, 4, 9), stuck(), append(5, 4, 9)]), 4);
     }
 }

@@ -1,4 +1,5 @@
-//! Tests three members on an in-memory network in simulated time: leaders change, and no acknowledged entry is lost.
+//! Replication tests with three members on an in-memory network, in simulated time: leaders change, and no acknowledged
+//! entry is lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, Node, SOON, propose, quick, until};
+use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, Node, TIMEOUT, fast_timing, propose, until};
 use crate::{ConsensusError, Group, GroupId, GroupsOptions, Kind, Payload, Timing};
 
 struct Member {
@@ -28,10 +29,10 @@ struct Cluster {
 impl Cluster {
     /// Members 1 to `count`, all of them voters, with a leader.
     async fn of(count: u64) -> Self {
-        Self::as_patient_as(quick(), count).await
+        Self::with_timing(fast_timing(), count).await
     }
 
-    async fn as_patient_as(timing: Timing, count: u64) -> Self {
+    async fn with_timing(timing: Timing, count: u64) -> Self {
         let mut cluster = Self {
             network: MemoryNetwork::new(),
             timing,
@@ -61,7 +62,7 @@ impl Cluster {
         self.members.iter().find(|member| member.node.id == id).unwrap()
     }
 
-    /// Takes a member down; the returned disk holds only the entries that it acknowledged to its leader.
+    /// Simulates a power failure of a member; the returned disk holds only synced data.
     async fn lose_power(&mut self, id: NodeId) -> SimVfs {
         let position = self.members.iter().position(|member| member.node.id == id).unwrap();
         let member = self.members.remove(position);
@@ -90,19 +91,19 @@ impl Cluster {
         found.unwrap()
     }
 
-    /// Proposes wherever the leader is until it is acknowledged.
+    /// Proposes to the current leader, retrying until the proposal is acknowledged.
     async fn write(&mut self, text: &str) {
         loop {
             let leader = self.leader().await;
             let proposal = propose(&self.member(leader).ring, text);
             match tokio::time::timeout(Duration::from_secs(3), proposal).await {
                 Ok(Ok(_)) => break,
-                // Nothing was accepted, so it may be tried again.
+                // Nothing was accepted, so a retry is safe.
                 Ok(Err(ConsensusError::NotLeader { .. } | ConsensusError::NoQuorum { .. })) => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                Ok(Err(error)) => panic!("a second try could double it: {error:?}"),
-                Err(_) => panic!("no answer from a leader with a majority"),
+                Ok(Err(error)) => panic!("a retry could duplicate the entry: {error:?}"),
+                Err(_) => panic!("no response from a leader with a majority"),
             }
         }
         self.acknowledged.push(text.to_owned());
@@ -114,10 +115,10 @@ impl Cluster {
         }
     }
 
-    /// Every member applies everything acknowledged, in one order, once.
+    /// Checks that every member applies every acknowledged entry exactly once, in the same order.
     async fn converge(&self) {
         for member in &self.members {
-            until(&format!("member {} having everything", member.node.id), || {
+            until(&format!("member {} to catch up", member.node.id), || {
                 member.journal.texts().len() >= self.acknowledged.len()
             })
             .await;
@@ -126,11 +127,11 @@ impl Cluster {
         let mut distinct = BTreeSet::new();
         assert!(
             expected.iter().all(|text| distinct.insert(text.clone())),
-            "something was applied twice"
+            "an entry was applied twice"
         );
         assert!(
             self.acknowledged.iter().all(|text| distinct.contains(text)),
-            "something acknowledged is gone"
+            "an acknowledged entry is lost"
         );
         for member in &self.members {
             assert_eq!(member.journal.texts(), expected, "member {}", member.node.id);
@@ -169,7 +170,7 @@ async fn t10_three_members_apply_the_same_entries() {
 async fn t10_all_members_may_found_at_once() {
     let mut cluster = Cluster {
         network: MemoryNetwork::new(),
-        timing: quick(),
+        timing: fast_timing(),
         members: Vec::new(),
         acknowledged: Vec::new(),
     };
@@ -201,14 +202,14 @@ async fn t10_a_founder_leads_soon_after_the_others_have_opened_the_group() {
     cluster.start(3, SimVfs::new(3)).await;
     let opened = Instant::now();
     cluster.write("first").await;
-    let took = opened.elapsed();
-    assert!(took < Duration::from_millis(500), "{took:?} without a leader");
+    let elapsed = opened.elapsed();
+    assert!(elapsed < Duration::from_millis(500), "{elapsed:?} without a leader");
     founding.await.unwrap().unwrap();
     cluster.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn t20_the_leader_dies_and_comes_back() {
+async fn t20_a_crashed_leader_is_replaced_and_rejoins() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("before", 10).await;
     let first = cluster.leader().await;
@@ -216,34 +217,34 @@ async fn t20_the_leader_dies_and_comes_back() {
     cluster.write_many("without", 10).await;
     assert_ne!(cluster.leader().await, first);
     cluster.start(first.0, disk).await;
-    cluster.member(first).ring.wait_recovered(SOON).await.unwrap();
+    cluster.member(first).ring.wait_recovered(TIMEOUT).await.unwrap();
     cluster.write_many("after", 5).await;
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// Leaders change in order, die and come back: each entry is exactly one node's own.
+/// Across leadership transfers, crashes and restarts, each entry has `is_own` set on exactly one node.
 #[tokio::test(start_paused = true)]
-async fn t20_every_entry_is_its_proposers_own() {
+async fn t20_is_own_is_set_on_exactly_one_node_per_entry() {
     let mut cluster = Cluster::of(3).await;
     let mut journals: Vec<Journal> = cluster.members.iter().map(|member| member.journal.clone()).collect();
     for round in 0..4 {
         cluster.write_many(&format!("a{round}-"), 5).await;
         let leader = cluster.leader().await;
-        let heir = cluster
+        let successor = cluster
             .members
             .iter()
             .map(|member| member.node.id)
             .find(|id| *id != leader);
         let ring = &cluster.member(leader).ring;
-        ring.transfer_leader(heir.unwrap(), SOON).await.unwrap();
+        ring.transfer_leader(successor.unwrap(), TIMEOUT).await.unwrap();
         cluster.write_many(&format!("b{round}-"), 5).await;
         let leader = cluster.leader().await;
         let disk = cluster.lose_power(leader).await;
         cluster.write_many(&format!("c{round}-"), 5).await;
         cluster.start(leader.0, disk).await;
         let member = cluster.member(leader);
-        member.ring.wait_recovered(SOON).await.unwrap();
+        member.ring.wait_recovered(TIMEOUT).await.unwrap();
         journals.push(member.journal.clone());
     }
     cluster.converge().await;
@@ -254,26 +255,26 @@ async fn t20_every_entry_is_its_proposers_own() {
     cluster.stop().await;
 }
 
-/// In simulated time, with production timeouts. A client waits for this, and is promised five seconds in all.
+/// Clients wait for the failover, and are promised five seconds in total. Uses simulated time and production timeouts.
 #[tokio::test(start_paused = true)]
-async fn t20_a_dead_leader_is_replaced_when_its_lease_is_over() {
-    let mut cluster = Cluster::as_patient_as(Timing::default(), 3).await;
+async fn t20_a_dead_leader_is_replaced_when_its_lease_expires() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
     cluster.write_many("before", 5).await;
     for _ in 0..5 {
         let first = cluster.leader().await;
         let died = Instant::now();
         let disk = cluster.lose_power(first).await;
         cluster.write("without").await;
-        let took = died.elapsed();
-        assert!(took < Duration::from_millis(3_600), "{took:?} without a leader");
+        let elapsed = died.elapsed();
+        assert!(elapsed < Duration::from_millis(3_600), "{elapsed:?} without a leader");
         cluster.start(first.0, disk).await;
-        cluster.member(first).ring.wait_recovered(SOON).await.unwrap();
+        cluster.member(first).ring.wait_recovered(TIMEOUT).await.unwrap();
     }
     cluster.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn t20_all_lose_power_at_once() {
+async fn t20_entries_survive_a_power_failure_of_all_members() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("before", 20).await;
     let disks: Vec<_> = cluster
@@ -289,7 +290,7 @@ async fn t20_all_lose_power_at_once() {
         cluster.start(id.0, disk).await;
     }
     for member in &cluster.members {
-        member.ring.wait_recovered(SOON).await.unwrap();
+        member.ring.wait_recovered(TIMEOUT).await.unwrap();
     }
     cluster.write_many("after", 3).await;
     cluster.converge().await;
@@ -297,69 +298,81 @@ async fn t20_all_lose_power_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn t20_leadership_is_handed_over() {
+async fn t20_leadership_is_transferred() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("a", 5).await;
     let first = cluster.leader().await;
-    let heir = cluster
+    let successor = cluster
         .members
         .iter()
         .map(|member| member.node.id)
         .find(|id| *id != first)
         .unwrap();
-    cluster.member(first).ring.transfer_leader(heir, SOON).await.unwrap();
-    assert_eq!(cluster.leader().await, heir);
-    cluster.member(heir).ring.transfer_leader(heir, SOON).await.unwrap();
+    cluster
+        .member(first)
+        .ring
+        .transfer_leader(successor, TIMEOUT)
+        .await
+        .unwrap();
+    assert_eq!(cluster.leader().await, successor);
+    cluster
+        .member(successor)
+        .ring
+        .transfer_leader(successor, TIMEOUT)
+        .await
+        .unwrap();
     let refused = cluster
         .member(first)
         .ring
-        .transfer_leader(first, SOON)
+        .transfer_leader(first, TIMEOUT)
         .await
         .unwrap_err();
     assert_eq!(refused.kind(), Kind::NotLeader);
     cluster.write_many("b", 5).await;
-    // For a planned stop: the most up-to-date member takes over, and the one that goes does not stand again.
-    cluster.member(heir).node.groups.resign(SOON).await;
-    assert!(!cluster.member(heir).ring.is_leader());
+    // Before a planned stop, the most up-to-date member takes over and the former leader does not campaign again.
+    cluster.member(successor).node.groups.resign(TIMEOUT).await;
+    assert!(!cluster.member(successor).ring.is_leader());
     cluster.write_many("c", 5).await;
-    assert_ne!(cluster.leader().await, heir);
+    assert_ne!(cluster.leader().await, successor);
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// The stalled leader can tell others to take over, although it can neither vote for them nor note that they did.
+/// A leader with a stalled disk can request a transfer, although it can neither persist a vote nor record the new
+/// leader.
 #[tokio::test(start_paused = true)]
 async fn t50_a_leader_with_a_stalled_disk_is_replaced() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("before", 5).await;
     let first = cluster.leader().await;
-    let heir = cluster
+    let successor = cluster
         .members
         .iter()
         .map(|member| member.node.id)
         .find(|id| *id != first);
-    cluster.member(first).node.stand_still(true);
-    let giving = cluster
+    cluster.member(first).node.set_disk_stalled(true);
+    let transfer = cluster
         .member(first)
         .ring
-        .transfer_leader(heir.unwrap(), Duration::from_secs(3));
-    let _ = giving.await;
+        .transfer_leader(successor.unwrap(), Duration::from_secs(3));
+    let _ = transfer.await;
     cluster.write_many("without", 5).await;
     assert_ne!(cluster.leader().await, first);
-    cluster.member(first).node.stand_still(false);
+    cluster.member(first).node.set_disk_stalled(false);
     cluster.write_many("after", 5).await;
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// A leader that was cut off can neither acknowledge nor prove that it leads; its proposals of that time are void.
+/// A partitioned leader can neither acknowledge writes nor confirm reads; proposals made during the partition are
+/// discarded.
 #[tokio::test(start_paused = true)]
-async fn t50_a_leader_without_majority_answers_nothing() {
+async fn t50_a_partitioned_leader_serves_neither_reads_nor_writes() {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("before", 5).await;
-    let cut_off = cluster.leader().await;
-    cluster.network.set_all_links(cut_off, Link::Cut);
-    let old = cluster.member(cut_off).ring.clone();
+    let isolated = cluster.leader().await;
+    cluster.network.set_all_links(isolated, Link::Cut);
+    let old = cluster.member(isolated).ring.clone();
     let lost = old.submit(Payload::new("lost")).await.unwrap();
     let refused = old.read_index().await.unwrap_err();
     assert!(
@@ -370,14 +383,14 @@ async fn t50_a_leader_without_majority_answers_nothing() {
         .members
         .iter()
         .map(|m| m.node.id)
-        .filter(|id| *id != cut_off)
+        .filter(|id| *id != isolated)
         .collect();
     until("another leader", || {
         others.iter().any(|id| cluster.member(*id).ring.is_leader())
     })
     .await;
     let leader = *others.iter().find(|id| cluster.member(**id).ring.is_leader()).unwrap();
-    // A new leader first has to hear from a majority; a reader or proposer that comes earlier is told so.
+    // A new leader returns `NoQuorum` until it has heard from a majority.
     while let Err(error) = cluster.member(leader).ring.read_index().await {
         assert!(matches!(error, ConsensusError::NoQuorum { .. }), "{error:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -393,18 +406,22 @@ async fn t50_a_leader_without_majority_answers_nothing() {
         matches!(refused.kind(), Kind::Unavailable | Kind::NotLeader),
         "{refused:?}"
     );
-    cluster.network.set_all_links(cut_off, Link::Up);
+    cluster.network.set_all_links(isolated, Link::Up);
     let outcome = lost.outcome().await.unwrap_err();
-    assert_eq!(outcome.kind(), Kind::Unavailable, "its leader cannot know: {outcome:?}");
+    assert_eq!(
+        outcome.kind(),
+        Kind::Unavailable,
+        "the old leader cannot know the outcome: {outcome:?}"
+    );
     cluster.write_many("after", 3).await;
     cluster.converge().await;
     assert!(!cluster.members[0].journal.texts().contains(&String::from("lost")));
     cluster.stop().await;
 }
 
-/// One direction cut: the leader hears nothing, or is not heard. Either way writes go on within seconds.
+/// An asymmetric partition in either direction of the leader's links leads to a new leader, and writes resume.
 #[tokio::test(start_paused = true)]
-async fn t50_one_way_cuts_do_not_stop_writes() {
+async fn t50_asymmetric_partitions_do_not_stop_writes() {
     for towards_leader in [true, false] {
         let mut cluster = Cluster::of(3).await;
         cluster.write("before").await;
@@ -427,26 +444,27 @@ async fn t50_one_way_cuts_do_not_stop_writes() {
     }
 }
 
-/// The cluster, the disk of a member that was away for longer than the log reaches, and the snapshot's index.
-async fn without_one_that_missed_the_log() -> (Cluster, NodeId, SimVfs, LogIndex) {
+/// Returns the cluster, the id and disk of a stopped member whose missing entries were purged, and the snapshot's
+/// index.
+async fn cluster_with_a_member_behind_the_purge() -> (Cluster, NodeId, SimVfs, LogIndex) {
     let mut cluster = Cluster::of(3).await;
     cluster.write_many("a", 10).await;
     cluster.converge().await;
     let leader = cluster.leader().await;
-    let away = cluster
+    let lagging = cluster
         .members
         .iter()
         .map(|member| member.node.id)
         .find(|id| *id != leader)
         .unwrap();
-    let disk = cluster.lose_power(away).await;
+    let disk = cluster.lose_power(lagging).await;
     cluster.write_many("b", 20).await;
     let mut reached = LogIndex(0);
     for member in &cluster.members {
-        until("applying", || member.journal.texts().len() == 30).await;
+        until("all entries to be applied", || member.journal.texts().len() == 30).await;
         let upto = LogIndex(member.ring.status().applied.0 - 5);
         member.journal.snapshot_at(upto);
-        reached = member.ring.snapshot_and_purge(upto, SOON).await.unwrap();
+        reached = member.ring.snapshot_and_purge(upto, TIMEOUT).await.unwrap();
         assert_eq!(reached, upto);
     }
     until("purge", || {
@@ -456,53 +474,56 @@ async fn without_one_that_missed_the_log() -> (Cluster, NodeId, SimVfs, LogIndex
             .all(|member| member.ring.status().purged == reached)
     })
     .await;
-    (cluster, away, disk, reached)
+    (cluster, lagging, disk, reached)
 }
 
-/// A member that was away for longer than the log reaches gets the snapshot, which is older than the applied index, and
-/// the tail.
+/// A member whose missing entries were purged receives the snapshot, which is older than the applied index, and then
+/// the log tail.
 #[tokio::test(start_paused = true)]
-async fn t30_a_member_that_missed_the_log_gets_snapshot_and_tail() {
-    let (mut cluster, away, disk, reached) = without_one_that_missed_the_log().await;
-    cluster.start(away.0, disk).await;
+async fn t30_a_member_behind_the_purge_gets_snapshot_and_tail() {
+    let (mut cluster, lagging, disk, reached) = cluster_with_a_member_behind_the_purge().await;
+    cluster.start(lagging.0, disk).await;
     cluster.converge().await;
-    let journal = &cluster.member(away).journal;
+    let journal = &cluster.member(lagging).journal;
     assert_eq!(journal.installs().last(), Some(&reached));
     cluster.write_many("c", 3).await;
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// A disk that has no room for the leader's snapshot refuses it, and takes it once there is room: the group does not die
-/// of it.
+/// A member with a full disk refuses the leader's snapshot without stopping its group, and installs it once space is
+/// available.
 #[tokio::test(start_paused = true)]
-async fn t30_a_snapshot_that_finds_no_room_comes_again() {
-    let (mut cluster, away, disk, reached) = without_one_that_missed_the_log().await;
-    cluster.start(away.0, disk).await;
-    let full = &cluster.member(away).node.vfs;
+async fn t30_a_snapshot_refused_by_a_full_disk_is_resent() {
+    let (mut cluster, lagging, disk, reached) = cluster_with_a_member_behind_the_purge().await;
+    cluster.start(lagging.0, disk).await;
+    let full = &cluster.member(lagging).node.vfs;
     full.set_capacity(Some(full.used_bytes()));
     tokio::time::sleep(Duration::from_secs(20)).await;
-    let ring = &cluster.member(away).ring;
-    assert!(ring.status().is_running, "the group died of a full disk");
-    assert!(ring.status().applied < reached, "there was room after all");
+    let ring = &cluster.member(lagging).ring;
+    assert!(ring.status().is_running, "a full disk stopped the group");
+    assert!(
+        ring.status().applied < reached,
+        "the snapshot was installed on a full disk"
+    );
     full.set_capacity(None);
     cluster.converge().await;
-    assert_eq!(cluster.member(away).journal.installs().last(), Some(&reached));
-    let disk = cluster.lose_power(away).await;
-    cluster.start(away.0, disk).await;
+    assert_eq!(cluster.member(lagging).journal.installs().last(), Some(&reached));
+    let disk = cluster.lose_power(lagging).await;
+    cluster.start(lagging.0, disk).await;
     cluster.write_many("c", 3).await;
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// Growth of the ring: one voter, then three by joint consensus, then another three.
+/// The ring grows from one voter to three by joint consensus, then replaces a voter.
 #[tokio::test(start_paused = true)]
-async fn t30_the_ring_grows_and_moves() {
+async fn t30_the_ring_adds_and_replaces_voters() {
     let mut cluster = Cluster::of(1).await;
     cluster.write_many("alone", 10).await;
     for id in 2..=4 {
         cluster.start(id, SimVfs::new(id)).await;
-        cluster.members[0].ring.add_learner(NodeId(id), SOON).await.unwrap();
+        cluster.members[0].ring.add_learner(NodeId(id), TIMEOUT).await.unwrap();
     }
     let first = cluster.members[0].ring.clone();
     assert_eq!(first.status().learners, BTreeSet::from([2, 3, 4].map(NodeId)));
@@ -513,7 +534,7 @@ async fn t30_the_ring_grows_and_moves() {
     let others = BTreeSet::from([2, 3, 4].map(NodeId));
     let own = first.set_voters(&others).await.unwrap_err();
     assert_eq!(own.kind(), Kind::Rejected, "{own:?}");
-    first.transfer_leader(NodeId(2), SOON).await.unwrap();
+    first.transfer_leader(NodeId(2), TIMEOUT).await.unwrap();
     let second = cluster.member(NodeId(2)).ring.clone();
     second.set_voters(&others).await.unwrap();
     assert_eq!(second.status().learners, BTreeSet::from([NodeId(1)]));
@@ -548,15 +569,15 @@ async fn t40_a_slow_link_costs_latency_not_throughput() {
     for outcome in outcomes {
         outcome.outcome().await.unwrap();
     }
-    let took = started.elapsed();
+    let elapsed = started.elapsed();
     assert!(
-        took < Duration::from_millis(100) + 6 * one_way,
-        "100 entries, one per millisecond, took {took:?}"
+        elapsed < Duration::from_millis(100) + 6 * one_way,
+        "100 entries, one per millisecond, took {elapsed:?}"
     );
     cluster.stop().await;
 }
 
-/// Data is neither lost nor doubled while leadership moves under load.
+/// Data is neither lost nor duplicated while leadership moves under load.
 #[tokio::test(start_paused = true)]
 async fn t50_transfers_under_load() {
     let mut cluster = Cluster::of(3).await;
@@ -571,8 +592,8 @@ async fn t50_transfers_under_load() {
                 waiting.push((text, submitted));
             }
         }
-        let heir = NodeId(1 + (leader.0 + round) % 3);
-        let _ = ring.transfer_leader(heir, SOON).await;
+        let successor = NodeId(1 + (leader.0 + round) % 3);
+        let _ = ring.transfer_leader(successor, TIMEOUT).await;
         for (text, submitted) in waiting {
             match submitted.outcome().await {
                 Ok(_) => cluster.acknowledged.push(text),
@@ -582,7 +603,7 @@ async fn t50_transfers_under_load() {
     }
     cluster.write("end").await;
     for member in &cluster.members {
-        until("the end", || {
+        until("the last entry", || {
             member.journal.texts().last().is_some_and(|text| text == "end")
         })
         .await;
@@ -592,7 +613,7 @@ async fn t50_transfers_under_load() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn t50_a_group_that_is_not_open_refuses() {
+async fn t50_writes_succeed_while_one_member_has_closed_the_group() {
     let cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let closed = cluster.members.iter().find(|member| member.node.id != leader).unwrap();
@@ -601,8 +622,8 @@ async fn t50_a_group_that_is_not_open_refuses() {
     cluster.stop().await;
 }
 
-/// A connection that was opened before there was anything to send skipped openraft's waiting between tries: a peer that
-/// was down was tried as fast as the processor could.
+/// Opening the connection before there is a request to send would bypass openraft's backoff, and retry a peer that is
+/// down in a tight loop.
 #[tokio::test(start_paused = true)]
 async fn t90_a_peer_that_is_down_is_retried_with_backoff() {
     let mut cluster = Cluster::of(3).await;
@@ -618,14 +639,14 @@ async fn t90_a_peer_that_is_down_is_retried_with_backoff() {
     let before = cluster.network.attempts();
     tokio::time::sleep(Duration::from_secs(10)).await;
     let attempts = cluster.network.attempts() - before;
-    // Heartbeats to both, every 100 ms, and at most one try per second or so for the entries.
-    assert!(attempts < 300, "{attempts} attempts in ten quiet seconds");
+    // Expect heartbeats to both followers every 100 ms, and at most about one attempt per second to send entries.
+    assert!(attempts < 300, "{attempts} attempts in ten idle seconds");
     cluster.stop().await;
 }
 
-/// A follower whose log is full says no and goes on when there is room; its group does not die of it.
+/// A follower with a full log refuses appends without stopping its group, and catches up once space is available.
 #[tokio::test(start_paused = true)]
-async fn t50_a_full_follower_waits_for_room() {
+async fn t50_a_follower_with_a_full_log_catches_up_later() {
     let mut cluster = Cluster::of(3).await;
     let leader = cluster.leader().await;
     let full = cluster
@@ -653,16 +674,16 @@ async fn t50_a_full_follower_waits_for_room() {
     cluster.write_many("while full", 20).await;
     assert!(cluster.member(full).ring.status().is_running);
     let behind = cluster.member(full).journal.texts().len();
-    assert!(behind < 20, "the full log took entries: {behind}");
+    assert!(behind < 20, "the full log accepted entries: {behind}");
     wal.drop_group(key, Box::new(|_| ())).unwrap();
     cluster.write_many("after", 3).await;
     cluster.converge().await;
     cluster.stop().await;
 }
 
-/// A leader with nothing to do keeps its lease by heartbeats alone, also one that never proposed anything.
+/// An idle leader keeps its lease by heartbeats alone, even if it never proposed anything.
 #[tokio::test(start_paused = true)]
-async fn t50_a_quiet_leader_keeps_its_majority() {
+async fn t50_an_idle_leader_keeps_its_lease() {
     for seconds in [2, 30] {
         let cluster = Cluster::of(3).await;
         let leader = cluster.leader().await;
@@ -672,7 +693,7 @@ async fn t50_a_quiet_leader_keeps_its_majority() {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             propose(ring, text).await.unwrap();
         }
-        assert_eq!(ring.status().leadership.term, term, "somebody stood for election");
+        assert_eq!(ring.status().leadership.term, term, "a follower started an election");
         cluster.stop().await;
     }
 }

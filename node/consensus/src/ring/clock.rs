@@ -1,5 +1,5 @@
 //! Cluster time, also called the ring's time: wall time as its leader stamps it on every command, forced to never go
-//! backwards. The leader takes care that no single wrong clock gets into it (`server`).
+//! backwards. The leader keeps any single wrong clock from affecting it (`server`).
 
 use catalog::RingTime;
 
@@ -7,7 +7,7 @@ use catalog::RingTime;
 /// anything too early.
 pub const JUMP_NANOS: u64 = 3_600 * 1_000_000_000;
 
-/// The leader stamps at least one command per minute, so a correct clock never jumps.
+/// The ring's clock. The leader stamps at least one command per minute, so a correct clock never jumps.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RingClock {
     /// Nanoseconds since the Unix epoch; 0 before the first command.
@@ -17,7 +17,7 @@ pub struct RingClock {
 }
 
 impl RingClock {
-    /// Advances to a command's timestamp. An older one, from a leader whose clock is behind, changes nothing.
+    /// Advances to a command's timestamp. An older timestamp, from a leader whose clock is behind, changes nothing.
     pub(crate) fn advance(&mut self, stamp_unix_nanos: u64) {
         if stamp_unix_nanos <= self.unix_nanos {
             return;
@@ -37,7 +37,7 @@ impl RingClock {
         };
     }
 
-    /// Whether ages computed from it may be acted on.
+    /// Whether the clock may be used for age-based decisions, such as deletion.
     pub fn is_trusted(&self) -> bool {
         self.jumped_to_unix_nanos
             .is_none_or(|jump| self.unix_nanos.saturating_sub(jump) >= JUMP_NANOS)

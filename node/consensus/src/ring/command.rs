@@ -21,43 +21,43 @@ pub enum Body {
     Tick,
     /// Founds the cluster. Idempotent for the same cluster id.
     Bootstrap {
-        /// Random, made once by the caller.
+        /// The cluster id: random, generated once by the caller.
         cluster: u128,
-        /// The first nodes.
+        /// The initial nodes.
         nodes: Vec<NodeRecord>,
-        /// The first map, all of generation 1.
+        /// The initial shard map; every shard is at generation 1.
         shards: Vec<ShardRecord>,
     },
     /// Adds or updates a node's record.
     PutNode(NodeRecord),
-    /// Removes a node that has no part in any live generation.
+    /// Removes a node that is not a member of any live generation.
     RemoveNode(NodeId),
-    /// A new shard map: generations opened elsewhere, shards split. Omitted or changed generations are sealed.
+    /// Replaces the shard map, to move or split shards. Generations that are omitted or changed are sealed.
     SetShardMap {
         /// Must be the current epoch.
         epoch: u64,
         /// All shards.
         shards: Vec<ShardRecord>,
     },
-    /// A former generation's seal is committed: nothing will come after `last`.
+    /// Records that a former generation's seal is committed: `last` is its final entry.
     Seal {
         key: GroupKey,
         /// The generation's final entry.
         last: LogIndex,
     },
-    /// A sealed generation is covered by blocks and may be dropped by its members.
+    /// Retires a sealed generation that blocks fully cover; its members may then drop it.
     Retire(GroupKey),
-    /// An operator gives up a sealed generation's unflushed spans: its disks are gone.
+    /// An operator abandons the unflushed spans of a sealed generation whose disks are lost.
     Abandon(GroupKey),
     /// Stores a tenant's settings as opaque bytes. No node proposes it; it is part of format version 1.
     PutTenant { tenant: TenantId, settings: Bytes },
     /// Removes a tenant's settings. No node proposes it; it is part of format version 1.
     RemoveTenant(TenantId),
-    /// Takes or renews a lease.
+    /// Acquires or renews a lease.
     AcquireLease {
         lease: LeaseName,
         holder: NodeId,
-        /// From the ring time of this command on; at most ten minutes.
+        /// Counted from this command's ring time; capped at ten minutes.
         duration_nanos: u64,
     },
     /// Releases a lease, if it is still held with this fencing token.
@@ -66,14 +66,14 @@ pub enum Body {
         holder: NodeId,
         fence: u64,
     },
-    /// Lets newer commands be proposed from now on.
+    /// Raises the feature level, which allows newer commands to be proposed.
     RaiseFeatureLevel(u32),
     /// An operator corrects the clock. Leases end, and the grace periods of pending deletions restart.
     ResetClock {
         /// The corrected time.
         unix_nanos: u64,
     },
-    /// A change of the catalog.
+    /// A catalog command.
     Catalog(catalog::Command),
     /// Adds a part of a catalog that was rebuilt from the object store. Idempotent, and allowed only before the cluster
     /// is founded.
@@ -84,7 +84,7 @@ pub enum Body {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RingChange {
     Done,
-    /// Nothing was left to do.
+    /// The state already matched the command.
     AlreadyDone,
     /// The lease was granted.
     Leased(Lease),
@@ -92,13 +92,13 @@ pub enum RingChange {
     Catalog(catalog::Change),
 }
 
-/// Why a command was refused. Nothing changed but the clock.
+/// The reason why a command was refused. A refused command changes only the clock.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RingCommandError {
-    /// Everything but bootstrap needs a founded cluster.
+    /// The command requires a founded cluster.
     #[error("the cluster is not founded yet")]
     NotFounded,
-    /// A catalog is restored before, never into, a cluster.
+    /// A catalog can be restored only before the cluster is founded.
     #[error("the cluster is founded already")]
     Founded,
     /// The ring belongs to another cluster.
@@ -107,7 +107,7 @@ pub enum RingCommandError {
     /// Another node holds the lease, or there are too many leases.
     #[error("lease {lease} is held by {holder:?}")]
     LeaseHeld { lease: LeaseName, holder: Option<NodeId> },
-    /// The map was changed meanwhile.
+    /// The map was changed concurrently.
     #[error("the map is at epoch {epoch}")]
     WrongEpoch { epoch: u64 },
     /// Ranges overlap, leave a gap, or are too many.
@@ -119,7 +119,7 @@ pub enum RingCommandError {
     /// The generation number was used before.
     #[error("shard {shard} has used generations up to {newest}")]
     GenerationUsed { shard: ShardId, newest: Generation },
-    /// Not a former generation.
+    /// The generation is not sealed, or its final entry is not known yet.
     #[error("generation {key} is not sealed")]
     NotSealed { key: GroupKey },
     /// The generation was sealed at another entry.
@@ -128,13 +128,13 @@ pub enum RingCommandError {
     /// The record is invalid, or there are too many nodes.
     #[error("bad record of node {node}")]
     BadNode { node: NodeId },
-    /// The node still has, or may have, entries.
+    /// The node is a member of a current or sealed generation.
     #[error("node {node} is a member of a live generation")]
     NodeInUse { node: NodeId },
     /// Too many tenants, or too large settings.
     #[error("no room for the settings of tenant {tenant}")]
     TenantTooLarge { tenant: TenantId },
-    /// Some node does not understand that level.
+    /// A node does not support the feature level.
     #[error("node {node} understands feature level {level}")]
     NodeTooOld { node: NodeId, level: u32 },
     #[error("catalog refused")]

@@ -350,7 +350,7 @@ fn put_node(out: &mut Vec<u8>, node: &NodeRecord) {
 }
 
 fn get_node(bytes: &[u8]) -> Result<NodeRecord> {
-    let text = |number, what| get_text(&required(bytes, number, what)?);
+    let text = |number, field| get_text(&required(bytes, number, field)?);
     let state = match varint(bytes, 5, "node state")? {
         1 => NodeState::Active,
         2 => NodeState::Draining,
@@ -434,18 +434,18 @@ fn put_each<T>(out: &mut Vec<u8>, number: u32, items: impl IntoIterator<Item = T
     }
 }
 
-fn required<'a>(bytes: &'a [u8], number: u32, what: &'static str) -> Result<Entry<'a>> {
-    find_field(bytes, number)?.ok_or(DecodeError::Missing(what))
+fn required<'a>(bytes: &'a [u8], number: u32, field: &'static str) -> Result<Entry<'a>> {
+    find_field(bytes, number)?.ok_or(DecodeError::Missing(field))
 }
 
-fn varint32(bytes: &[u8], number: u32, what: &'static str) -> Result<u32> {
-    get_u32(&required(bytes, number, what)?, what)
+fn varint32(bytes: &[u8], number: u32, field: &'static str) -> Result<u32> {
+    get_u32(&required(bytes, number, field)?, field)
 }
 
-fn varint(bytes: &[u8], number: u32, what: &'static str) -> Result<u64> {
-    Ok(required(bytes, number, what)?.varint()?)
+fn varint(bytes: &[u8], number: u32, field: &'static str) -> Result<u64> {
+    Ok(required(bytes, number, field)?.varint()?)
 }
 
-fn fixed(bytes: &[u8], number: u32, what: &'static str) -> Result<u64> {
-    Ok(required(bytes, number, what)?.fixed64()?)
+fn fixed(bytes: &[u8], number: u32, field: &'static str) -> Result<u64> {
+    Ok(required(bytes, number, field)?.fixed64()?)
 }

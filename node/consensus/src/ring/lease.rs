@@ -1,6 +1,7 @@
-//! Leases with fencing tokens: at most one node does a job at a time, and an old holder can be told from the new one.
+//! Leases with fencing tokens: at most one node does a job at a time, and an old holder can be distinguished from the
+//! new one.
 //!
-//! Expiry goes by ring time, so it may be early or late. A release therefore carries the fencing token, and an old holder
+//! Expiry uses ring time, so it may be early or late. A release therefore carries the fencing token, and an old holder
 //! cannot release the lease of a new one.
 
 use std::collections::BTreeMap;
@@ -8,11 +9,11 @@ use std::sync::Arc;
 
 use model::NodeId;
 
-/// Most leases at once.
+/// Maximum number of concurrent leases.
 pub const LEASES_MAX: usize = 1_024;
-/// Longest name of a lease.
+/// Maximum length of a lease name.
 pub(super) const NAME_BYTES_MAX: usize = 200;
-/// The longest lease. A live holder renews it; a dead one must not block a job for longer.
+/// Maximum lease duration. A live holder renews its lease; a dead one must not block a job for longer.
 pub(super) const DURATION_NANOS_MAX: u64 = 600 * 1_000_000_000;
 
 /// The job that a lease covers, for example `compaction/<tenant>`.
@@ -24,7 +25,7 @@ pub struct Lease {
     pub holder: NodeId,
     /// The fencing token: greater than any issued before, for any lease.
     pub fence: u64,
-    /// Ring time.
+    /// The expiry, in ring time.
     pub expires_unix_nanos: u64,
 }
 

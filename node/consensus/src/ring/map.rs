@@ -8,9 +8,9 @@ use model::{Generation, LogIndex, NodeId, ShardId};
 
 use super::command::RingCommandError;
 
-/// Most shards: 50 million spans per second at 512, with room.
+/// Maximum number of shards. 512 shards suffice for 50 million spans per second.
 pub const SHARDS_MAX: usize = 4_096;
-/// Most members of one shard.
+/// Maximum number of members of one shard.
 pub const MEMBERS_MAX: usize = 7;
 
 /// Placement hashes from `first` to `last`, both included.
@@ -40,7 +40,7 @@ impl HashRange {
     }
 }
 
-/// One shard as it is now.
+/// A shard and its current generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShardRecord {
     pub id: ShardId,
@@ -48,7 +48,7 @@ pub struct ShardRecord {
     pub range: HashRange,
     /// The current generation.
     pub generation: Generation,
-    /// The voters of that generation, for as long as it lives.
+    /// The voters of the current generation; fixed for its lifetime.
     pub members: BTreeSet<NodeId>,
     /// The preferred leader; one of the members.
     pub preferred: NodeId,
@@ -66,7 +66,7 @@ impl ShardRecord {
     }
 }
 
-/// A generation that takes nothing new but may still hold entries that no block covers.
+/// A generation that was replaced in the map but may still hold entries that no block covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sealed {
     /// The hashes that the generation owned.
@@ -77,7 +77,7 @@ pub struct Sealed {
     pub last: Option<LogIndex>,
 }
 
-/// The shard map. Its epoch grows with every change, so that an old copy is recognised.
+/// The shard map. Its epoch increases with every change, so that a stale copy is detected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShardMap {
     /// 0 before the ring is founded.
@@ -109,13 +109,13 @@ impl ShardMap {
         current.chain(self.sealed.iter().map(|(key, sealed)| (*key, &sealed.members)))
     }
 
-    /// Whether the node has, or may have, entries of some shard.
+    /// Whether the node is a member of a current or sealed generation.
     pub fn uses(&self, node: NodeId) -> bool {
         self.live_generations().any(|(_, members)| members.contains(&node))
     }
 
-    /// Replaces the whole map; returns the generations that are new. Shards that stay as they are keep their generation,
-    /// all others must bring a number that was never used.
+    /// Replaces the entire map and returns the new generations. Unchanged shards keep their generation; all others need
+    /// a generation number that was never used.
     pub(crate) fn replace(
         &mut self,
         shards: Vec<ShardRecord>,
@@ -132,10 +132,10 @@ impl ShardMap {
             if !members_ok {
                 return Err(RingCommandError::BadMembers { shard: shard.id });
             }
-            let stays = self.shards.get(&shard.id).is_some_and(|now| {
+            let is_unchanged = self.shards.get(&shard.id).is_some_and(|now| {
                 (now.range, now.generation, &now.members) == (shard.range, shard.generation, &shard.members)
             });
-            if !stays {
+            if !is_unchanged {
                 let newest = self.newest.get(&shard.id).copied().unwrap_or_default();
                 if shard.generation <= newest {
                     return Err(RingCommandError::GenerationUsed {
@@ -167,7 +167,7 @@ impl ShardMap {
         Ok(opened)
     }
 
-    /// A former generation is final at `last`.
+    /// Records `last` as the final entry of a former generation.
     pub(crate) fn seal(&mut self, key: GroupKey, last: LogIndex) -> Result<(), RingCommandError> {
         let sealed = self.sealed.get_mut(&key).ok_or(RingCommandError::NotSealed { key })?;
         match sealed.last {
@@ -180,7 +180,7 @@ impl ShardMap {
     }
 }
 
-/// Ranges must cover every hash once.
+/// Checks that the ranges cover every hash exactly once.
 fn check_partition(shards: &[ShardRecord]) -> Result<(), RingCommandError> {
     if shards.is_empty() || shards.len() > SHARDS_MAX {
         return Err(RingCommandError::BadPartition);

@@ -1,40 +1,40 @@
-//! The nodes of the cluster.
+//! Node records: the cluster's membership in the ring.
 
 use std::sync::Arc;
 
 use model::NodeId;
 
-/// Most nodes in one ring. A larger installation needs several clusters.
+/// Maximum number of nodes in one ring. A larger installation needs several clusters.
 pub const NODES_MAX: usize = 1_000;
-/// Longest pod name, zone or address: a DNS name and a port.
+/// Maximum length of a pod name, zone or address: enough for a DNS name and a port.
 pub(crate) const NAME_BYTES_MAX: usize = 320;
 
 /// A node's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeState {
-    /// Takes part; may be given shards.
+    /// In service; may be assigned shards.
     Active,
     /// Keeps its replicas but gets no new ones: it is about to leave or to restart.
     Draining,
-    /// Gone for good, with its disk. Its shards must open new generations elsewhere.
+    /// Permanently lost, with its disk. Its shards must open new generations on other nodes.
     Lost,
 }
 
-/// One incarnation of one disk.
+/// A node of the cluster, identified by one incarnation of its disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRecord {
-    /// Random, made when the disk was first used.
+    /// Random, generated when the disk was first used.
     pub id: NodeId,
     /// The pod that has the disk now; informational.
     pub pod: Arc<str>,
     /// Members of a shard are spread over zones.
     pub zone: Arc<str>,
-    /// Where peers reach it, `host:port`.
+    /// The address at which peers reach the node, `host:port`.
     pub address: Arc<str>,
     pub state: NodeState,
-    /// The newest feature level its program understands.
+    /// The highest feature level that the node's binary supports.
     pub feature_level: u32,
-    /// Ring time of its first record. Set by the ring.
+    /// Ring time at which the node joined. Set by the ring.
     pub joined_unix_nanos: u64,
 }
 

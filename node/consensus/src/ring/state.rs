@@ -11,9 +11,9 @@ use model::{NodeId, TenantId};
 use super::command::{Body, RingChange, RingCommand, RingCommandError};
 use super::{Leases, NODES_MAX, NodeRecord, RingClock, ShardMap, ShardRecord};
 
-/// Most tenants with settings of their own.
+/// Maximum number of tenants with their own settings.
 pub const TENANTS_MAX: usize = 20_000;
-/// Longest settings of one tenant.
+/// Maximum size of one tenant's settings.
 pub const SETTINGS_BYTES_MAX: usize = 64 << 10;
 
 /// A tenant's settings and when they changed.
@@ -25,10 +25,10 @@ pub struct TenantRecord {
     pub version: u64,
 }
 
-/// Everything the ring knows. Cloning it is cheap: large parts are copy-on-write.
+/// The ring's replicated state. Cloning is cheap: large parts are copy-on-write.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RingState {
-    /// 0 before bootstrap.
+    /// The cluster id; 0 before bootstrap.
     pub cluster: u128,
     pub clock: RingClock,
     /// The feature level that every node supports.
@@ -37,10 +37,10 @@ pub struct RingState {
     pub map: Arc<ShardMap>,
     /// Settings of tenants that have their own.
     pub tenants: Arc<BTreeMap<TenantId, TenantRecord>>,
-    /// Grows with every change of a tenant.
+    /// Incremented by every change to `tenants`.
     pub tenants_version: u64,
     pub leases: Leases,
-    /// Which blocks exist.
+    /// The block catalog.
     pub catalog: Catalog,
 }
 
@@ -77,7 +77,7 @@ impl RingState {
             } => {
                 let now = self.clock.unix_nanos;
                 match self.leases.acquire(lease.clone(), holder, duration_nanos, now) {
-                    Some(given) => Ok(RingChange::Leased(given)),
+                    Some(granted) => Ok(RingChange::Leased(granted)),
                     None => {
                         let holder = self.leases.get(&lease).map(|held| held.holder);
                         Err(RingCommandError::LeaseHeld { lease, holder })
@@ -143,11 +143,12 @@ impl RingState {
         if known == Some(&node) {
             return Ok(RingChange::AlreadyDone);
         }
-        let has_room = known.is_some() || self.nodes.len() < NODES_MAX;
-        if !node.is_plausible() || !has_room {
+        let has_capacity = known.is_some() || self.nodes.len() < NODES_MAX;
+        if !node.is_plausible() || !has_capacity {
             return Err(RingCommandError::BadNode { node: node.id });
         }
-        // A node that cannot follow must not join; it would stop at the first command it does not know.
+        // A node below the cluster's feature level must not join; it would stop at the first command that it does not
+        // know.
         if node.feature_level < self.feature_level {
             return Err(RingCommandError::NodeTooOld {
                 node: node.id,
@@ -217,12 +218,12 @@ impl RingState {
         if known.is_some_and(|known| known.settings == settings) {
             return Ok(RingChange::AlreadyDone);
         }
-        let has_room = known.is_some() || self.tenants.len() < TENANTS_MAX;
-        if settings.len() > SETTINGS_BYTES_MAX || !has_room {
+        let has_capacity = known.is_some() || self.tenants.len() < TENANTS_MAX;
+        if settings.len() > SETTINGS_BYTES_MAX || !has_capacity {
             return Err(RingCommandError::TenantTooLarge { tenant });
         }
         self.tenants_version += 1;
-        // A copy: the bytes are a slice of a whole log entry otherwise.
+        // Copy the settings, so that a slice does not keep the entire log entry alive.
         let record = TenantRecord {
             settings: Bytes::copy_from_slice(&settings),
             version: self.tenants_version,

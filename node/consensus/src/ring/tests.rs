@@ -1,4 +1,4 @@
-//! The ring's rules, one by one and then in random order, and the ring as a replicated machine.
+//! Tests of the ring's commands, and fixtures shared with the submodules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use wal::SimVfs;
 
 use super::*;
-use crate::harness::{MemoryNetwork, Node, SOON};
+use crate::harness::{MemoryNetwork, Node, TIMEOUT};
 use crate::{GroupId, Payload};
 
 mod bounds;
@@ -152,7 +152,7 @@ fn a_generation_is_sealed_covered_and_retired() {
     assert_eq!(
         refused,
         Err(RingCommandError::NotSealed { key: key(0, 1) }),
-        "its last entry is not known yet"
+        "the generation's last entry is not known yet"
     );
     assert_eq!(
         apply(
@@ -250,7 +250,7 @@ fn shards_can_be_split() {
 }
 
 #[test]
-fn nodes_leave_only_when_nothing_needs_them() {
+fn a_node_is_removed_only_when_no_live_generation_uses_it() {
     let mut state = founded();
     assert_eq!(apply(&mut state, Body::PutNode(node(4))), Ok(RingChange::Done));
     assert_eq!(state.nodes[&NodeId(4)].joined_unix_nanos, START);
@@ -272,7 +272,7 @@ fn nodes_leave_only_when_nothing_needs_them() {
     assert_eq!(
         refused,
         Err(RingCommandError::NodeInUse { node: NodeId(3) }),
-        "it still has what is not in blocks"
+        "the node still holds a sealed generation"
     );
     for shard in 0..2 {
         assert_eq!(apply(&mut state, Body::Abandon(key(shard, 1))), Ok(RingChange::Done));
@@ -282,18 +282,18 @@ fn nodes_leave_only_when_nothing_needs_them() {
         apply(&mut state, Body::RemoveNode(NodeId(3))),
         Ok(RingChange::AlreadyDone)
     );
-    let nameless = NodeRecord {
+    let without_address = NodeRecord {
         address: Arc::from(""),
         ..node(5)
     };
     assert_eq!(
-        apply(&mut state, Body::PutNode(nameless)),
+        apply(&mut state, Body::PutNode(without_address)),
         Err(RingCommandError::BadNode { node: NodeId(5) })
     );
 }
 
 #[test]
-fn the_feature_level_waits_for_the_last_node() {
+fn the_feature_level_rises_only_when_all_nodes_support_it() {
     let mut state = founded();
     let old = RingCommandError::NodeTooOld {
         node: NodeId(1),
@@ -363,7 +363,7 @@ fn tenants_have_versions_and_bounds() {
 }
 
 #[test]
-fn a_lease_has_one_holder_and_fences_the_last_one() {
+fn a_lease_has_one_holder_and_fences_the_previous_one() {
     let mut state = founded();
     let acquire = |holder| Body::AcquireLease {
         lease: Arc::from("compaction/a"),
@@ -399,7 +399,7 @@ fn a_lease_has_one_holder_and_fences_the_last_one() {
     let RingChange::Leased(third) = apply(&mut state, acquire(2)).unwrap() else {
         panic!("no lease")
     };
-    assert!(third.fence > second.fence, "a fence is never given twice");
+    assert!(third.fence > second.fence, "a fencing token is never reused");
 }
 
 #[test]
@@ -418,7 +418,7 @@ fn leases_are_bounded() {
         Err(RingCommandError::LeaseHeld { holder: None, .. })
     ));
     let later = RingCommand::new(START + 2 * SECOND, acquire(LEASES_MAX));
-    assert!(state.apply(later).is_ok(), "expired ones make room");
+    assert!(state.apply(later).is_ok(), "expired leases free capacity");
     assert_eq!(state.leases.iter().count(), 1);
 }
 
@@ -431,15 +431,15 @@ fn ring_time_never_goes_back_and_distrusts_jumps() {
     };
     assert_eq!(stamp(START + 10), (START + 10, true));
     assert_eq!(stamp(START), (START + 10, true), "a proposer whose clock is behind");
-    let calm = START + 10 + JUMP_NANOS;
-    assert_eq!(stamp(calm), (calm, true));
-    let jumped = calm + JUMP_NANOS + 1;
+    let steady = START + 10 + JUMP_NANOS;
+    assert_eq!(stamp(steady), (steady, true));
+    let jumped = steady + JUMP_NANOS + 1;
     assert_eq!(stamp(jumped), (jumped, false));
     assert_eq!(stamp(jumped + JUMP_NANOS - 1), (jumped + JUMP_NANOS - 1, false));
     assert_eq!(
         stamp(jumped + JUMP_NANOS),
         (jumped + JUMP_NANOS, true),
-        "it went on calmly"
+        "trusted again after advancing steadily"
     );
     let lease = Body::AcquireLease {
         lease: "restart/7".into(),
@@ -452,7 +452,7 @@ fn ring_time_never_goes_back_and_distrusts_jumps() {
     assert_eq!(
         state.leases.iter().count(),
         0,
-        "it would be held until the wrong time comes"
+        "a reset ends leases, whose expiry was based on the wrong time"
     );
 }
 
@@ -522,7 +522,7 @@ fn one_of_each() -> Vec<Body> {
     ]
 }
 
-/// A catalog as it is put together from the object store: here one that knows an object that nobody names.
+/// A catalog as rebuilt from the object store; this one holds a single announced object.
 fn restored() -> catalog::Catalog {
     let object = catalog::ObjectId(BlockId::from_parts(START / 1_000_000, 5));
     catalog::Catalog::of(catalog::CatalogView::of_announced([object]))
@@ -540,7 +540,7 @@ fn a_catalog_is_restored_before_its_cluster_is_founded() {
     assert_eq!(
         state.catalog.view().watermarks().count(),
         2,
-        "of the new cluster's generations"
+        "the watermarks are those of the new cluster's generations"
     );
     let before = state.clone();
     assert_eq!(
@@ -550,10 +550,10 @@ fn a_catalog_is_restored_before_its_cluster_is_founded() {
     assert_eq!(state, before);
 }
 
-/// The commands are in logs and the state is in snapshots: lines of `testdata/v1` are never written again, and a new kind
-/// of command gets a new line. `WRITE_TESTDATA=1` writes the file where there is none.
+/// Commands are stored in logs and the state in snapshots, so the lines of `testdata/v1` never change; a new kind of
+/// command gets a new line. `WRITE_TESTDATA=1` writes the file if it is missing.
 #[test]
-fn commands_and_states_of_version_1_are_read_and_written_for_ever() {
+fn the_version_1_encoding_of_commands_and_state_is_unchanged() {
     let mut state = RingState::default();
     let mut written = Vec::new();
     for (number, body) in one_of_each().into_iter().enumerate() {
@@ -561,9 +561,9 @@ fn commands_and_states_of_version_1_are_read_and_written_for_ever() {
         let bytes = command.encode();
         assert_eq!(RingCommand::decode(&bytes).as_ref(), Ok(&command));
         written.push(format!("command {}", hex(&bytes)));
-        // In the middle everything is there: a generation that is sealed, a tenant, a lease, a watermark.
-        let answer = state.apply(command);
-        assert!(number > 8 || answer.is_ok(), "command {number}: {answer:?}");
+        // After command 8 the state has a sealed generation, a tenant, a lease and a watermark.
+        let result = state.apply(command);
+        assert!(number > 8 || result.is_ok(), "command {number}: {result:?}");
         if number == 8 {
             assert_eq!(RingState::decode(&state.encode()).as_ref(), Ok(&state));
             written.push(format!("state {}", hex(&state.encode())));
@@ -583,7 +583,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Commands of every kind, most of them sensible.
+/// Commands of every kind, most of them valid.
 fn body() -> impl Strategy<Value = Body> {
     let ids = || 1..6u64;
     let members = proptest::collection::btree_set(1..6u64, 1..4).prop_map(|set| set.into_iter().collect::<Vec<_>>());
@@ -663,7 +663,7 @@ fn check_invariants(state: &RingState, fences: &BTreeMap<LeaseName, u64>) {
         assert_eq!(owners, 1, "hash {hash} has {owners} owners");
     }
     for (key, members) in state.map.live_generations() {
-        assert!(state.catalog.view().watermark(key).is_some(), "nobody covers {key}");
+        assert!(state.catalog.view().watermark(key).is_some(), "{key} has no watermark");
         assert!(
             members.iter().all(|member| state.nodes.contains_key(member)),
             "a member of {key} is unknown"
@@ -683,7 +683,7 @@ fn check_invariants(state: &RingState, fences: &BTreeMap<LeaseName, u64>) {
     for (name, lease) in state.leases.iter() {
         assert!(
             fences.get(name).is_none_or(|last| *last <= lease.fence),
-            "the fence of {name} went back"
+            "the fencing token of {name} decreased"
         );
     }
 }
@@ -701,15 +701,15 @@ proptest! {
             assert_eq!(decoded, command);
             let (before, time) = (state.clone(), state.clock.unix_nanos);
             let is_reset = matches!(command.body, Body::ResetClock { .. });
-            let answer = state.apply(command);
-            if answer.is_err() {
+            let result = state.apply(command);
+            if result.is_err() {
                 let unchanged = RingState { clock: state.clock, ..before };
                 assert_eq!(state, unchanged, "a refusal changes nothing but the clock");
             }
-            assert!(is_reset || state.clock.unix_nanos >= time, "ring time went back");
-            // The other member is restarted from a snapshot before every command.
+            assert!(is_reset || state.clock.unix_nanos >= time, "ring time went backwards");
+            // The replica restarts from a snapshot before every command.
             replica = RingState::decode(&replica.encode()).unwrap();
-            assert_eq!(replica.apply(decoded), answer);
+            assert_eq!(replica.apply(decoded), result);
             assert_eq!(replica.digest(), state.digest());
             check_invariants(&state, &fences);
             fences.extend(state.leases.iter().map(|(name, lease)| (name.clone(), lease.fence)));
@@ -728,7 +728,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_snapshots_are_refused_or_differ(at_byte in 0..2_000usize, flip in 1..=255u8) {
+    fn corrupt_snapshots_never_panic(at_byte in 0..2_000usize, flip in 1..=255u8) {
         let mut bytes = founded().encode();
         let position = at_byte % bytes.len();
         bytes[position] ^= flip;
@@ -739,9 +739,9 @@ proptest! {
 }
 
 #[test]
-fn the_latest_answers_are_remembered_by_their_place_in_the_log() {
+fn the_latest_results_are_kept_by_log_index() {
     let (mut machine, _view) = RingMachine::new();
-    let answers = machine.answers();
+    let results = machine.answers();
     let tick = || Payload::new(RingCommand::new(START, Body::Tick).encode());
     let mut apply = |index: u64, payload| {
         let at = Applied {
@@ -754,14 +754,14 @@ fn the_latest_answers_are_remembered_by_their_place_in_the_log() {
     let refused = Payload::new(RingCommand::new(START, Body::RemoveNode(NodeId(1))).encode());
     assert_eq!(apply(2, tick()), Ok(RingChange::Done));
     assert_eq!(apply(5, refused), Err(RingCommandError::NotFounded));
-    assert_eq!(answers.at(LogIndex(2)), Some(Ok(RingChange::Done)));
-    assert_eq!(answers.at(LogIndex(5)), Some(Err(RingCommandError::NotFounded)));
-    assert_eq!(answers.at(LogIndex(3)), None, "a leader's first entry has no answer");
-    for index in 6..6 + ANSWERS_MAX as u64 - 1 {
+    assert_eq!(results.at(LogIndex(2)), Some(Ok(RingChange::Done)));
+    assert_eq!(results.at(LogIndex(5)), Some(Err(RingCommandError::NotFounded)));
+    assert_eq!(results.at(LogIndex(3)), None, "a leader's blank entry has no result");
+    for index in 6..6 + RESULTS_MAX as u64 - 1 {
         apply(index, tick()).unwrap();
     }
     assert_eq!(
-        (answers.at(LogIndex(2)), answers.at(LogIndex(5)).is_some()),
+        (results.at(LogIndex(2)), results.at(LogIndex(5)).is_some()),
         (None, true)
     );
 }
@@ -783,22 +783,22 @@ async fn the_ring_is_replicated_and_survives_a_restart() {
         nodes: vec![tests::node(1)],
         shards: shards(2, 1, &[1]),
     };
-    let (index, answer) = propose(founding.clone()).await;
-    assert_eq!(answer, Ok(RingChange::Done));
+    let (index, result) = propose(founding.clone()).await;
+    assert_eq!(result, Ok(RingChange::Done));
     assert!(
         view.borrow().applied >= index,
-        "readers see it before the proposer is answered"
+        "readers see the change before the proposal returns"
     );
     assert_eq!(view.borrow().state.cluster, CLUSTER);
-    ring.snapshot_and_purge(index, SOON).await.unwrap();
-    let (_, answer) = propose(Body::PutNode(tests::node(2))).await;
-    assert_eq!(answer, Ok(RingChange::Done));
+    ring.snapshot_and_purge(index, TIMEOUT).await.unwrap();
+    let (_, result) = propose(Body::PutNode(tests::node(2))).await;
+    assert_eq!(result, Ok(RingChange::Done));
     let digest = view.borrow().state.digest();
 
     let node = start(node.stop().await);
     let (machine, view) = RingMachine::new();
     let ring = node.groups.open(GroupId::Ring, machine).await.unwrap();
-    ring.wait_recovered(SOON).await.unwrap();
+    ring.wait_recovered(TIMEOUT).await.unwrap();
     assert_eq!(view.borrow().state.digest(), digest);
     let payload = Payload::new(RingCommand::new(START, founding).encode());
     assert_eq!(ring.propose(payload).await.unwrap().1, Ok(RingChange::AlreadyDone));

@@ -1,4 +1,4 @@
-//! Tests the metadata of a snapshot below the applied index, and that its file never goes back.
+//! Tests of snapshots: their metadata below the applied index, atomic replacement, and that the file never regresses.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -83,7 +83,7 @@ proptest! {
                 let point = point.min(entries.len() as u64);
                 let meta = snapshot_at(&mut machine, &journal, point).await;
                 if point <= newest {
-                    assert!(meta.is_none(), "nothing newer to keep");
+                    assert!(meta.is_none(), "no snapshot at or below the current one");
                     continue;
                 }
                 newest = point;
@@ -116,15 +116,15 @@ async fn a_slow_builder_does_not_undo_an_installed_snapshot() {
     };
     machine.install_snapshot(&from_leader, Bytes::new()).await.unwrap();
     let built = slow.build_snapshot().await.unwrap();
-    assert_eq!(built.meta, from_leader, "the newer one stays");
+    assert_eq!(built.meta, from_leader, "the newer snapshot is kept");
     assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(2, 9)));
     let reopened = open_file(&vfs.crashed_copy(1, Crash::DropUnsynced));
     assert_eq!(reopened.current(), Some(from_leader));
 }
 
-/// Power lost at every step of the replacement leaves the old snapshot or the new one, whole.
+/// A power failure at any step of the replacement leaves either the old or the new snapshot, complete.
 #[tokio::test]
-async fn a_snapshot_is_replaced_whole() {
+async fn a_snapshot_is_replaced_atomically() {
     for crash in [Crash::DropUnsynced, Crash::Torn, Crash::KeepAll] {
         for fail_at in 1..4 {
             let vfs = SimVfs::new(7);

@@ -72,7 +72,7 @@ fn the_number_of_shards_is_bounded() {
 }
 
 #[test]
-fn a_shard_has_so_many_members() {
+fn members_per_shard_are_bounded() {
     let mut state = founded_with(MEMBERS_MAX as u64 + 1);
     for (generation, count) in [(2, MEMBERS_MAX - 1), (3, MEMBERS_MAX), (4, MEMBERS_MAX + 1)] {
         let members: Vec<u64> = (1..=count as u64).collect();
@@ -109,7 +109,7 @@ fn the_number_of_tenants_is_bounded() {
     assert_eq!(
         apply(&mut state, put(1, b"y")),
         Ok(RingChange::Done),
-        "a known one changes"
+        "an existing tenant can still be updated"
     );
 }
 
@@ -127,16 +127,16 @@ fn names_and_durations_of_leases_are_bounded() {
     ] {
         assert_eq!(apply(&mut founded(), acquire(length, SECOND)).is_ok(), fits, "{length}");
     }
-    for asked in [
+    for requested in [
         lease::DURATION_NANOS_MAX - 1,
         lease::DURATION_NANOS_MAX,
         lease::DURATION_NANOS_MAX + 1,
         u64::MAX,
     ] {
-        let RingChange::Leased(lease) = apply(&mut founded(), acquire(1, asked)).unwrap() else {
+        let RingChange::Leased(lease) = apply(&mut founded(), acquire(1, requested)).unwrap() else {
             panic!("no lease")
         };
-        let lasts = lease.expires_unix_nanos - START;
-        assert_eq!(lasts, asked.min(lease::DURATION_NANOS_MAX), "{asked}");
+        let granted = lease.expires_unix_nanos - START;
+        assert_eq!(granted, requested.min(lease::DURATION_NANOS_MAX), "{requested}");
     }
 }
