@@ -53,7 +53,7 @@ impl OpenBlock {
         &self.filters
     }
 
-    /// Whether the block still waits for its upload, after which it is read under another name.
+    /// Whether the block is still in the spool; after its upload it is read under another name.
     pub fn is_spooled(&self) -> bool {
         self.spooled.is_some()
     }
@@ -66,7 +66,7 @@ impl OpenBlock {
         attachment.downcast_ref().expect("a block has one type of attachment")
     }
 
-    /// Whether the trace may be here.
+    /// Whether the block may contain the trace.
     pub fn may_contain_trace(&self, trace: &TraceId) -> bool {
         !self.index().groups_of_trace(trace).is_empty() && self.filters.may_contain_trace(trace)
     }
@@ -85,22 +85,22 @@ impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
 #[derive(Debug)]
 pub struct OpenIndex {
     index: TraceIndex,
-    /// Number of each block, by its object and where its index section starts.
+    /// The index's number for each block, keyed by the block's object and the offset of its index section.
     numbers: HashMap<(ObjectId, u64), u32>,
 }
 
 impl OpenIndex {
-    /// For merging it into a new index.
+    /// The underlying index, for merging into a new one.
     pub(crate) fn index(&self) -> &TraceIndex {
         &self.index
     }
 
-    /// The number that [`OpenIndex::find`] gives the block; `None` when it is not covered.
+    /// The block's number in the results of [`OpenIndex::find`]; `None` if the index does not cover the block.
     pub fn number_of(&self, record: &BlockRecord) -> Option<u32> {
         self.numbers.get(&(record.object, record.index.offset)).copied()
     }
 
-    /// Where a trace may be: one small read. Some of the blocks may have left the catalog.
+    /// The row groups that may hold a trace; takes one small read. Some of their blocks may have left the catalog.
     pub async fn find(&self, trace: &TraceId) -> Result<Vec<Place>> {
         Ok(self.index.find(trace).await?)
     }
@@ -143,7 +143,7 @@ pub struct Blocks {
 }
 
 impl Blocks {
-    /// Blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters in memory.
+    /// A cache for the blocks in `store` and in the spool directory, with at most `cache_bytes` of indexes and filters.
     pub fn new(store: Store, reader: Arc<dyn RangeReader>, spool_dir: &FilePath, cache_bytes: u64) -> Self {
         Self {
             store,
@@ -159,12 +159,12 @@ impl Blocks {
         }
     }
 
-    /// The block, if it is open already.
+    /// The block, if it is already open.
     pub fn cached(&self, id: BlockId) -> Option<Arc<OpenBlock>> {
         self.open.get(&id)
     }
 
-    /// Opens a trace-id index the catalog names: one read, or none when it is cached.
+    /// Opens a trace-id index from the catalog: one read, or none if it is cached.
     pub async fn open_index(&self, record: &TraceIndexRecord) -> Result<Arc<OpenIndex>> {
         let load = async {
             let path = self.store.path(&record.object.path);
@@ -182,7 +182,7 @@ impl Blocks {
         self.indexes.get_or_insert_async(&record.object.id, load).await
     }
 
-    /// Reads bytes of a block's object, unchecked.
+    /// Reads a byte range of a block's object, without verifying checksums.
     pub async fn read_raw(
         &self,
         view: &CatalogView,
@@ -195,7 +195,7 @@ impl Blocks {
         Ok((path, bytes))
     }
 
-    /// Fetches a block's summary without opening the block. `None`: it has none.
+    /// Fetches a block's summary without opening the block. `None` if the block has no summary.
     pub async fn summary(
         &self,
         view: &CatalogView,
@@ -213,7 +213,7 @@ impl Blocks {
         Ok(self.store.path(&object.path))
     }
 
-    /// Opens a block the catalog names: two small reads at the same time, or none when it is cached.
+    /// Opens a block from the catalog: two small concurrent reads, or none if it is cached.
     pub async fn open(&self, view: &CatalogView, record: &BlockRecord) -> Result<Arc<OpenBlock>> {
         let load = async {
             let path = self.path_of(view, record)?;
@@ -272,13 +272,13 @@ impl Blocks {
         self.trace_filters.get_or_insert_async(&record.id, load).await
     }
 
-    /// Whether [`Blocks::trace_filter`] takes no read.
+    /// Whether [`Blocks::trace_filter`] would be served from the cache.
     pub(crate) fn has_trace_filter(&self, id: BlockId) -> bool {
         self.open.peek(&id).is_some() || self.trace_filters.peek(&id).is_some()
     }
 
     /// Caches the filter of a block that this node has just uploaded, reading it from the spooled copy.
-    pub(crate) async fn keep_trace_filter(&self, id: BlockId, spooled: &SpooledBlock, section: &SectionSummary) {
+    pub(crate) async fn cache_trace_filter(&self, id: BlockId, spooled: &SpooledBlock, section: &SectionSummary) {
         let read = TraceFilter::read(
             &self.spool,
             spooled.file_name(),
@@ -295,7 +295,7 @@ impl Blocks {
         self.unlistable.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn count_unlistable(&self) {
+    pub(crate) fn count_damaged_filter(&self) {
         self.unlistable.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -305,7 +305,7 @@ impl Blocks {
     }
 }
 
-/// Where a block's index and filters lie in its object.
+/// The byte ranges of a block's index and filters in its object.
 pub(crate) fn location_of(record: &BlockRecord) -> SectionLocation {
     SectionLocation {
         index: record.index.range(),

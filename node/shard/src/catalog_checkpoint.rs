@@ -10,17 +10,17 @@
 //! manifests, however many blocks there are.
 //!
 //! Invariants:
-//! - **No object is deleted before the newest root says that it is not needed.** So the objects that this root names,
-//!   and the objects that were flushed after it, hold everything: [`crate::rebuild`] rebuilds the catalog from them
-//!   when every disk is lost.
-//! - **No blocks are merged before there is a root**, so where there is none, the flushed objects are everything.
+//! - **No object is deleted before the newest root lists it as unneeded.** So the objects that this root names, and the
+//!   objects that were flushed after it, hold all flushed spans: [`crate::rebuild`] rebuilds the catalog from them when
+//!   every disk is lost.
+//! - **No blocks are merged before there is a root**, so without a root the flushed objects hold all flushed spans.
 //! - A root is written after its manifests, and only if the bucket has no root of the same or a newer revision. So a
 //!   restored older data directory never hides a newer catalog.
-//! - Manifests are content-addressed. A manifest is deleted only when no kept root names it and no running checkpoint
-//!   can.
+//! - Manifests are content-addressed. A manifest is deleted only when no kept root references it and no running
+//!   checkpoint can still reference it.
 //!
 //! The ring's state lists all blocks too; the checkpoint is the backup for losing that state. It omits trace-id
-//! indexes, which are built again.
+//! indexes, which are rebuilt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,14 +41,14 @@ use crate::store::Store;
 
 pub const ROOTS: &str = "catalog/roots";
 pub const MANIFESTS: &str = "catalog/manifests";
-/// Roots that are kept: the newest, and those that a slow reader may have begun with.
+/// The number of roots kept: the newest, and older ones that a slow reader may still be reading.
 pub const ROOTS_KEPT: usize = 3;
 /// Blocks of this many recent days are listed in the root itself, because merges still change them.
 const RECENT_DAYS: u64 = 2;
 /// An unreferenced manifest is kept this long, because the checkpoint that wrote it may still be running.
 const MANIFEST_AGE_MIN_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
-/// Largest decompressed root or manifest. The largest possible catalog takes a third of it.
-const UNPACKED_BYTES_MAX: usize = 1 << 30;
+/// Maximum decompressed size of a root or manifest. The largest possible catalog takes a third of it.
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 const MILLIS_PER_DAY: u64 = 24 * 3_600 * 1_000;
 const FORMAT: u8 = 1;
 const ZSTD_LEVEL: i32 = 3;
@@ -59,9 +59,9 @@ const HASH_BYTES: usize = 8;
 pub struct ManifestRecord {
     /// The key in the bucket, relative to the cluster's prefix.
     pub path: Arc<str>,
-    /// xxh3-128 of its bytes.
+    /// xxh3-128 of the manifest's bytes.
     pub hash: u128,
-    /// How many blocks it names.
+    /// The number of blocks in the manifest.
     pub blocks: u64,
 }
 
@@ -70,9 +70,9 @@ pub struct ManifestRecord {
 pub struct Root {
     /// The id of the cluster that owns the catalog.
     pub cluster: u128,
-    /// The ring's time when it was taken.
+    /// Ring time at which the checkpoint was taken.
     pub taken_unix_nanos: u64,
-    /// Everything but the blocks of older days; its revision is the whole catalog's.
+    /// The catalog without the blocks of older days; it has the full catalog's revision.
     pub recent: Catalog,
     /// The manifests that list the remaining blocks.
     pub manifests: Vec<ManifestRecord>,
@@ -87,7 +87,7 @@ pub struct Checkpoint {
 }
 
 /// Splits a catalog into a root and manifests. Equal catalogs at equal times give equal bytes.
-pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
+pub fn build_checkpoint(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
     let day_of = |record: &BlockRecord| record.id.unix_millis() / MILLIS_PER_DAY;
     let recent_from = (now_unix_nanos / 1_000_000 / MILLIS_PER_DAY).saturating_sub(RECENT_DAYS - 1);
     let mut older: BTreeMap<(&TenantId, u64), Vec<&Arc<BlockRecord>>> = BTreeMap::new();
@@ -97,7 +97,7 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
     let (mut records, mut manifests) = (Vec::new(), Vec::new());
     for ((tenant, day), blocks) in older {
         // Without the revision, so that an unchanged day keeps its content address.
-        let bytes = pack(&Catalog::of(view.only(blocks.iter().copied())).encode());
+        let bytes = compress(&Catalog::of(view.only(blocks.iter().copied())).encode());
         let hash = XxHash3_128::oneshot(&bytes);
         records.push(ManifestRecord {
             path: format!("{MANIFESTS}/{}/{day}-{hash:032x}", tenant.path_segment()).into(),
@@ -120,10 +120,10 @@ pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoin
 
 impl Root {
     pub fn encode(&self) -> Bytes {
-        let mut packed = Vec::from(pack(&self.encode_plain()));
-        let hash = XxHash3_64::oneshot(&packed);
-        packed.extend_from_slice(&hash.to_le_bytes());
-        packed.into()
+        let mut compressed = Vec::from(compress(&self.encode_plain()));
+        let hash = XxHash3_64::oneshot(&compressed);
+        compressed.extend_from_slice(&hash.to_le_bytes());
+        compressed.into()
     }
 
     /// The root's encoding before compression and checksum.
@@ -145,11 +145,11 @@ impl Root {
     /// The reverse of [`Root::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let end = bytes.len().checked_sub(HASH_BYTES).ok_or(DecodeError::Empty)?;
-        let (packed, hash) = bytes.split_at(end);
-        if XxHash3_64::oneshot(packed).to_le_bytes() != hash {
+        let (compressed, hash) = bytes.split_at(end);
+        if XxHash3_64::oneshot(compressed).to_le_bytes() != hash {
             return Err(DecodeError::OutOfRange("checksum"));
         }
-        Self::decode_plain(&unpack(packed)?)
+        Self::decode_plain(&decompress(compressed)?)
     }
 
     pub fn decode_plain(plain: &[u8]) -> Result<Self, DecodeError> {
@@ -178,7 +178,7 @@ impl Root {
         format!("{ROOTS}/{revision:020}")
     }
 
-    /// The revision in a key that [`Root::key`] made.
+    /// Parses the revision from a key of [`Root::key`].
     pub fn revision_of(key: &str) -> Option<u64> {
         let digits = key.strip_prefix(ROOTS)?.strip_prefix('/')?;
         let revision = digits.parse().ok()?;
@@ -192,7 +192,7 @@ impl ManifestRecord {
         if XxHash3_128::oneshot(bytes) != self.hash {
             return Err(DecodeError::OutOfRange("checksum"));
         }
-        Catalog::decode(&unpack(bytes)?)
+        Catalog::decode(&decompress(bytes)?)
     }
 }
 
@@ -214,48 +214,48 @@ fn get_manifest(bytes: &[u8]) -> Result<ManifestRecord, DecodeError> {
     })
 }
 
-fn pack(plain: &[u8]) -> Bytes {
-    let packed = zstd::bulk::compress(plain, ZSTD_LEVEL);
-    packed.expect("memory can be compressed into memory").into()
+fn compress(plain: &[u8]) -> Bytes {
+    let compressed = zstd::bulk::compress(plain, ZSTD_LEVEL);
+    compressed.expect("in-memory compression does not fail").into()
 }
 
-fn unpack(packed: &[u8]) -> Result<Vec<u8>, DecodeError> {
-    let length = zstd::bulk::Decompressor::upper_bound(packed).unwrap_or(usize::MAX);
-    if length > UNPACKED_BYTES_MAX {
+fn decompress(compressed: &[u8]) -> Result<Vec<u8>, DecodeError> {
+    let length = zstd::bulk::Decompressor::upper_bound(compressed).unwrap_or(usize::MAX);
+    if length > DECOMPRESSED_BYTES_MAX {
         return Err(DecodeError::OutOfRange("length"));
     }
-    zstd::bulk::decompress(packed, length).map_err(|_| DecodeError::OutOfRange("compressed bytes"))
+    zstd::bulk::decompress(compressed, length).map_err(|_| DecodeError::OutOfRange("compressed bytes"))
 }
 
 /// A bucket's newest root and the catalog that it describes.
 #[derive(Debug)]
 pub struct Newest {
     pub root: Root,
-    /// The whole catalog: the root with its manifests.
+    /// The full catalog: the root merged with its manifests.
     pub catalog: Catalog,
 }
 
-/// Reads the newest root and its manifests; `None` where there is no root.
+/// Reads the newest root and its manifests; `None` if there is no root.
 ///
-/// Errors: the store's, and [`Error::Checkpoint`] for a damaged, foreign or missing checkpoint.
+/// Errors: those of the object store, and [`Error::Checkpoint`] for a corrupt or foreign checkpoint.
 pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>> {
     let Some(revision) = revisions(store).await?.last().copied() else {
         return Ok(None);
     };
     let key = Root::key(revision);
-    let bad = |key: &str, why: String| Error::Checkpoint {
+    let checkpoint_error = |key: &str, why: String| Error::Checkpoint {
         path: store.path(key).to_string(),
         why,
     };
-    let root = Root::decode(&store.get(&key).await?).map_err(|error| bad(&key, error.to_string()))?;
+    let root = Root::decode(&store.get(&key).await?).map_err(|error| checkpoint_error(&key, error.to_string()))?;
     if root.cluster != cluster {
-        return Err(bad(&key, format!("is of cluster {:032x}", root.cluster)));
+        return Err(checkpoint_error(&key, format!("is of cluster {:032x}", root.cluster)));
     }
     let mut catalog = root.recent.clone();
     for manifest in &root.manifests {
         let bytes = store.get(&manifest.path).await?;
         let part = manifest.read(&bytes);
-        let part = part.map_err(|error| bad(&manifest.path, error.to_string()))?;
+        let part = part.map_err(|error| checkpoint_error(&manifest.path, error.to_string()))?;
         catalog.absorb(part.view())?;
     }
     Ok(Some(Newest { root, catalog }))
@@ -299,7 +299,7 @@ pub struct CatalogCheckpointer {
     pub cluster: u128,
     pub metrics: Arc<HousekeepingMetrics>,
     /// The latest checkpoint.
-    pub copy: Arc<CatalogInBucket>,
+    pub copy: Arc<LatestCheckpoint>,
 }
 
 impl std::fmt::Debug for CatalogCheckpointer {
@@ -310,12 +310,12 @@ impl std::fmt::Debug for CatalogCheckpointer {
 
 /// The latest checkpoint that this node knows of. Consulted before any object is deleted.
 #[derive(Debug, Default)]
-pub struct CatalogInBucket(Mutex<Option<NamedCatalog>>);
+pub struct LatestCheckpoint(Mutex<Option<CheckpointedCatalog>>);
 
-/// A catalog and the manifests that its root names.
-type NamedCatalog = (Arc<CatalogView>, BTreeSet<Arc<str>>);
+/// A checkpointed catalog and the keys of its root's manifests.
+type CheckpointedCatalog = (Arc<CatalogView>, BTreeSet<Arc<str>>);
 
-impl CatalogInBucket {
+impl LatestCheckpoint {
     /// Whether the newest root lists this object as no longer needed. An object that the root does not mention may
     /// still be needed for a rebuild: it was flushed after the root and merged since. `false` before the first
     /// checkpoint.
@@ -331,10 +331,11 @@ impl CatalogInBucket {
 }
 
 impl CatalogCheckpointer {
-    /// Writes manifests and a root unless the newest root is this catalog already, then removes the manifests that no
-    /// kept root names.
+    /// Writes manifests and a root unless the newest root already equals this catalog, then removes the manifests that
+    /// no kept root names.
     ///
-    /// Errors: the store's. Objects already written are harmless; the next run begins again. Cancel: the same.
+    /// Errors: those of the object store. Objects already written are harmless; the next run starts over. Cancel: the
+    /// same.
     pub async fn run(&self) -> Result<Outcome> {
         let outcome = self.run_counted().await;
         match &outcome {
@@ -363,8 +364,8 @@ impl CatalogCheckpointer {
             && newest >= view.revision()
         {
             let kept = read_newest(&self.store, self.cluster).await?;
-            let is_this = |kept: &Newest| newest == view.revision() && is_same(kept, &view);
-            let Some(kept) = kept.filter(is_this) else {
+            let is_current = |kept: &Newest| newest == view.revision() && matches_view(kept, &view);
+            let Some(kept) = kept.filter(is_current) else {
                 return Ok(Outcome::Newer { revision: newest });
             };
             let named = kept.root.manifests.iter().map(|manifest| Arc::clone(&manifest.path));
@@ -372,16 +373,16 @@ impl CatalogCheckpointer {
             return Ok(Outcome::Unchanged);
         }
         let cluster = self.cluster;
-        let to_fold = Arc::clone(&view);
-        let folded = tokio::task::spawn_blocking(move || {
-            let folded = fold(cluster, &to_fold, now);
-            (folded.root.encode(), folded)
+        let checkpointed_view = Arc::clone(&view);
+        let checkpoint = tokio::task::spawn_blocking(move || {
+            let checkpoint = build_checkpoint(cluster, &checkpointed_view, now);
+            (checkpoint.root.encode(), checkpoint)
         });
-        let (root, folded) = folded.await.expect("encoding a checkpoint does not panic");
-        let there = known.map(|(_, manifests)| manifests).unwrap_or_default();
+        let (root, checkpoint) = checkpoint.await.expect("encoding a checkpoint does not panic");
+        let uploaded = known.map(|(_, manifests)| manifests).unwrap_or_default();
         let mut written = 0;
-        for (manifest, bytes) in folded.root.manifests.iter().zip(folded.manifests) {
-            if !there.contains(&manifest.path) {
+        for (manifest, bytes) in checkpoint.root.manifests.iter().zip(checkpoint.manifests) {
+            if !uploaded.contains(&manifest.path) {
                 self.store.upload(&manifest.path, bytes).await?;
                 written += 1;
             }
@@ -390,7 +391,7 @@ impl CatalogCheckpointer {
         if !self.store.create(&Root::key(revision), root).await? {
             return Ok(Outcome::Newer { revision });
         }
-        let manifests = folded.root.manifests.iter();
+        let manifests = checkpoint.root.manifests.iter();
         let manifests: BTreeSet<_> = manifests.map(|manifest| Arc::clone(&manifest.path)).collect();
         *self.copy.0.lock() = Some((view, manifests.clone()));
         roots.push(revision);
@@ -398,7 +399,7 @@ impl CatalogCheckpointer {
         Ok(Outcome::Written { manifests: written })
     }
 
-    /// Removes old roots, and manifests that only those named.
+    /// Removes old roots, and the manifests that only they referenced.
     async fn prune(&self, roots: &[u64], mut named: BTreeSet<Arc<str>>, now: u64) -> Result<()> {
         let kept = roots.len().saturating_sub(ROOTS_KEPT);
         for revision in &roots[..kept] {
@@ -423,7 +424,7 @@ impl CatalogCheckpointer {
 }
 
 /// Whether a root in the bucket matches `view`, apart from trace-id indexes.
-fn is_same(kept: &Newest, view: &CatalogView) -> bool {
+fn matches_view(kept: &Newest, view: &CatalogView) -> bool {
     let (copied, expected) = (kept.catalog.view(), view.with_only(view.blocks()));
     (copied.block_count(), copied.watermarks().collect::<Vec<_>>())
         == (expected.block_count(), expected.watermarks().collect())

@@ -11,13 +11,13 @@ use crate::error::Result;
 
 /// Reads and changes the catalog.
 pub trait CatalogClient: Send + Sync + 'static {
-    /// The newest view this node has.
+    /// This node's newest view of the catalog.
     fn view(&self) -> Arc<CatalogView>;
 
-    /// Notified with every new view.
+    /// A receiver that is notified of every new view.
     fn watch(&self) -> watch::Receiver<Arc<CatalogView>>;
 
-    /// Proposes a change. `Ok` means that it is agreed on and that [`CatalogClient::view`] shows it.
+    /// Proposes a change. `Ok` means that it is committed and that [`CatalogClient::view`] shows it.
     ///
     /// Errors: [`crate::Error::Refused`] when the catalog refused and nothing changed; [`crate::Error::Ring`] when it
     /// is unknown whether the change happened: check the view before repeating it.
@@ -36,7 +36,7 @@ pub struct LocalCatalog {
 }
 
 impl LocalCatalog {
-    /// Takes over `catalog`; time stands at `now` until [`LocalCatalog::set_now`].
+    /// Wraps `catalog`. The time stays at `now` until [`LocalCatalog::set_now`].
     pub fn new(catalog: Catalog, now: RingTime) -> Self {
         let (view, _) = watch::channel(Arc::clone(catalog.view()));
         Self {
@@ -46,12 +46,12 @@ impl LocalCatalog {
         }
     }
 
-    /// Moves the ring's time.
+    /// Sets the ring's time.
     pub fn set_now(&self, now: RingTime) {
         *self.now.lock() = now;
     }
 
-    /// Changes the catalog directly: open or retire a generation.
+    /// Changes the catalog directly, for example to open or retire a generation.
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Catalog) -> T) -> T {
         let mut catalog = self.catalog.lock();
         let result = edit(&mut catalog);

@@ -2,14 +2,15 @@
 //! counted.
 //!
 //! During an outage every read would wait for its retries to run out, and a query reads hundreds of times. After
-//! [`FAILURES_MAX`] consecutive unanswered reads the breaker opens and reads fail at once. Periodically a few are let
-//! through as probes: several, because opening a block takes two concurrent reads and fails if one is refused.
-//! Meanwhile queries answer with live spans and report the blocks as missing.
+//! [`FAILURES_MAX`] consecutive reads without a response the breaker opens and reads fail at once. Periodically a few
+//! are let through as probes: several, because opening a block takes two concurrent reads and fails if one is refused.
+//! Meanwhile queries return live spans and report the blocks as missing.
 //!
-//! Other users of the store report their successes ([`WatchedReader::answered`]), which closes the breaker. A caller
-//! that reads much at once and gives up at the first refusal, such as a flush, would otherwise cancel its own probes.
+//! Other users of the store report their successes ([`WatchedReader::record_response`]), which closes the breaker. A caller
+//! that issues many concurrent reads and aborts at the first refusal, such as a flush, would otherwise cancel its own
+//! probes.
 //!
-//! Invariants: only unanswered reads count as failures. "Not found" and "permission denied" are answers.
+//! Invariants: only reads without a response count as failures. "Not found" and "permission denied" are responses.
 //!
 //! Out of scope: retries of one read (the store's client), rereading damaged bytes (`block`).
 
@@ -24,12 +25,12 @@ use futures::future::BoxFuture;
 use model::Clock;
 use parking_lot::Mutex;
 
-/// Consecutive unanswered reads that open the breaker. If one read in ten fails after the client's own retries, three
-/// in a row happen once in a thousand.
+/// The number of consecutive reads without a response that opens the breaker. If one read in ten fails after the
+/// client's own retries, three in a row happen once in a thousand.
 pub const FAILURES_MAX: u32 = 3;
 /// The first backoff before a probe. It doubles with each failed probe.
 pub const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// Most concurrent probes.
+/// Maximum number of concurrent probes.
 pub const PROBES_MAX: u32 = 8;
 /// The longest backoff.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(10);
@@ -49,8 +50,8 @@ pub struct WatchedReader {
 struct State {
     /// Consecutive failures.
     failures: u32,
-    /// How often the store has answered.
-    answers: u64,
+    /// The number of responses from the store so far.
+    responses: u64,
     outage: Option<Outage>,
 }
 
@@ -74,16 +75,16 @@ impl std::fmt::Debug for WatchedReader {
 
 /// Admits one read. Dropping it without an outcome leaves the breaker's state unchanged.
 struct Permit<'a> {
-    of: &'a WatchedReader,
+    breaker: &'a WatchedReader,
     is_probe: bool,
-    /// The count of answers when the read began.
-    answers: u64,
+    /// The count of responses when the read began.
+    responses: u64,
 }
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
         if self.is_probe
-            && let Some(outage) = &mut self.of.state.lock().outage
+            && let Some(outage) = &mut self.breaker.state.lock().outage
         {
             outage.probes = outage.probes.saturating_sub(1);
         }
@@ -119,7 +120,7 @@ impl WatchedReader {
         self.rereads.load(Ordering::Relaxed)
     }
 
-    /// Repeated reads that were corrupt again.
+    /// Rereads that were corrupt again.
     pub fn damaged_count(&self) -> u64 {
         self.damaged.load(Ordering::Relaxed)
     }
@@ -134,17 +135,17 @@ impl WatchedReader {
         self.state.lock().outage.is_some()
     }
 
-    /// Closes the breaker, because the store has just answered another caller.
-    pub fn answered(&self) {
+    /// Closes the breaker, because the store has just responded to another caller.
+    pub fn record_response(&self) {
         let mut state = self.state.lock();
-        state.answers += 1;
+        state.responses += 1;
         state.failures = 0;
         if state.outage.take().is_some() {
             tracing::info!("the object store answers again; closing the circuit breaker");
         }
     }
 
-    fn enter(&self) -> Option<Permit<'_>> {
+    fn admit(&self) -> Option<Permit<'_>> {
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
         let is_probe = match &mut state.outage {
@@ -158,24 +159,24 @@ impl WatchedReader {
                 true
             }
         };
-        let answers = state.answers;
+        let responses = state.responses;
         Some(Permit {
-            of: self,
+            breaker: self,
             is_probe,
-            answers,
+            responses,
         })
     }
 
-    fn leave<T>(&self, permit: Permit<'_>, outcome: &Result<T, Error>) {
-        let is_unanswered = matches!(outcome, Err(error) if error.kind() == Kind::Unavailable);
-        if !is_unanswered {
-            self.answered();
+    fn record_outcome<T>(&self, permit: Permit<'_>, outcome: &Result<T, Error>) {
+        let is_failure = matches!(outcome, Err(error) if error.kind() == Kind::Unavailable);
+        if !is_failure {
+            self.record_response();
             return;
         }
         let now = self.clock.monotonic();
         let mut state = self.state.lock();
-        if state.answers != permit.answers {
-            // The store was down when this read began, and has answered another since.
+        if state.responses != permit.responses {
+            // The store has responded to another request since this read began, so the failure is outdated.
             drop(state);
             return;
         }
@@ -207,7 +208,7 @@ impl WatchedReader {
         ranges: &'a [Range<u64>],
         read: BoxFuture<'a, Result<Vec<Bytes>, Error>>,
     ) -> Result<Vec<Bytes>, Error> {
-        let Some(permit) = self.enter() else {
+        let Some(permit) = self.admit() else {
             return Err(Error::Store {
                 object: Arc::clone(object),
                 start: ranges.first().map_or(0, |range| range.start),
@@ -222,7 +223,7 @@ impl WatchedReader {
         let outcome = read.await;
         let bytes = outcome.iter().flatten().map(|part| part.len() as u64).sum();
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.leave(permit, &outcome);
+        self.record_outcome(permit, &outcome);
         outcome
     }
 }

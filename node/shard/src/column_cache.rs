@@ -1,7 +1,7 @@
 //! The in-memory cache of block bytes: the columns that queries read repeatedly.
 //!
 //! Wraps the object store's reader and caches by object and range. Hot data is requested in the same ranges each time,
-//! column by column, so ranges are neither cut nor joined here.
+//! column by column, so ranges are neither split nor merged here.
 //!
 //! Invariants: objects are immutable, so no entry goes stale; the cache never exceeds its capacity; damaged bytes are
 //! replaced when they are reread.
@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 
-use crate::range_cache::{CachingReader, KEPT_RANGE_MAX, Objects, RangeStore, TYPICAL_BYTES};
+use crate::range_cache::{CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
 
 /// Memory overhead per entry.
 const ENTRY_BYTES: u64 = 160;
@@ -40,7 +40,7 @@ impl Weighter<Key, Bytes> for ByBytes {
 /// An in-memory cache in front of another reader.
 pub type ColumnCache = CachingReader<RangesInMemory>;
 
-/// Ranges in memory.
+/// The in-memory range store.
 #[derive(Debug)]
 pub struct RangesInMemory(Cache<Key, Bytes, ByBytes>);
 
@@ -55,7 +55,7 @@ impl ColumnCache {
         self.ranges.0.weight()
     }
 
-    /// Removes the bytes of all other objects.
+    /// Evicts the ranges of every object that is not in `objects`.
     pub fn keep_only(&self, objects: &Objects) {
         self.ranges.0.retain(|key, _| objects.has(&key.object));
     }
@@ -76,7 +76,7 @@ impl RangeStore for RangesInMemory {
 
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]) {
         for (range, bytes) in ranges.iter().zip(read) {
-            if bytes.len() as u64 <= KEPT_RANGE_MAX {
+            if bytes.len() as u64 <= CACHED_RANGE_MAX {
                 self.0.insert(key(object, range), bytes.clone());
             }
         }
@@ -96,29 +96,29 @@ mod tests {
 
     use super::*;
 
-    /// Answers each range with bytes of its own, and records the requests.
+    /// A reader that fills each range with its start offset and records the requests.
     #[derive(Debug, Default)]
     struct Source {
-        asked: Mutex<Vec<(Range<u64>, bool)>>,
+        requests: Mutex<Vec<(Range<u64>, bool)>>,
     }
 
     impl Source {
-        fn answer(&self, ranges: &[Range<u64>], again: bool) -> Result<Vec<Bytes>, Error> {
-            self.asked
+        fn respond(&self, ranges: &[Range<u64>], is_reread: bool) -> Result<Vec<Bytes>, Error> {
+            self.requests
                 .lock()
-                .extend(ranges.iter().map(|range| (range.clone(), again)));
+                .extend(ranges.iter().map(|range| (range.clone(), is_reread)));
             let bytes = |range: &Range<u64>| vec![range.start as u8; (range.end - range.start) as usize].into();
             Ok(ranges.iter().map(bytes).collect())
         }
 
         fn take(&self) -> Vec<(Range<u64>, bool)> {
-            std::mem::take(&mut self.asked.lock())
+            std::mem::take(&mut self.requests.lock())
         }
     }
 
     impl RangeReader for Source {
         fn read<'a>(&'a self, _: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
-            futures::future::ready(self.answer(ranges, false)).boxed()
+            futures::future::ready(self.respond(ranges, false)).boxed()
         }
 
         fn read_again<'a>(
@@ -126,7 +126,7 @@ mod tests {
             _: &'a Arc<str>,
             ranges: &'a [Range<u64>],
         ) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
-            futures::future::ready(self.answer(ranges, true)).boxed()
+            futures::future::ready(self.respond(ranges, true)).boxed()
         }
     }
 
@@ -140,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_missing_is_read_and_answers_keep_their_order() {
+    fn only_missing_ranges_are_read_and_results_keep_their_order() {
         let source = Arc::new(Source::default());
         let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 20);
         assert_eq!(read(&cache, "a", &[1..5, 20..30]), [1, 20]);
         assert_eq!(source.take(), [(1..5, false), (20..30, false)]);
         assert_eq!(read(&cache, "a", &[20..30, 7..9, 1..5]), [20, 7, 1]);
         assert_eq!(source.take(), [(7..9, false)]);
-        // Another object, and another range of the same bytes.
+        // Another object, or a different range over the same bytes, is a miss.
         assert_eq!(read_one(&cache, "b", 1..5), [1]);
         assert_eq!(read_one(&cache, "a", 1..4), [1]);
         assert_eq!(source.take(), [(1..5, false), (1..4, false)]);
@@ -200,11 +200,11 @@ mod tests {
         );
         source.take();
         let cache = ColumnCache::new(Arc::clone(&source) as _, 1 << 30);
-        for long in [0..KEPT_RANGE_MAX, 0..KEPT_RANGE_MAX + 1] {
+        for long in [0..CACHED_RANGE_MAX, 0..CACHED_RANGE_MAX + 1] {
             read_one(&cache, "a", long.clone());
             read_one(&cache, "a", long.clone());
         }
-        let asked: Vec<u64> = source.take().into_iter().map(|(range, _)| range.end).collect();
-        assert_eq!(asked, [KEPT_RANGE_MAX, KEPT_RANGE_MAX + 1, KEPT_RANGE_MAX + 1]);
+        let requests: Vec<u64> = source.take().into_iter().map(|(range, _)| range.end).collect();
+        assert_eq!(requests, [CACHED_RANGE_MAX, CACHED_RANGE_MAX + 1, CACHED_RANGE_MAX + 1]);
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //! append    1 'A' stamped_unix_nanos:u64le  entry (wire::frame)
 //! flushed   1 'F' to:u64le                  everything up to `to` is in blocks the catalog names
-//! seal      1 'S' epoch:u64le               the generation takes nothing more
+//! seal      1 'S' epoch:u64le               the generation accepts no more appends
 //! ```
 //! The first byte is the format version. Every released format stays readable.
 
@@ -37,19 +37,19 @@ pub enum ShardCommand {
     },
 }
 
-/// An entry this version cannot read.
+/// The reason why a log entry cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// Written by a newer version.
     #[error("log entry has format {0}, this version reads {FORMAT}")]
     Format(u8),
-    /// Not an entry of this log.
+    /// The bytes are not a valid shard command.
     #[error("log entry is malformed")]
     Malformed,
 }
 
 impl ShardCommand {
-    /// The bytes that are proposed.
+    /// Encodes the command as a log entry's payload.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(FORMAT);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_bytes_are_errors() {
+    fn malformed_entries_are_errors() {
         for (bytes, error) in [
             (&[][..], CommandError::Malformed),
             (&[2, b'A'], CommandError::Format(2)),

@@ -1,10 +1,10 @@
-//! Deduplication of retried batches, for idempotent writes: a client that lost our answer sends the same bytes again.
+//! Deduplication of retried batches, for idempotent writes: a client that lost the response sends the same bytes again.
 //!
-//! The set is part of the shard's replicated state: it is changed only by applying log entries, and its clock is the time
-//! stamped into them, so every replica forgets the same hashes at the same entry.
+//! The set is part of the shard's replicated state: it is changed only by applying log entries, and its clock is the
+//! time stamped into them, so every replica evicts the same hashes at the same entry.
 //!
 //! A snapshot describes the set at an earlier entry than the last applied one. Batches that expired since then are
-//! therefore kept until no snapshot can need them ([`Dedup::no_snapshot_below`]).
+//! therefore kept until no snapshot can need them ([`Dedup::trim_evicted`]).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,34 +12,34 @@ use std::time::Duration;
 use hashbrown::HashSet;
 use model::LogIndex;
 
-/// How long a batch is remembered: the Collector gives up retrying after five minutes by default.
+/// How long a batch stays in the set: the OpenTelemetry Collector stops retrying after five minutes by default.
 pub const WINDOW: Duration = Duration::from_secs(300);
 
-/// Most batches in the set. Beyond it the oldest are evicted early. At 64 bytes each they take 16 MiB per shard, and
-/// the window fits 900 batches per second.
+/// Maximum number of batches in the set. Beyond it the oldest are evicted early. At 64 bytes each they take 16 MiB per
+/// shard, and the window fits 900 batches per second.
 pub const BATCHES_MAX: usize = 256 * 1024;
 
-/// Most expired batches kept for snapshots, 48 bytes each. More accumulate only while nothing can be flushed for longer
-/// than the window. The oldest are then dropped, and a replica that starts from a snapshot of that time may store a
-/// resent batch twice.
-const FORGOTTEN_MAX: usize = BATCHES_MAX;
+/// Maximum number of evicted batches kept for snapshots, 48 bytes each. More accumulate only while nothing can be
+/// flushed for longer than the window. The oldest are then dropped, and a replica that starts from a snapshot of that
+/// time may store a resent batch twice.
+const EVICTED_MAX: usize = BATCHES_MAX;
 
-/// One remembered batch.
+/// One batch in the deduplication set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen {
     /// Hash of tenant and decompressed request.
     pub hash: u128,
-    /// Time stamped into the entry that stored it.
+    /// The timestamp of the entry that stored the batch.
     pub stamped_unix_nanos: u64,
-    /// The entry that stored it.
+    /// The index of the entry that stored the batch.
     pub index: LogIndex,
 }
 
-/// A batch that is no longer in the set.
+/// A batch that was evicted from the set.
 #[derive(Debug, Clone, Copy)]
-struct Forgotten {
+struct Evicted {
     seen: Seen,
-    /// The entry at which it was forgotten.
+    /// The index of the entry that evicted it.
     at: LogIndex,
 }
 
@@ -47,8 +47,8 @@ struct Forgotten {
 pub struct Dedup {
     set: HashSet<u128>,
     order: VecDeque<Seen>,
-    /// In the order in which they were stored and forgotten; all are older than those in `order`.
-    forgotten: VecDeque<Forgotten>,
+    /// Evicted batches in order of insertion and eviction; all are older than those in `order`.
+    evicted: VecDeque<Evicted>,
 }
 
 impl Dedup {
@@ -58,7 +58,7 @@ impl Dedup {
         Self {
             set: order.iter().map(|seen| seen.hash).collect(),
             order,
-            forgotten: VecDeque::new(),
+            evicted: VecDeque::new(),
         }
     }
 
@@ -67,46 +67,46 @@ impl Dedup {
         let window = u64::try_from(WINDOW.as_nanos()).unwrap_or(u64::MAX);
         let oldest = batch.stamped_unix_nanos.saturating_sub(window);
         while self.order.front().is_some_and(|seen| seen.stamped_unix_nanos < oldest) {
-            self.forget_oldest(batch.index);
+            self.evict_oldest(batch.index);
         }
         if !self.set.insert(batch.hash) {
             return false;
         }
         self.order.push_back(batch);
         if self.order.len() > BATCHES_MAX {
-            self.forget_oldest(batch.index);
+            self.evict_oldest(batch.index);
         }
         true
     }
 
-    /// Whether a batch with this hash is remembered.
+    /// Whether a batch with this hash is in the set.
     pub fn contains(&self, hash: u128) -> bool {
         self.set.contains(&hash)
     }
 
-    fn forget_oldest(&mut self, at: LogIndex) {
+    fn evict_oldest(&mut self, at: LogIndex) {
         if let Some(seen) = self.order.pop_front() {
             self.set.remove(&seen.hash);
-            if self.forgotten.len() == FORGOTTEN_MAX {
-                self.forgotten.pop_front();
+            if self.evicted.len() == EVICTED_MAX {
+                self.evicted.pop_front();
             }
-            self.forgotten.push_back(Forgotten { seen, at });
+            self.evicted.push_back(Evicted { seen, at });
         }
     }
 
     /// The set as it was after entry `index`, for a snapshot at that index.
     pub fn up_to(&self, index: LogIndex) -> impl Iterator<Item = Seen> + '_ {
-        let since = self.forgotten.partition_point(|forgotten| forgotten.at <= index);
-        let forgotten_since = self.forgotten.range(since..).map(|forgotten| forgotten.seen);
-        forgotten_since
+        let since = self.evicted.partition_point(|evicted| evicted.at <= index);
+        let evicted_since = self.evicted.range(since..).map(|evicted| evicted.seen);
+        evicted_since
             .chain(self.order.iter().copied())
             .take_while(move |seen| seen.index <= index)
     }
 
-    /// Every snapshot from now on describes the state after entry `index` or a later one.
-    pub fn no_snapshot_below(&mut self, index: LogIndex) {
-        let unneeded = self.forgotten.partition_point(|forgotten| forgotten.at <= index);
-        self.forgotten.drain(..unneeded);
+    /// Drops the evicted batches that no snapshot at or after entry `index` needs.
+    pub fn trim_evicted(&mut self, index: LogIndex) {
+        let unneeded = self.evicted.partition_point(|evicted| evicted.at <= index);
+        self.evicted.drain(..unneeded);
     }
 }
 
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_known_for_five_minutes_of_log_time() {
+    fn a_batch_is_deduplicated_for_five_minutes_of_log_time() {
         let mut dedup = Dedup::default();
         assert!(dedup.insert(seen(1, 1000, 1)));
         assert!(!dedup.insert(seen(1, 1299, 2)));
@@ -155,7 +155,7 @@ mod tests {
     proptest::proptest! {
         /// Uses few distinct batches, so that they repeat, and times that span several windows and may run backwards.
         #[test]
-        fn a_replica_restored_anywhere_goes_on_like_the_others(
+        fn a_replica_restored_at_any_index_deduplicates_like_the_original(
             batches in proptest::collection::vec((0u8..6, 0u64..900), 1..60),
             at in 0usize..60,
             flushed in 0usize..60,
@@ -165,10 +165,10 @@ mod tests {
                 .zip(&batches)
                 .map(|(index, (hash, seconds))| seen(u128::from(*hash), 1000 + seconds, index))
                 .collect();
-            let mut whole = Dedup::default();
-            let expected: Vec<bool> = batches.iter().map(|batch| whole.insert(*batch)).collect();
-            whole.no_snapshot_below(LogIndex(flushed.min(at) as u64));
-            let mut restored = Dedup::from_seen(whole.up_to(LogIndex(at as u64)));
+            let mut original = Dedup::default();
+            let expected: Vec<bool> = batches.iter().map(|batch| original.insert(*batch)).collect();
+            original.trim_evicted(LogIndex(flushed.min(at) as u64));
+            let mut restored = Dedup::from_seen(original.up_to(LogIndex(at as u64)));
             let found: Vec<bool> = batches[at..].iter().map(|batch| restored.insert(*batch)).collect();
             assert_eq!(found, expected[at..]);
         }

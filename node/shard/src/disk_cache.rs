@@ -29,20 +29,20 @@ use twox_hash::XxHash3_64;
 
 use crate::page_cache::PageCache;
 use crate::permissions;
-use crate::range_cache::{self, CachingReader, KEPT_RANGE_MAX, Objects, RangeStore, TYPICAL_BYTES};
+use crate::range_cache::{self, CACHED_RANGE_MAX, CachingReader, Objects, RangeStore, TYPICAL_BYTES};
 
 /// Free space reserved for the log and other users of the disk.
 pub const FREE_MIN: u64 = 1 << 30;
 /// Concurrent cache writes; further reads are not cached.
 const WRITES_MAX: usize = 8;
-/// A file takes whole pages of the disk.
+/// Files occupy whole disk pages.
 const PAGE_BYTES: u64 = 4 << 10;
 const CHECKSUM_BYTES: u64 = 8;
 
-/// Free bytes of the disk that the cache is on.
+/// Returns the free bytes of the cache's disk.
 pub type FreeBytes = Arc<dyn Fn() -> std::io::Result<u64> + Send + Sync>;
 
-/// Bytes of a file's content, checksum not counted.
+/// The length of a file's content, excluding the checksum.
 #[derive(Debug, Clone, Copy)]
 struct Length(u64);
 
@@ -86,10 +86,10 @@ type CachedFiles = Cache<u128, Length, ByPages, DefaultHashBuilder, DeleteOnEvic
 /// A disk cache in front of another reader.
 pub type DiskCache = CachingReader<RangesOnDisk>;
 
-/// Ranges on disk, one file each.
+/// The on-disk range store, one file per range.
 pub struct RangesOnDisk {
     dir: Arc<Path>,
-    kept: Arc<CachedFiles>,
+    index: Arc<CachedFiles>,
     free: FreeBytes,
     writes: Arc<Semaphore>,
     page_cache: PageCache,
@@ -125,13 +125,13 @@ impl DiskCache {
     /// Keeps at most `capacity` bytes of the reads from `inner` below `dir`, beginning with the files that an earlier
     /// process left there.
     ///
-    /// **Errors**: the folder cannot be made or listed.
+    /// **Errors**: the directory cannot be created or listed.
     pub fn open(inner: Arc<dyn RangeReader>, dir: &Path, capacity: u64, free: FreeBytes) -> std::io::Result<Self> {
         permissions::folder(dir)?;
         let dir: Arc<Path> = dir.into();
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
         let deletes = DeleteOnEvict { dir: Arc::clone(&dir) };
-        let kept = Cache::with(entries, capacity, ByPages, DefaultHashBuilder::default(), deletes);
+        let index = Cache::with(entries, capacity, ByPages, DefaultHashBuilder::default(), deletes);
         for entry in fs::read_dir(&dir)?.flatten() {
             let name = entry.file_name();
             let key = name.to_str().filter(|name| name.len() == 32);
@@ -141,8 +141,8 @@ impl DiskCache {
                 .ok()
                 .and_then(|meta| meta.len().checked_sub(CHECKSUM_BYTES));
             match (key, length) {
-                (Some(key), Some(length)) => kept.insert(key, Length(length)),
-                // Half written when the process ended.
+                (Some(key), Some(length)) => index.insert(key, Length(length)),
+                // A partial file, left by a process that ended while writing it.
                 _ => {
                     let _ = fs::remove_file(entry.path());
                 }
@@ -150,7 +150,7 @@ impl DiskCache {
         }
         let ranges = RangesOnDisk {
             dir,
-            kept: Arc::new(kept),
+            index: Arc::new(index),
             free,
             writes: Arc::new(Semaphore::new(WRITES_MAX)),
             page_cache: PageCache::default(),
@@ -158,20 +158,20 @@ impl DiskCache {
         Ok(Self::with_store(inner, ranges))
     }
 
-    /// Bytes of the disk that the files take.
+    /// The disk space that the cached files occupy.
     pub fn kept_bytes(&self) -> u64 {
-        self.ranges.kept.weight()
+        self.ranges.index.weight()
     }
 
-    /// Deletes the files of all other objects. Returns how many.
+    /// Deletes the files of every object that is not in `objects`; returns the number of deleted files.
     ///
     /// A concurrent write may add a file of a removed object; the next call deletes it.
     pub async fn keep_only(&self, objects: Objects) -> usize {
-        let (dir, kept) = (Arc::clone(&self.ranges.dir), Arc::clone(&self.ranges.kept));
+        let (dir, index) = (Arc::clone(&self.ranges.dir), Arc::clone(&self.ranges.index));
         let deleting = tokio::task::spawn_blocking(move || {
-            let keys = kept.iter().map(|(key, _)| key);
+            let keys = index.iter().map(|(key, _)| key);
             let others: Vec<u128> = keys.filter(|key| !objects.has_hash(object_of(*key))).collect();
-            others.iter().for_each(|key| forget(&dir, &kept, *key));
+            others.iter().for_each(|key| evict(&dir, &index, *key));
             others.len()
         });
         deleting.await.unwrap_or(0)
@@ -190,7 +190,7 @@ impl RangeStore for RangesOnDisk {
             .iter()
             .map(|range| {
                 let key = key_of(object, range);
-                let length = self.kept.get(&key)?;
+                let length = self.index.get(&key)?;
                 (length.0 == range.end - range.start).then_some(key)
             })
             .collect();
@@ -201,26 +201,26 @@ impl RangeStore for RangesOnDisk {
             .map(|(key, range)| {
                 let file = file_of(&self.dir, key.filter(|_| may_read)?);
                 let content = 0..range.end - range.start + CHECKSUM_BYTES;
-                self.page_cache.read(&file, &content).and_then(checked)
+                self.page_cache.read(&file, &content).and_then(verify_checksum)
             })
             .collect();
         let unread = (0..keys.len()).filter(|at| found[*at].is_none());
-        let (places, keys): (Vec<usize>, Vec<u128>) = unread.filter_map(|at| Some((at, keys[at]?))).unzip();
+        let (positions, keys): (Vec<usize>, Vec<u128>) = unread.filter_map(|at| Some((at, keys[at]?))).unzip();
         if keys.is_empty() {
             return found;
         }
-        let (dir, kept) = (Arc::clone(&self.dir), Arc::clone(&self.kept));
+        let (dir, index) = (Arc::clone(&self.dir), Arc::clone(&self.index));
         let reading = tokio::task::spawn_blocking(move || {
             let read = keys.into_iter().map(|key| {
-                let bytes = fs::read(file_of(&dir, key)).ok().and_then(checked);
+                let bytes = fs::read(file_of(&dir, key)).ok().and_then(verify_checksum);
                 if bytes.is_none() {
-                    forget(&dir, &kept, key);
+                    evict(&dir, &index, key);
                 }
                 bytes
             });
             read.collect::<Vec<_>>()
         });
-        for (at, bytes) in places.into_iter().zip(reading.await.unwrap_or_default()) {
+        for (at, bytes) in positions.into_iter().zip(reading.await.unwrap_or_default()) {
             found[at] = bytes;
         }
         found
@@ -234,17 +234,17 @@ impl RangeStore for RangesOnDisk {
         let files: Vec<(u128, Bytes)> = ranges
             .iter()
             .zip(read)
-            .filter(|(_, bytes)| bytes.len() as u64 <= KEPT_RANGE_MAX)
+            .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX)
             .map(|(range, bytes)| (key_of(object, range), bytes.clone()))
             .collect();
-        let (dir, kept, free) = (Arc::clone(&self.dir), Arc::clone(&self.kept), Arc::clone(&self.free));
+        let (dir, index, free) = (Arc::clone(&self.dir), Arc::clone(&self.index), Arc::clone(&self.free));
         // Not awaited: a lost write only costs a cache miss.
         drop(tokio::task::spawn_blocking(move || {
             for (key, bytes) in files {
                 if free().is_ok_and(|free| free >= FREE_MIN + bytes.len() as u64)
                     && write_file(&dir, key, &bytes).is_ok()
                 {
-                    kept.insert(key, Length(bytes.len() as u64));
+                    index.insert(key, Length(bytes.len() as u64));
                 }
             }
             drop(permit);
@@ -252,17 +252,17 @@ impl RangeStore for RangesOnDisk {
     }
 
     fn remove(&self, object: &Arc<str>, range: &Range<u64>) {
-        self.kept.remove(&key_of(object, range));
+        self.index.remove(&key_of(object, range));
     }
 }
 
-fn forget(dir: &Path, kept: &CachedFiles, key: u128) {
-    kept.remove(&key);
+fn evict(dir: &Path, index: &CachedFiles, key: u128) {
+    index.remove(&key);
     let _ = fs::remove_file(file_of(dir, key));
 }
 
 /// Verifies and strips a file's checksum.
-fn checked(mut bytes: Vec<u8>) -> Option<Bytes> {
+fn verify_checksum(mut bytes: Vec<u8>) -> Option<Bytes> {
     let length = bytes.len().checked_sub(CHECKSUM_BYTES as usize)?;
     let stored = bytes.split_off(length);
     (stored == checksum(&bytes)).then(|| bytes.into())

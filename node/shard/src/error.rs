@@ -1,4 +1,4 @@
-//! Errors of storage past the log, classified by the caller's next step.
+//! Errors of shard storage (head, spool, object store, catalog), classified by the caller's next step.
 
 use std::io;
 use std::path::PathBuf;
@@ -37,7 +37,7 @@ pub enum Error {
     /// A block cannot be built or read.
     #[error("block")]
     Block(#[from] block::Error),
-    /// The local disk refuses a spooled block.
+    /// A local file of the spool or scratch directory cannot be written or read.
     #[error("spool file {path}")]
     Spool { path: PathBuf, source: io::Error },
     /// An object store request failed.
@@ -52,12 +52,12 @@ pub enum Error {
     #[error("object {path} has {found} bytes after its upload, expected {expected}")]
     Verify {
         path: String,
-        /// The value that the store reports.
+        /// The size that the store reports.
         found: u64,
-        /// The value for the uploaded data.
+        /// The size of the uploaded data.
         expected: u64,
     },
-    /// The catalog as it is kept in the object store cannot be used.
+    /// A catalog checkpoint in the object store is unusable.
     #[error("catalog object {path}: {why}")]
     Checkpoint { path: String, why: String },
     /// The catalog refused a command.
@@ -66,7 +66,7 @@ pub enum Error {
     /// The ring is unavailable.
     #[error("ring is unavailable: {0}")]
     Ring(String),
-    /// The reader must take a newer catalog.
+    /// The reader must retry with a newer catalog view.
     #[error(transparent)]
     Stale(#[from] StaleCatalog),
 }

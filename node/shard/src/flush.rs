@@ -7,7 +7,7 @@
 //! 4 AddBlock          the ring                     committed or not; a lost reply is looked up in the catalog
 //! 5 drop, purge       the tail, then the log       a crash only delays freeing space
 //! ```
-//! One flush of a shard at a time, oldest first: the catalog takes ranges only in order.
+//! One flush of a shard at a time, oldest first: the catalog accepts ranges only in order.
 
 use std::sync::Arc;
 
@@ -36,9 +36,9 @@ pub struct Flusher {
     pub catalog: Arc<dyn CatalogClient>,
     /// For finding traces that the new block shares with existing ones.
     pub blocks: Arc<Blocks>,
-    /// The reader whose circuit breaker is told of each successful upload.
+    /// The reader whose circuit breaker is notified of each successful upload.
     pub reads: Arc<WatchedReader>,
-    /// Makes block ids.
+    /// Generates block ids.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
 }
 
@@ -106,7 +106,7 @@ impl Flusher {
             Some(etag) => etag,
             None => self.store.upload_file(&key, block.path(), bytes).await?,
         };
-        self.reads.answered();
+        self.reads.record_response();
         let sections = &block.summary().sections;
         let index_end = sections.iter().map(|section| section.index.end).max();
         let object = ObjectRecord {
@@ -123,12 +123,12 @@ impl Flusher {
         Ok(Some(range.to))
     }
 
-    /// Covers the end of a sealed log that holds no spans any more, up to `last`. Does nothing while a block waits, or once
-    /// another node leads.
+    /// Advances the watermark of a sealed log to `last` when its remaining entries hold no spans. Does nothing while a
+    /// block awaits upload, or once another node leads.
     pub async fn cover_rest(&self, last: LogIndex) -> Result<()> {
         let group = self.shard.group();
         let from = self.catalog.view().watermark(group).unwrap_or(last);
-        if from >= last || !self.shard.has_nothing_left() {
+        if from >= last || !self.shard.is_fully_flushed() {
             return Ok(());
         }
         let to = last;
@@ -156,9 +156,9 @@ impl Flusher {
             let Some(traces) = block.section_traces(position).filter(|_| section.traces.is_some()) else {
                 continue;
             };
-            let listed = listed_of_section(&self.blocks, &view, section, traces).await?;
+            let listed = split_traces_of_section(&self.blocks, &view, section, traces).await?;
             let id = (self.new_block_id)();
-            self.blocks.keep_trace_filter(id, block, section).await;
+            self.blocks.cache_trace_filter(id, block, section).await;
             records.extend(record_of_section(section, id, object, listed));
         }
         Ok(records)
@@ -183,9 +183,9 @@ impl Flusher {
     }
 }
 
-/// Which traces of a new block may also be elsewhere: in blocks within an hour, in another row group, or anywhere if a
-/// span lasts long enough. Also returns the block's extent.
-pub async fn listed_of_section(
+/// Finds the traces of a new block that may also be elsewhere: in blocks within an hour, in another row group, or
+/// anywhere if a span lasts long enough. Also returns the block's extent.
+pub async fn split_traces_of_section(
     blocks: &Blocks,
     view: &CatalogView,
     section: &SectionSummary,
@@ -198,7 +198,7 @@ pub async fn listed_of_section(
     Ok(shared.into_record(traces.extent()))
 }
 
-/// The catalog's record of one tenant's section of a block; `None` if nothing is in it.
+/// The catalog's record of one tenant's section of a block; `None` if the section is empty.
 pub fn record_of_section(
     section: &SectionSummary,
     id: BlockId,

@@ -20,12 +20,12 @@ use crate::catalog_checkpoint;
 use crate::error::{Error, Result};
 use crate::store::{Store, object_of};
 
-/// How much is read.
+/// How thoroughly objects are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Depth {
-    /// Checks by listing that every named object exists with its length.
+    /// Checks by listing that every object of the catalog exists with its recorded length.
     Names,
-    /// Every byte of every named object: its checksum, its index, each page.
+    /// Reads every object of the catalog and verifies its checksum, its index and each page.
     Bytes,
 }
 
@@ -41,17 +41,17 @@ pub struct Findings {
     pub objects: usize,
     pub bytes: u64,
     pub spans: u64,
-    /// Objects with keys in our format that the root does not name: newer objects, pending deletions, orphans.
+    /// Objects with keys in our format that the root does not reference: newer objects, pending deletions, orphans.
     pub unnamed: u64,
-    /// Objects in our folders that are not ours.
+    /// Objects under the data prefixes whose keys are not in our format.
     pub foreign: u64,
     /// Each damaged or missing object's key, and the problem.
     pub problems: Vec<(String, String)>,
 }
 
-/// Compares the store with the newest root of `cluster` in it.
+/// Compares the store with its newest root, which must belong to `cluster`.
 ///
-/// Errors: the store's. A root or manifest that cannot be used is a finding.
+/// Errors: those of the object store. An unusable root or manifest is a finding, not an error.
 pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings> {
     let mut findings = Findings::default();
     let newest = match catalog_checkpoint::read_newest(store, cluster).await {
@@ -98,7 +98,7 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
             None => vec!["is listed in the catalog but missing".to_owned()],
             Some(found) if *found != object.bytes => vec![format!("has {found} bytes, expected {}", object.bytes)],
             // An error of the store ends the check, because further reads would fail in the same way.
-            Some(_) if depth == Depth::Bytes => read_whole(store, &reader, object, &blocks[&object.id]).await?,
+            Some(_) if depth == Depth::Bytes => verify_object(store, &reader, object, &blocks[&object.id]).await?,
             Some(_) => continue,
         };
         let problems = problems.into_iter().map(|why| (key.clone(), why));
@@ -108,8 +108,8 @@ pub async fn fsck(store: &Store, cluster: u128, depth: Depth) -> Result<Findings
     Ok(findings)
 }
 
-/// Reads a whole object and returns its problems.
-async fn read_whole(
+/// Reads an entire object and returns its problems.
+async fn verify_object(
     store: &Store,
     reader: &Arc<dyn RangeReader>,
     object: &ObjectRecord,
@@ -148,7 +148,7 @@ async fn read_block(reader: &Arc<dyn RangeReader>, path: &Arc<str>, record: &Blo
     Ok(())
 }
 
-/// Flushes of one log that hold the same entries, or entries beyond the watermark.
+/// Finds flushed objects whose log ranges overlap or extend beyond the watermark.
 fn overlaps(view: &CatalogView) -> Vec<(String, String)> {
     let mut ranges: BTreeMap<GroupKey, BTreeSet<(u64, u64, Arc<str>)>> = BTreeMap::new();
     for record in view.blocks() {
@@ -189,13 +189,13 @@ mod tests {
     use crate::housekeeping::fixture::{Fixture, GROUP, START, tenant};
     use catalog::{Catalog, Command};
 
-    /// Puts the object's true checksum and footer into its record, which the fixture does not know.
+    /// Flushes one trace and records the object's real checksum, which the fixture omits.
     async fn flush(fixture: &Fixture, trace: u8) -> Arc<str> {
         let a = tenant("a");
         let (mut object, records) = fixture.upload(&[(&a, &[(trace, 1, START), (trace, 2, START)])]).await;
         object.checksum = XxHash3_64::oneshot(&fixture.store.get(&object.path).await.unwrap());
         let path = Arc::clone(&object.path);
-        fixture.name((object, records)).await.unwrap();
+        fixture.commit((object, records)).await.unwrap();
         path
     }
 
@@ -209,7 +209,7 @@ mod tests {
         assert_eq!(found(&fixture, Depth::Bytes).await, Findings::default());
         flush(&fixture, 1).await;
         flush(&fixture, 2).await;
-        fixture.folder().run().await.unwrap();
+        fixture.checkpointer().run().await.unwrap();
         flush(&fixture, 3).await;
         fixture
             .store
@@ -223,41 +223,44 @@ mod tests {
         assert_eq!(
             findings.root.unwrap().0,
             fixture.view().revision() - 2,
-            "before the last flush"
+            "the root predates the last flush"
         );
     }
 
     #[tokio::test]
     async fn missing_truncated_and_changed_objects_are_found() {
         let fixture = Fixture::new();
-        let [gone, short, changed] = [
+        let [deleted, short, changed] = [
             flush(&fixture, 1).await,
             flush(&fixture, 2).await,
             flush(&fixture, 3).await,
         ];
-        fixture.folder().run().await.unwrap();
-        fixture.store.delete(&gone).await.unwrap();
-        let whole = fixture.store.get(&short).await.unwrap();
-        fixture.store.upload(&short, whole.slice(1..)).await.unwrap();
-        let mut whole = fixture.store.get(&changed).await.unwrap().to_vec();
+        fixture.checkpointer().run().await.unwrap();
+        fixture.store.delete(&deleted).await.unwrap();
+        let contents = fixture.store.get(&short).await.unwrap();
+        fixture.store.upload(&short, contents.slice(1..)).await.unwrap();
+        let mut contents = fixture.store.get(&changed).await.unwrap().to_vec();
         let view = fixture.view();
         let mut records = view.blocks();
         let index = records
             .find(|record| view.object(record.object).unwrap().path == changed)
             .unwrap()
             .index;
-        whole[index.offset as usize + 90] ^= 4;
-        fixture.store.upload(&changed, whole.into()).await.unwrap();
+        contents[index.offset as usize + 90] ^= 4;
+        fixture.store.upload(&changed, contents.into()).await.unwrap();
         let keys = |findings: Findings| -> Vec<String> { findings.problems.into_iter().map(|(key, _)| key).collect() };
-        assert_eq!(keys(found(&fixture, Depth::Names).await), [&*gone, &*short]);
+        assert_eq!(keys(found(&fixture, Depth::Names).await), [&*deleted, &*short]);
         let findings = found(&fixture, Depth::Bytes).await;
-        let whys: Vec<&str> = findings.problems[2..].iter().map(|(_, why)| why.as_str()).collect();
-        assert!(whys[0].contains("checksum") && whys[1].contains("block"), "{whys:?}");
-        assert_eq!(keys(findings), [&*gone, &*short, &*changed, &*changed]);
+        let reasons: Vec<&str> = findings.problems[2..].iter().map(|(_, why)| why.as_str()).collect();
+        assert!(
+            reasons[0].contains("checksum") && reasons[1].contains("block"),
+            "{reasons:?}"
+        );
+        assert_eq!(keys(findings), [&*deleted, &*short, &*changed, &*changed]);
     }
 
     #[tokio::test]
-    async fn entries_that_are_there_twice_are_found() {
+    async fn overlapping_log_ranges_are_found() {
         let fixture = Fixture::new();
         flush(&fixture, 1).await;
         flush(&fixture, 2).await;
@@ -281,10 +284,10 @@ mod tests {
         for (record, (from, to)) in records.zip([(0, 2), (1, 2)]) {
             catalog.absorb(&part(record, from, to)).unwrap();
         }
-        let spoiled = Fixture::with(&fixture, catalog);
+        let corrupted = Fixture::with(&fixture, catalog);
         let unchanged = Command::Withdraw { objects: Vec::new() };
-        spoiled.catalog.change(unchanged).await.unwrap();
-        spoiled.folder().run().await.unwrap();
+        corrupted.catalog.change(unchanged).await.unwrap();
+        corrupted.checkpointer().run().await.unwrap();
         let findings = found(&fixture, Depth::Names).await;
         assert_eq!(findings.problems.len(), 1, "{findings:?}");
         assert!(findings.problems[0].1.contains("others hold up to 2"), "{findings:?}");

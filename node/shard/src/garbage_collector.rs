@@ -7,15 +7,16 @@
 //! - Only an object that the newest catalog does not name is deleted. The catalog is taken after the listing, behind a
 //!   round trip through the ring, so neither a stale page of the listing nor a stale view can delete an object that is
 //!   named.
-//! - Only old names are deleted: the catalog refuses names older than [`NAME_AGE_MAX_NANOS`], so a collected object can
-//!   no longer enter it. Settings cannot make the wait shorter than that plus [`NAME_MARGIN_NANOS`].
+//! - Only objects with old names are deleted: the catalog refuses names older than [`NAME_AGE_MAX_NANOS`], so a
+//!   collected object can no longer enter it. Settings cannot make the wait shorter than that plus
+//!   [`NAME_MARGIN_NANOS`].
 //! - **Only announced objects are deleted.** If a data directory was restored from an older copy, the bucket holds the
 //!   only copy of acknowledged spans that this catalog does not know. Every object is announced in the catalog after
 //!   its content is complete and before it is uploaded ([`Command::Announce`]), so the older copy never announced those
 //!   objects. An object that it announced and that the newer copy named afterwards holds nothing that the older copy
 //!   lacks: a flushed range is still in its log above its watermark, and it still names a merged block's inputs.
-//! - Nothing is deleted while a named object is missing: the newer copy may have deleted the inputs of a merge whose
-//!   result this copy announced.
+//! - Nothing is deleted while an object of the catalog is missing: the newer copy may have deleted the inputs of a
+//!   merge whose result this copy announced.
 //! - While there are unknown objects, no task deletes anything from the store ([`Safeguard::OlderCopy`]), because the
 //!   newest copy of the data directory may still be found.
 //! - A run deletes at most `drops_per_run_max` objects; the rest waits for the next run.
@@ -27,7 +28,7 @@
 //!   completed, so the catalog is not consulted. If the store cannot list such uploads, the bucket needs a lifecycle
 //!   rule; the run does not fail.
 //!
-//! Out of scope: objects that were named once ([`crate::retention`]).
+//! Out of scope: objects that were once in the catalog ([`crate::retention`]).
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -46,7 +47,8 @@ use crate::store::{Store, object_of};
 /// An orphan is kept this much longer than the catalog accepts its name, to allow for clock skew and commands in
 /// flight.
 pub const NAME_MARGIN_NANOS: u64 = 3_600 * 1_000_000_000;
-/// Most unknown objects that are rechecked against a newer catalog. Concurrent uploads cannot explain more.
+/// Maximum number of unknown objects that are rechecked against a newer catalog. Concurrent uploads cannot explain
+/// more.
 const UNKNOWN_MAX: usize = 1_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -57,21 +59,21 @@ pub struct CollectorRun {
     pub objects: u64,
     /// Orphans deleted.
     pub orphans_deleted: u64,
-    /// Objects that are not ours.
+    /// Objects whose keys are not in our format.
     pub foreign: u64,
     /// Objects with keys in our format that this catalog neither named nor announced.
     pub unknown: u64,
-    /// The key of one of them.
+    /// The key of one unknown object.
     pub an_unknown: Option<Arc<str>>,
     /// Objects that the catalog names and the store lacks.
     pub lost: u64,
     /// Incomplete multipart uploads that were aborted.
-    pub uploads_given_up: u64,
-    /// Why nothing was deleted, or not everything.
+    pub uploads_aborted: u64,
+    /// The safeguard that stopped some or all deletions.
     pub held: Option<Safeguard>,
 }
 
-/// One run at a time per node; concurrent runs on several nodes are safe.
+/// The garbage collector. One run at a time per node; concurrent runs on several nodes are safe.
 #[derive(Clone)]
 pub struct Collector {
     /// The minimum age of orphans, and the limit on deletions per run.
@@ -91,9 +93,10 @@ impl std::fmt::Debug for Collector {
 }
 
 impl Collector {
-    /// Lists everything below the prefix, tells the [`Safeguards`] the findings, and deletes confirmed orphans.
+    /// Lists everything below the prefix, reports the findings to the [`Safeguards`], and deletes confirmed orphans.
     ///
-    /// Errors: the store's or the ring's; the next run continues after the deletions made so far. Cancel: the same.
+    /// Errors: those of the object store or the ring; the next run continues after the deletions made so far. Cancel:
+    /// the same.
     pub async fn run(&self) -> Result<CollectorRun> {
         let run = self.run_counted().await;
         match &run {
@@ -109,11 +112,11 @@ impl Collector {
         let listed = self.list(now, &before).await?;
         if !listed.matches_catalog() {
             // A no-op used as a read barrier: once it is committed, the view includes every earlier change.
-            let nothing = Command::Delete {
+            let barrier = Command::Delete {
                 ids: Vec::new(),
                 reason: DeleteReason::Operator,
             };
-            self.catalog.change(nothing).await?;
+            self.catalog.change(barrier).await?;
         }
         let view = self.catalog.view();
         let mut run = listed.recheck(&view);
@@ -145,17 +148,17 @@ impl Collector {
             self.catalog.change(Command::Withdraw { objects }).await?;
         }
         run.held = may_delete().err();
-        let gone: Vec<_> = listed
+        let absent: Vec<_> = listed
             .announced_and_absent
             .into_iter()
             .filter(|object| view.is_announced(*object))
             .collect();
-        if run.held.is_none() && !gone.is_empty() {
-            self.catalog.change(Command::Withdraw { objects: gone }).await?;
+        if run.held.is_none() && !absent.is_empty() {
+            self.catalog.change(Command::Withdraw { objects: absent }).await?;
         }
         if run.held.is_none() {
             match self.abort_old_uploads(now).await {
-                Ok(aborted) => run.uploads_given_up = aborted,
+                Ok(aborted) => run.uploads_aborted = aborted,
                 Err(error) => {
                     let advice = "the bucket needs a lifecycle rule that ends unfinished uploads";
                     tracing::info!(error = &error as &dyn std::error::Error, "{advice}");
@@ -197,13 +200,13 @@ impl Collector {
             if before.knows_object(object) {
                 continue;
             }
-            let (some, max) = match before.is_announced(object) {
+            let (candidates, max) = match before.is_announced(object) {
                 true if self.is_old(object, now) => (&mut listed.old, self.settings.drops_per_run_max as usize),
                 true => continue,
                 false => (&mut listed.unknown, UNKNOWN_MAX),
             };
-            if some.len() < max {
-                some.push((key, object));
+            if candidates.len() < max {
+                candidates.push((key, object));
             } else if !before.is_announced(object) {
                 listed.more_unknown += 1;
             }
@@ -231,15 +234,15 @@ impl Collector {
 struct Listed {
     objects: u64,
     foreign: u64,
-    /// Announced long ago and not named.
+    /// Orphans: announced long ago and never added to the catalog.
     old: Vec<(String, ObjectId)>,
-    /// Keys in our format that are neither announced nor named.
+    /// Objects with keys in our format that are neither announced nor in the catalog.
     unknown: Vec<(String, ObjectId)>,
     /// Unknown objects beyond [`UNKNOWN_MAX`].
     more_unknown: u64,
-    /// Named and not found.
+    /// Objects of the catalog that the listing lacks.
     lost: HashSet<ObjectId>,
-    /// Announced long ago and not found.
+    /// Objects that were announced long ago and that the listing lacks.
     announced_and_absent: BTreeSet<ObjectId>,
 }
 

@@ -1,19 +1,19 @@
 //! The head (memtable): live, unflushed spans of one shard, searchable the moment they are acknowledged.
 //!
 //! Each tenant has a sequence of chunks, each a [`SpanTable`] over a range of the shard's log. The last chunk is open
-//! and takes appends until the next cut; the others are immutable. All live spans of a trace are therefore in one
+//! and accepts appends until the next cut; the others are immutable. All live spans of a trace are therefore in one
 //! table, or in two while a cut is being flushed. Tenants never share a chunk, so no scan can show one tenant another's
 //! spans.
 //!
 //! A cut becomes a block on local disk first, the spool; from then on its spans are read from there and their memory is
-//! free. Once the catalog names the uploaded block, the spooled one is deleted. The tail of a shard is therefore,
+//! free. Once the catalog names the uploaded block, the spooled file is deleted. The tail of a shard is therefore,
 //! oldest first: spooled blocks, then closed chunks of a cut that is being built, then open chunks.
 //!
 //! Invariants:
 //! - ranges `(from, to]` of the parts of the tail ascend and do not overlap;
 //! - a cut closes every open chunk, so each part lies wholly below or wholly above any watermark of the catalog;
-//! - parts at or below [`Head::dropped_to`] are gone; a reader with an older catalog view gets [`StaleCatalog`] instead
-//!   of a gap;
+//! - parts at or below [`Head::dropped_to`] are dropped; a reader with an older catalog view gets [`StaleCatalog`]
+//!   instead of a gap;
 //! - a chunk leaves the head only after its rows were counted for span metrics ([`crate::span_counter`]).
 //!
 //! Out of scope: driving the appends (`crate::shard_state`), querying a chunk (`search::chunk`).
@@ -62,8 +62,8 @@ impl HeadChunk {
         }
     }
 
-    /// A chunk outside any head, for a sub-batch whose spans are counted but not kept.
-    pub(crate) fn apart(table: SpanTable) -> Self {
+    /// A chunk outside any head, for a sub-batch whose spans are counted but not stored.
+    pub(crate) fn detached(table: SpanTable) -> Self {
         Self {
             table: RwLock::new(table),
             ..Self::new(LogIndex(0))
@@ -82,12 +82,12 @@ impl HeadChunk {
         self.table.read()
     }
 
-    /// The log index this chunk starts after; names it within its shard and tenant.
+    /// The log index after which the chunk starts; it identifies the chunk within its shard and tenant.
     pub fn from(&self) -> LogIndex {
         self.from
     }
 
-    /// The last log index this chunk holds spans of.
+    /// The index of the last entry with spans in this chunk.
     pub fn to(&self) -> LogIndex {
         LogIndex(self.to.load(Ordering::Acquire))
     }
@@ -99,7 +99,7 @@ pub type Chunks = Vec<Arc<HeadChunk>>;
 #[derive(Debug, Default)]
 struct TenantHead {
     chunks: Chunks,
-    /// Whether the last chunk takes appends.
+    /// Whether the last chunk accepts appends.
     open: bool,
 }
 
@@ -108,7 +108,7 @@ struct State {
     tenants: HashMap<TenantId, TenantHead>,
     /// Oldest first.
     spooled: Vec<Arc<SpooledBlock>>,
-    /// Everything up to here is in `spooled` or dropped.
+    /// Every entry up to this index is in `spooled` or was dropped.
     spooled_to: LogIndex,
     dropped_to: LogIndex,
 }
@@ -136,10 +136,10 @@ impl State {
     }
 }
 
-/// The live spans of one tenant that a catalog snapshot does not name.
+/// The live spans of one tenant that a catalog snapshot does not cover.
 #[derive(Debug, Clone, Default)]
 pub struct Tail {
-    /// Blocks on local disk, oldest first; those that hold nothing of the tenant are left out.
+    /// Blocks on local disk, oldest first; blocks without spans of the tenant are omitted.
     pub spooled: Vec<Arc<SpooledBlock>>,
     /// Tables in memory, oldest first.
     pub chunks: Chunks,
@@ -148,7 +148,7 @@ pub struct Tail {
 /// A tenant's traces in memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LiveTraces {
-    /// A trace that a cut divides counts twice.
+    /// The number of traces; a trace that spans a cut counts twice.
     pub count: usize,
     /// Upper bounds on the bytes and the spans of any trace.
     pub largest: TraceSize,
@@ -164,11 +164,11 @@ pub struct Head {
     spans: AtomicUsize,
 }
 
-/// The reader's catalog snapshot is older than the head's oldest data; take a newer one, at least up to `dropped_to`.
+/// The reader's catalog snapshot is older than the head's oldest data; the reader needs one that covers `dropped_to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("live spans up to log index {dropped_to} have become blocks that this catalog snapshot does not name")]
 pub struct StaleCatalog {
-    /// Everything up to here is in the catalog.
+    /// The catalog covers the log up to this index.
     pub dropped_to: LogIndex,
 }
 
@@ -291,7 +291,7 @@ impl Head {
         let mut state = self.state.write();
         state.spooled.push(block);
         state.spooled_to = state.spooled_to.max(to);
-        self.forget_chunks(state, to);
+        self.drop_chunks(state, to);
     }
 
     /// The oldest spooled block: the next to be uploaded.
@@ -299,7 +299,7 @@ impl Head {
         self.state.read().spooled.first().map(Arc::clone)
     }
 
-    /// Number of blocks that wait for their upload.
+    /// Number of spooled blocks that await upload.
     pub fn spooled_blocks(&self) -> usize {
         self.state.read().spooled.len()
     }
@@ -310,11 +310,11 @@ impl Head {
         state.dropped_to = state.dropped_to.max(watermark);
         state.spooled_to = state.spooled_to.max(watermark);
         state.spooled.retain(|block| block.range().to > watermark);
-        self.forget_chunks(state, watermark);
+        self.drop_chunks(state, watermark);
     }
 
-    fn forget_chunks(&self, mut state: parking_lot::RwLockWriteGuard<'_, State>, to: LogIndex) {
-        let mut forgotten = Vec::new();
+    fn drop_chunks(&self, mut state: parking_lot::RwLockWriteGuard<'_, State>, to: LogIndex) {
+        let mut dropped = Vec::new();
         state.tenants.retain(|tenant, head| {
             // An open chunk may be receiving an entry that its end does not show yet. A cut closes the chunks that it
             // covers, so an open chunk is above the watermark, or was covered by another node's block and will be
@@ -323,7 +323,7 @@ impl Head {
             head.chunks.retain(|chunk| {
                 let keep = chunk.to() > to;
                 if !keep {
-                    forgotten.push((tenant.clone(), Arc::clone(chunk)));
+                    dropped.push((tenant.clone(), Arc::clone(chunk)));
                 }
                 keep
             });
@@ -332,7 +332,7 @@ impl Head {
         });
         drop(state);
         // A query may still hold the chunk; its memory counts as freed anyway.
-        for (tenant, chunk) in forgotten {
+        for (tenant, chunk) in dropped {
             if let Some(counter) = &self.counter {
                 chunk.count_spans(&tenant, &**counter);
             }
@@ -380,7 +380,7 @@ impl Head {
         }
         state.dropped_to = state.dropped_to.max(watermark);
         state.spooled_to = state.dropped_to;
-        self.forget_chunks(state, LogIndex(u64::MAX));
+        self.drop_chunks(state, LogIndex(u64::MAX));
     }
 
     /// Whether the next cut starts at a boundary of the tail's parts. False if another node's block covers only some of
@@ -390,12 +390,12 @@ impl Head {
         state.fits(state.spooled_to)
     }
 
-    /// Everything up to here is in blocks that the catalog names, and has left the tail.
+    /// The index up to which the log is covered by the catalog and was dropped from the tail.
     pub fn dropped_to(&self) -> LogIndex {
         self.state.read().dropped_to
     }
 
-    /// Bytes the live spans hold on the heap.
+    /// The heap bytes of the live spans.
     pub fn heap_bytes(&self) -> usize {
         self.heap_bytes.load(Ordering::Relaxed)
     }
@@ -416,7 +416,7 @@ impl Head {
         sizes
     }
 
-    /// How many traces of the tenant are in memory, and how large the largest is at most. Takes no table lock.
+    /// The number of the tenant's traces in memory, and an upper bound on their size. Takes no table lock.
     pub fn live_traces(&self, tenant: &TenantId) -> LiveTraces {
         let mut live = LiveTraces::default();
         for chunk in self.chunks_of(tenant) {
@@ -438,7 +438,7 @@ impl Head {
         self.spans.load(Ordering::Relaxed)
     }
 
-    /// Tenants that have live spans, in memory or in a block that waits for its upload. Some may be named twice.
+    /// Tenants that have live spans, in memory or in a spooled block. May contain duplicates.
     pub fn tenants(&self) -> Vec<TenantId> {
         let state = self.state.read();
         let sections = state.spooled.iter().flat_map(|block| &block.summary().sections);
@@ -494,9 +494,9 @@ mod tests {
         append(&head, 3, "a", &[4]);
         assert_eq!((cut.from, cut.to, cut.tenants.len()), (LogIndex(0), LogIndex(2), 2));
 
-        // The catalog does not name the block yet: everything is live.
+        // The block is not in the catalog yet, so all spans are live.
         assert_eq!(live(&head, "a", 0), Ok(vec![1, 2, 4]));
-        // The catalog names the block, but the head has not dropped the chunks yet: only spans above the watermark are
+        // The block is in the catalog, but the head has not dropped the chunks yet: only spans above the watermark are
         // live.
         assert_eq!(live(&head, "a", 2), Ok(vec![4]));
         head.drop_to(LogIndex(2));
@@ -530,7 +530,7 @@ mod tests {
         std::thread::scope(|scope| {
             let tenant = TenantId::new("a").unwrap();
             let appended = head.append(LogIndex(2), &tenant, None, |table| {
-                // The block of the cut is named at this very moment.
+                // The cut's block is committed during this append.
                 scope.spawn(|| head.drop_to(LogIndex(1)));
                 while head.dropped_to() < LogIndex(1) {
                     std::thread::yield_now();
@@ -572,8 +572,8 @@ mod tests {
             begun: Barrier::new(2),
             is_done: AtomicBool::new(false),
         });
-        let of_head: Arc<dyn SpanCounter> = Arc::<SlowCounter>::clone(&counter);
-        let head = Head::default().counted_by(of_head);
+        let shared_counter: Arc<dyn SpanCounter> = Arc::<SlowCounter>::clone(&counter);
+        let head = Head::default().counted_by(shared_counter);
         let tenant = TenantId::new("a").unwrap();
         let fill = |table: &mut SpanTable| table.append(0, 0, &span(1, 1));
         head.append(LogIndex(1), &tenant, Some(Duration::ZERO), fill).unwrap();

@@ -1,19 +1,19 @@
 //! Metrics of the block maintenance tasks: [`crate::compaction`], [`crate::retention`], [`crate::garbage_collector`].
 //!
-//! Plain atomics; the server reads them and gives them names. Block counts per tenant come from the catalog.
+//! Plain atomics; the server exports them under their metric names. Block counts per tenant come from the catalog.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Counters since the start, and gauges as of the last run.
+/// Counters since startup, and gauges as of the last run.
 #[derive(Debug, Default)]
 pub struct HousekeepingMetrics {
-    /// Merges whose result the catalog took.
+    /// Merges whose result was committed to the catalog.
     pub merges_done: AtomicU64,
-    /// Merges that came too late: another merge or retention took an input.
+    /// Merges that were discarded because another merge or retention removed an input first.
     pub merges_lost: AtomicU64,
-    /// Merges that failed and are tried again.
+    /// Merges that failed and will be retried.
     pub merges_failed: AtomicU64,
-    /// Blocks that were written again, or deleted, for thinning or erasure.
+    /// Blocks that were rewritten, or deleted, for thinning or erasure.
     pub blocks_rewritten: AtomicU64,
     /// Input blocks of finished merges.
     pub merged_blocks_in: AtomicU64,
@@ -37,7 +37,7 @@ pub struct HousekeepingMetrics {
     pub has_clock_fault: AtomicU64,
     /// Objects deleted after their last block left the catalog.
     pub objects_deleted: AtomicU64,
-    /// Objects that the catalog never named, deleted from the store.
+    /// Orphans deleted from the store: objects that never entered the catalog.
     pub orphans_deleted: AtomicU64,
     /// Gauge: objects below our prefix that are not ours. They are never touched.
     pub foreign_objects: AtomicU64,
@@ -53,7 +53,7 @@ pub struct HousekeepingMetrics {
     /// Gauge: when the newest root was last known to equal this catalog, in Unix seconds of ring time; 0 if this node
     /// has never written a checkpoint.
     pub catalog_copied_unix: AtomicU64,
-    /// Merged trace-id indexes that the catalog took.
+    /// Merged trace-id indexes committed to the catalog.
     pub trace_indexes_written: AtomicU64,
 }
 

@@ -9,25 +9,25 @@ use std::fmt;
 use futures::future::BoxFuture;
 use object_store::path::Path;
 
-/// An upload that waits for more parts.
+/// A multipart upload that was started and not completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IncompleteUpload {
-    /// The full path of the object that it was to become.
+    /// The full path of the upload's target object.
     pub path: Path,
     /// The store's upload id.
     pub id: String,
-    /// When it was begun, by the store's clock.
+    /// The upload's start time, by the store's clock.
     pub begun_unix_nanos: u64,
 }
 
-/// Finds the unfinished uploads of a store.
+/// Lists and aborts the incomplete uploads of a store.
 pub trait Uploads: fmt::Debug + Send + Sync + 'static {
     /// Incomplete uploads of objects below this path, [`UNFINISHED_MAX`] at most.
     fn unfinished<'a>(&'a self, below: &'a Path) -> BoxFuture<'a, object_store::Result<Vec<IncompleteUpload>>>;
 
-    /// Aborts an upload; succeeds if it is gone already.
+    /// Aborts an upload; succeeds if it no longer exists.
     fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>>;
 }
 
-/// Most uploads per listing. The next run finds the others.
+/// Maximum number of uploads per listing. The next run finds the others.
 pub const UNFINISHED_MAX: usize = 10_000;

@@ -1,9 +1,9 @@
-//! Storage of spans from the replicated log to the object store: live in the head, cut into a block, named in the catalog,
-//! merged, and deleted by retention.
+//! Storage of spans from the replicated log to the object store: live in the head, cut into a block, committed to the
+//! catalog, merged, and deleted by retention.
 //!
 //! Independent of Raft: [`shard_state::Shard::apply`] is called with entries in order, and the catalog is changed
-//! through [`catalog_client::CatalogClient`]. Does not know queries either; the `search` crate reads the head and the
-//! blocks.
+//! through [`catalog_client::CatalogClient`]. It is independent of queries too; the `search` crate reads the head and
+//! the blocks.
 
 pub mod blocks;
 pub mod catalog_checkpoint;

@@ -47,7 +47,7 @@ impl PageCache {
     }
 }
 
-/// Whether all of `bytes` were read.
+/// Reads without blocking; returns whether all of `bytes` were filled.
 #[cfg(target_os = "linux")]
 fn read_now(file: &Path, start: u64, bytes: &mut [u8]) -> std::io::Result<bool> {
     use std::io::IoSliceMut;
@@ -71,7 +71,7 @@ fn read_now(_: &Path, _: u64, _: &mut [u8]) -> std::io::Result<bool> {
     Err(std::io::ErrorKind::Unsupported.into())
 }
 
-/// Reads objects that are files below a folder; `inner` reads ranges that miss the page cache.
+/// Reads objects that are files below a directory; `inner` reads ranges that miss the page cache.
 #[derive(Debug)]
 pub struct CachedFileReader {
     inner: Arc<dyn RangeReader>,
@@ -95,7 +95,7 @@ impl RangeReader for CachedFileReader {
         Box::pin(async move {
             let file = self.folder.join(&**object);
             let read = |range| self.page_cache.read(&file, range).map(Bytes::from);
-            // The store refuses names that lead out of the folder.
+            // Names that escape the directory are passed to the store, which refuses them.
             let is_inside = Path::new(&**object)
                 .components()
                 .all(|part| matches!(part, Component::Normal(_)));
@@ -126,11 +126,11 @@ mod tests {
 
     use super::*;
 
-    /// Records that it was read.
+    /// A fallback reader that records whether it was called.
     #[derive(Debug, Default)]
-    struct Slow(AtomicBool);
+    struct FallbackReader(AtomicBool);
 
-    impl RangeReader for Slow {
+    impl RangeReader for FallbackReader {
         fn read<'a>(&'a self, _: &'a Arc<str>, _: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
             self.0.store(true, Ordering::Relaxed);
             futures::future::ready(Ok(Vec::new())).boxed()
@@ -155,12 +155,12 @@ mod tests {
             ("../outside", vec![(0, 1)], None),
         ];
         for (object, ranges, expected) in cases {
-            let slow = Arc::<Slow>::default();
-            let reader = CachedFileReader::new(Arc::clone(&slow) as _, folder.path().join("inside"));
+            let fallback = Arc::<FallbackReader>::default();
+            let reader = CachedFileReader::new(Arc::clone(&fallback) as _, folder.path().join("inside"));
             let ranges: Vec<Range<u64>> = ranges.into_iter().map(|(start, end)| start..end).collect();
             let read = reader.read(&object.into(), &ranges).now_or_never().unwrap().unwrap();
             assert_eq!(
-                slow.0.load(Ordering::Relaxed),
+                fallback.0.load(Ordering::Relaxed),
                 expected.is_none(),
                 "{object} {ranges:?}"
             );

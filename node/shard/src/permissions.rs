@@ -1,31 +1,40 @@
-//! Owner-only permissions for the node's folders and files, because spans hold user data.
+//! Owner-only permissions for the node's directories and files, because spans hold user data.
 //!
 //! Invariants: paths created here are private to their owner regardless of the umask; existing ones keep their mode.
-//! The log makes its own files (`wal::RealVfs`); objects of a local object store follow the umask, but lie in a folder
-//! made here.
+//! The WAL creates its own files (`wal::RealVfs`); objects of a local object store follow the umask, but are in a
+//! directory created here.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
-const FOLDER: u32 = 0o700;
-const FILE: u32 = 0o600;
+const DIR_MODE: u32 = 0o700;
+const FILE_MODE: u32 = 0o600;
 
-/// Creates the folder and its parents; succeeds if it exists.
+/// Creates the directory and its parents; succeeds if it exists.
 pub fn folder(path: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(FOLDER).create(path)
+    DirBuilder::new().recursive(true).mode(DIR_MODE).create(path)
 }
 
-/// Makes a file that must not exist yet, for writing.
+/// Creates a file for writing; fails if it exists.
 pub fn new_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(FILE).open(path)
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(FILE_MODE)
+        .open(path)
 }
 
-/// Creates or replaces a whole file.
+/// Creates or overwrites a file with `bytes`.
 pub fn write(path: &Path, bytes: &[u8]) -> io::Result<File> {
     let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(FILE).open(path)?;
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(FILE_MODE)
+        .open(path)?;
     file.write_all(bytes)?;
     Ok(file)
 }

@@ -18,9 +18,9 @@ use twox_hash::XxHash3_64;
 
 use crate::store::Store;
 
-/// Longer ranges are not kept: whole row groups, which merges and traces read once.
-pub const KEPT_RANGE_MAX: u64 = 4 << 20;
-/// Estimates the number of cached ranges.
+/// Longer ranges are not cached: they are entire row groups, which merges and trace lookups read once.
+pub const CACHED_RANGE_MAX: u64 = 4 << 20;
+/// The typical size of a range, used to estimate the number of cache entries.
 pub(crate) const TYPICAL_BYTES: u64 = 64 << 10;
 
 /// Hit and miss counters.
@@ -78,12 +78,12 @@ pub(crate) fn hash(path: &str) -> u64 {
     XxHash3_64::oneshot(path.as_bytes())
 }
 
-/// Where the ranges are kept.
+/// The storage behind a cache of ranges.
 pub trait RangeStore: Debug + Send + Sync {
     /// The cached bytes for each of `ranges`, in order.
     fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> impl Future<Output = Vec<Option<Bytes>>> + Send;
 
-    /// Caches those of the ranges that are worth it.
+    /// Caches the ranges that were read; an implementation may skip some, such as those above [`CACHED_RANGE_MAX`].
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]);
 
     /// Removes a range whose bytes turned out to be damaged.
@@ -111,7 +111,7 @@ impl<S: RangeStore> CachingReader<S> {
         &self.stats
     }
 
-    /// Reads the missing ranges in one request and returns everything in the order asked for.
+    /// Reads the missing ranges in one request and returns all ranges in the requested order.
     async fn complete(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, Error> {
         let mut found = self.ranges.find(object, ranges).await;
         self.stats.count(&found);
@@ -142,7 +142,7 @@ impl<S: RangeStore> RangeReader for CachingReader<S> {
         ranges: &'a [Range<u64>],
     ) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
         async move {
-            // Removed first: the bytes kept are wrong even if the second read fails.
+            // Evict first: the cached bytes are corrupt even if the reread fails.
             ranges.iter().for_each(|range| self.ranges.remove(object, range));
             let read = self.inner.read_again(object, ranges).await?;
             self.ranges.keep(object, ranges, &read);

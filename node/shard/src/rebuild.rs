@@ -7,10 +7,10 @@
 //! ```
 //! This is complete because no object is deleted before the newest root lists it as unneeded
 //! ([`crate::catalog_checkpoint`]). Later merges, retention and replacements can be ignored, since their inputs still
-//! exist. Only later flushes added spans, and their keys say which range of which log they hold.
+//! exist. Only later flushes added spans, and their keys contain the generation and log range.
 //!
 //! Invariants:
-//! - Of two objects that hold the same entries only one is taken (a deposed leader may have uploaded one that never
+//! - Of two objects that hold the same entries only one is kept (a deposed leader may have uploaded one that never
 //!   entered the catalog). The choice maximizes the spans without overlaps. All replicas agree on a committed entry, so
 //!   any such choice is correct.
 //! - Nothing is written. An object that cannot be read is reported and not announced, so nothing is deleted from the
@@ -53,7 +53,7 @@ pub struct RebuildOptions {
 /// The result of a rebuild.
 #[derive(Debug)]
 pub struct Rebuilt {
-    /// The rebuilt catalog. Covers no generation: their logs are gone.
+    /// The rebuilt catalog. It has no watermarks, because the generations' logs are lost.
     pub catalog: Catalog,
     /// A generation number above that of every object in the bucket, in any shard.
     pub next_generation: Generation,
@@ -67,11 +67,11 @@ pub struct Report {
     pub root: Option<(u64, u64)>,
     /// Blocks that the root and its manifests name.
     pub blocks_of_root: usize,
-    /// Blocks of flushes that came later.
+    /// Blocks flushed after the root.
     pub blocks_since: usize,
-    /// Spans in all of them.
+    /// Spans in the rebuilt catalog.
     pub spans: u64,
-    /// Objects that nothing refers to. They are announced, so that they are collected after a day.
+    /// Unreferenced objects. They are announced, so that they are garbage-collected after a day.
     pub unnamed: usize,
     /// Keys that the root names and the store lacks.
     pub lost: Vec<Arc<str>>,
@@ -79,7 +79,7 @@ pub struct Report {
     pub unreadable: Vec<(String, String)>,
 }
 
-/// A flushed object that the root does not know.
+/// A flushed object that is not in the root.
 struct Flush {
     range: LogRange,
     object: ObjectRecord,
@@ -88,8 +88,8 @@ struct Flush {
 
 /// Rebuilds the catalog of `cluster` from the bucket. `new_block_id` generates block ids.
 ///
-/// Errors: the store's; [`Error::Checkpoint`] for a root or manifest that cannot be used, and for merged blocks without a root,
-/// unless the options say otherwise.
+/// Errors: those of the object store; [`Error::Checkpoint`] for an unusable root or manifest, and for merged blocks
+/// without a root, unless [`RebuildOptions::without_root`] is set.
 pub async fn rebuild(
     store: &Store,
     cluster: u128,
@@ -194,12 +194,12 @@ fn next_generation<'a>(known: &CatalogView, keys: impl Iterator<Item = &'a Strin
     Generation(last.0 + 1)
 }
 
-/// Whether a flush came after everything that is known.
+/// Whether a flushed range lies beyond the coverage of the checkpoint `known`.
 fn is_beyond(known: &CatalogView, range: &LogRange) -> bool {
     let group = range.group;
     match known.watermark(group) {
         Some(watermark) => range.from >= watermark,
-        // Retired, unless it was opened later than all that are known.
+        // A generation without a watermark was retired, unless it is newer than every known generation of its shard.
         None => {
             let mut of_shard = known.watermarks().filter(|(known, _)| known.shard == group.shard);
             of_shard.all(|(known, _)| known.generation < group.generation)

@@ -4,13 +4,13 @@
 //! <source>/catalog, l0/, blocks/ ─► catalog (as [`crate::rebuild`] reads it) ─► copies below <target> ─► catalog of the copies
 //! ```
 //! Invariants:
-//! - Nothing is written or deleted below the source's prefix. Its cluster may go on working meanwhile.
-//! - The catalog that is returned names only objects that were copied whole.
+//! - Nothing is written or deleted below the source's prefix. Its cluster may keep running meanwhile.
+//! - The returned catalog references only objects that were copied completely.
 //! - An interrupted restore resumes: an object that exists with its full length is not copied again.
 //!
-//! The source may merge blocks while they are copied, and delete the old ones hours later. An object that is gone for
-//! that reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of
-//! the target (`server::node::storage::prefix_owner`); the caller owns it already.
+//! The source may merge blocks while they are copied, and delete the old ones hours later. An object deleted for that
+//! reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of the
+//! target (`server::node::storage::prefix_owner`); the caller owns it already.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,14 +26,14 @@ use crate::store::Store;
 
 /// Concurrent copies. They are server-side, so they cost this node neither memory nor bandwidth.
 const IN_FLIGHT: usize = 16;
-/// How often the source's catalog is read before an object that is gone counts as an error. Another round is needed only
-/// where copying takes longer than the source's `retention.delete_grace`.
+/// The number of attempts, each rereading the source's catalog, before a missing object counts as an error. Another
+/// round is needed only where copying takes longer than the source's `retention.delete_grace`.
 const ROUNDS_MAX: usize = 4;
 
-/// Copies the objects that the catalog of `source` names to `target`. `cluster` owns the source; `new_block_id` names
-/// blocks.
+/// Copies the objects that the catalog of `source` names to `target`. `cluster` owns the source; `new_block_id`
+/// generates block ids.
 ///
-/// Errors: as of [`rebuild`], and the store's. Copied objects stay for the next call. Cancel: the same.
+/// Errors: those of [`rebuild`] and of the object store. Copied objects stay for the next call. Cancel: the same.
 pub async fn restore(
     source: &Store,
     target: &Store,
@@ -60,9 +60,9 @@ async fn restore_once(
     let rebuilt = rebuild(source, cluster, options, new_block_id).await?;
     let lost: BTreeSet<&str> = rebuilt.report.lost.iter().map(|key| &**key).collect();
     let view = rebuilt.catalog.view();
-    let is_there = |object: &Arc<ObjectRecord>| !lost.contains(&*object.path);
-    let is_whole = |block: &&Arc<BlockRecord>| view.object(block.object).is_some_and(is_there);
-    let catalog = Catalog::of(view.only(view.blocks().filter(is_whole)));
+    let exists = |object: &Arc<ObjectRecord>| !lost.contains(&*object.path);
+    let is_intact = |block: &&Arc<BlockRecord>| view.object(block.object).is_some_and(exists);
+    let catalog = Catalog::of(view.only(view.blocks().filter(is_intact)));
     copy(source, target, &catalog).await?;
     Ok(Rebuilt { catalog, ..rebuilt })
 }
@@ -70,14 +70,14 @@ async fn restore_once(
 /// Copies the objects of a catalog that are not at the target yet.
 async fn copy(source: &Store, target: &Store, catalog: &Catalog) -> Result<()> {
     let listed = target.list_data().map_ok(|(key, meta)| (key, meta.size));
-    let there: BTreeMap<String, u64> = listed.try_collect().await?;
+    let existing: BTreeMap<String, u64> = listed.try_collect().await?;
     let missing: Vec<Arc<ObjectRecord>> = catalog
         .view()
         .objects()
-        .filter(|object| there.get(&*object.path) != Some(&object.bytes))
+        .filter(|object| existing.get(&*object.path) != Some(&object.bytes))
         .cloned()
         .collect();
-    tracing::info!(objects = missing.len(), there = there.len(), "copying blocks");
+    tracing::info!(objects = missing.len(), there = existing.len(), "copying blocks");
     let copies = stream::iter(missing).map(|object| async move {
         let (from, to) = (source.path(&object.path), target.path(&object.path));
         let copied = source.inner().copy(&from, &to).await;
@@ -107,12 +107,12 @@ mod tests {
         let a = tenant("a*");
         fixture.flush(&[(&a, &[(1, 1, START)])]).await;
         fixture.flush(&[(&a, &[(2, 1, START)])]).await;
-        fixture.folder().run().await.unwrap();
+        fixture.checkpointer().run().await.unwrap();
         fixture.advance(2 * HOUR);
         let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-        let (_told, tell) = watch::channel(false);
-        compactor.run(compactor.next().unwrap(), tell).await.unwrap();
-        fixture.folder().run().await.unwrap();
+        let (_stop_sender, stop) = watch::channel(false);
+        compactor.run(compactor.next().unwrap(), stop).await.unwrap();
+        fixture.checkpointer().run().await.unwrap();
         fixture.flush(&[(&a, &[(3, 1, START)])]).await;
         let before = fixture.objects();
 
@@ -120,18 +120,18 @@ mod tests {
         let rebuilt = restored(&fixture, &target).await.unwrap();
         let ours = |key: &String| !key.starts_with("our/prefix-2/");
         assert_eq!(fixture.objects().into_iter().filter(ours).collect::<Vec<_>>(), before);
-        let again = Fixture::at(&fixture, target.clone(), rebuilt.catalog.clone());
-        assert_eq!(again.traces(&a).await, fixture.traces(&a).await);
+        let second = Fixture::at(&fixture, target.clone(), rebuilt.catalog.clone());
+        assert_eq!(second.traces(&a).await, fixture.traces(&a).await);
         assert_eq!(rebuilt.report.spans, 3);
-        let run = again.collector().run().await.unwrap();
+        let run = second.collector().run().await.unwrap();
         assert_eq!((run.unknown, run.lost), (0, 0));
 
         // An interrupted restore resumes and copies only the missing objects.
         let view = rebuilt.catalog.view();
         let one = Arc::clone(&view.objects().next().unwrap().path);
         target.delete(&one).await.unwrap();
-        let again = restored(&fixture, &target).await.unwrap();
-        assert_eq!(again.catalog.view().block_count(), view.block_count());
+        let second = restored(&fixture, &target).await.unwrap();
+        assert_eq!(second.catalog.view().block_count(), view.block_count());
         assert!(target.get(&one).await.is_ok());
     }
 
@@ -140,14 +140,14 @@ mod tests {
         let fixture = Fixture::new();
         let a = tenant("a");
         fixture.flush(&[(&a, &[(1, 1, START)])]).await;
-        let gone = fixture.flush(&[(&a, &[(2, 1, START)])]).await[0];
-        fixture.folder().run().await.unwrap();
+        let deleted = fixture.flush(&[(&a, &[(2, 1, START)])]).await[0];
+        fixture.checkpointer().run().await.unwrap();
         let view = fixture.view();
-        let gone = &view.object(view.block(gone).unwrap().object).unwrap().path;
-        fixture.store.delete(gone).await.unwrap();
+        let deleted = &view.object(view.block(deleted).unwrap().object).unwrap().path;
+        fixture.store.delete(deleted).await.unwrap();
         let target = Store::new(fixture.inner.clone(), object_store::path::Path::from("other"));
         let rebuilt = restored(&fixture, &target).await.unwrap();
-        assert_eq!(rebuilt.report.lost, std::slice::from_ref(gone));
+        assert_eq!(rebuilt.report.lost, std::slice::from_ref(deleted));
         assert_eq!(rebuilt.catalog.view().block_count(), 1);
     }
 }

@@ -1,4 +1,4 @@
-//! Retention (TTL): removes expired blocks from the catalog, and deletes objects that hold no block any more.
+//! Retention (TTL): removes expired blocks from the catalog, and deletes objects without live blocks.
 //!
 //! [`expired`] chooses the blocks from the catalog, the ring's time and the [`Safeguards`]; [`Retention`] removes them.
 //!
@@ -7,15 +7,15 @@
 //!   is never removed.
 //! - While a safeguard is active, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look
 //!   old. A safeguard that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
-//! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much is gone.
-//!   Where more than a fifth of a tenant's blocks expires at once, that tenant's deletions are delayed
+//! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much data is
+//!   lost. Where more than a fifth of a tenant's blocks expires at once, that tenant's deletions are delayed
 //!   ([`large_deletions`]).
 //! - An object is deleted from the store only after the catalog has listed it for deletion, the longest query has ended
 //!   since, and the catalog checkpoint lists it too ([`crate::catalog_checkpoint`]). A crash between deleting and
 //!   [`Command::ForgetObject`] repeats the deletion, which does no harm.
 //!
-//! Out of scope: objects that the catalog never knew ([`crate::garbage_collector`]), how long a tenant keeps its spans
-//! (`server` knows the limits and hands them in).
+//! Out of scope: objects that never entered the catalog ([`crate::garbage_collector`]), each tenant's retention period
+//! (`server` passes it in).
 
 mod expiry;
 pub mod large_deletions;
@@ -39,25 +39,25 @@ use crate::error::Result;
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::store::Store;
 
-/// Objects deleted at once: enough to keep up with any flush rate, too few to be noticed by the store.
+/// Concurrent deletions: enough to keep up with any flush rate, and a negligible load on the store.
 const DELETES_IN_FLIGHT: usize = 4;
 
 /// The result of one retention run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RetentionRun {
-    /// Blocks that left the catalog.
+    /// Blocks removed from the catalog.
     pub blocks_expired: usize,
     /// Expired blocks that are left to the next run.
     pub blocks_left: usize,
-    /// Objects that left the store.
+    /// Objects deleted from the store.
     pub objects_deleted: usize,
-    /// Why nothing was deleted.
+    /// The safeguard that stopped the deletions.
     pub held: Option<Safeguard>,
     /// Mass deletions that are being delayed.
     pub waiting: Vec<LargeDrop>,
 }
 
-/// One run at a time per node; concurrent runs on several nodes are safe.
+/// The retention task. One run at a time per node; concurrent runs on several nodes are safe.
 #[derive(Clone)]
 pub struct Retention {
     pub settings: RetentionSettings,
@@ -65,7 +65,7 @@ pub struct Retention {
     pub catalog: Arc<dyn CatalogClient>,
     pub safeguards: Arc<Safeguards>,
     /// Whether the catalog checkpoint lists an object as unneeded too
-    /// ([`crate::catalog_checkpoint::CatalogInBucket::has_dropped`]).
+    /// ([`crate::catalog_checkpoint::LatestCheckpoint::has_dropped`]).
     pub is_dropped: Arc<dyn Fn(ObjectId) -> bool + Send + Sync>,
     pub metrics: Arc<HousekeepingMetrics>,
 }
@@ -79,8 +79,8 @@ impl std::fmt::Debug for Retention {
 }
 
 impl Retention {
-    /// Drops expired blocks, then deletes objects whose grace period is over. `retention_of` says how long a tenant
-    /// keeps its spans.
+    /// Drops expired blocks, then deletes objects whose grace period is over. `retention_of` returns a tenant's
+    /// retention period.
     ///
     /// Errors: the next run continues where this one stopped. Nothing is skipped because of an error. Cancel: the same.
     pub async fn run(&self, retention_of: &(dyn Fn(&TenantId) -> Duration + Sync)) -> Result<RetentionRun> {
@@ -108,13 +108,13 @@ impl Retention {
         };
         run.waiting = self
             .safeguards
-            .hold_back(large, self.settings.large_drop_wait.duration());
-        let waits: BTreeSet<&TenantId> = run.waiting.iter().map(|drop| &drop.tenant).collect();
-        let kept_for = |tenant: &TenantId| match waits.contains(tenant) {
+            .delay_large_drops(large, self.settings.large_drop_wait.duration());
+        let delayed: BTreeSet<&TenantId> = run.waiting.iter().map(|drop| &drop.tenant).collect();
+        let effective_retention = |tenant: &TenantId| match delayed.contains(tenant) {
             true => Duration::MAX,
             false => retention_of(tenant),
         };
-        match expired(&view, &kept_for, now, &self.safeguards, drops_max) {
+        match expired(&view, &effective_retention, now, &self.safeguards, drops_max) {
             Err(safeguard) => {
                 run.held = Some(safeguard);
                 return Ok(run);
@@ -136,12 +136,12 @@ impl Retention {
         Ok(run)
     }
 
-    /// Deletes up to `deletes_max` objects that have waited long enough, from the store and then from the catalog.
+    /// Deletes up to `deletes_max` objects whose grace period is over, from the store and then from the catalog.
     async fn delete_objects(&self, now: RingTime, deletes_max: usize) -> Result<usize> {
         let view = self.catalog.view();
         let ready: Vec<_> = view
             .pending()
-            .filter(|pending| self.has_waited(pending, now) && (self.is_dropped)(pending.object.id))
+            .filter(|pending| self.is_past_grace_period(pending, now) && (self.is_dropped)(pending.object.id))
             .take(deletes_max)
             .map(|pending| Arc::clone(&pending.object))
             .collect();
@@ -160,9 +160,9 @@ impl Retention {
         Ok(deleted)
     }
 
-    /// Whether no query can read the object any more. The catalog has waited [`DELETE_GRACE_NANOS`]; the settings may
-    /// ask for more.
-    fn has_waited(&self, pending: &PendingObject, now: RingTime) -> bool {
+    /// Whether the object's grace period is over, so that no query can still read it. The catalog enforces
+    /// [`DELETE_GRACE_NANOS`]; the settings may extend that.
+    fn is_past_grace_period(&self, pending: &PendingObject, now: RingTime) -> bool {
         let grace = u64::try_from(self.settings.delete_grace.duration().as_nanos()).unwrap_or(u64::MAX);
         let more = grace.saturating_sub(DELETE_GRACE_NANOS);
         pending.not_before_unix_nanos.saturating_add(more) <= now.unix_nanos

@@ -11,7 +11,7 @@ use twox_hash::XxHash3_64;
 use crate::error::{Error, Result};
 use crate::permissions;
 
-/// Bytes gathered before they are written to the file.
+/// The size of the write buffer.
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// Writes to a scratch file, and hashes the bytes written.

@@ -1,17 +1,17 @@
 //! One shard on this node: the state built by applying its log, and cutting that state into blocks.
 //!
-//! Owns the [`Head`] and the set of known batches. The consensus side calls [`Shard::apply`] in log order, one call at
-//! a time; the flusher calls [`Shard::build_cut`]; readers use [`Shard::head`].
+//! Owns the [`Head`] and the deduplication set. The consensus side calls [`Shard::apply`] in log order, one call at a
+//! time; the flusher calls [`Shard::build_cut`]; readers use [`Shard::head`].
 //!
 //! A shard is either following or live. A follower reads only the headers of an entry: the deduplication set is part of
 //! the replicated state, the spans are not. The leader makes its shard live with [`Shard::fill`], which replays the
 //! tail from the log; from then on entries fill the head as they are applied.
 //!
 //! Invariants:
-//! - the deduplication set and the flushed mark depend on the log alone, so every replica has the same;
+//! - the deduplication set and the flushed mark depend on the log alone, so they are equal on every replica;
 //! - an entry is applied wholly or not at all with respect to a cut: both happen under one lock;
 //! - live memory has a bound even while an old log is replayed: beyond it, applying first turns the head into a spooled
-//!   block, and waits for a local disk that refuses to take it;
+//!   block, and waits while the local disk refuses the write;
 //! - a local disk error never fails an entry, because that would stop the group permanently. New spans are refused at
 //!   ingest meanwhile.
 //!
@@ -40,7 +40,7 @@ use crate::spool::{self, SpooledBlock};
 /// The limits and services that a node gives its shards.
 #[derive(Clone)]
 pub struct ShardOptions {
-    /// Where cuts become blocks before they are uploaded.
+    /// The directory in which cuts are built into blocks before their upload.
     pub spool_dir: PathBuf,
     /// Heap bytes of live spans at which applying waits for a cut. Admission stops earlier.
     pub live_bytes_max: usize,
@@ -65,23 +65,23 @@ impl std::fmt::Debug for ShardOptions {
 pub struct Appended {
     /// Sub-batches that were new.
     pub stored: u32,
-    /// Sub-batches that had been stored before.
+    /// Sub-batches that were duplicates.
     pub duplicates: u32,
-    /// Spans that are live now.
+    /// Spans added to the head.
     pub spans: u32,
-    /// Nothing was stored: the generation was sealed before.
+    /// Nothing was stored because the generation was already sealed.
     pub is_sealed: bool,
 }
 
 /// The result of a cut.
 #[derive(Debug, Clone)]
 pub enum CutOutcome {
-    /// Nothing was appended since the last one.
+    /// Nothing was appended since the last cut.
     Nothing,
     /// The range holds only duplicate batches. It is covered by the next block, or by a catalog command without a
     /// block.
     Empty(LogRange),
-    /// A block that waits for its upload.
+    /// A spooled block that awaits upload.
     Built(Arc<SpooledBlock>),
 }
 
@@ -102,13 +102,13 @@ struct State {
     flushed: LogIndex,
     /// The entry that ended the generation.
     sealed: Option<LogIndex>,
-    /// Sub-batches above `flushed` that had been stored before: entry and position in it. Needed to recognise
-    /// duplicates during replay, since the deduplication set is ahead of it by then.
+    /// Duplicate sub-batches above `flushed`, as entry index and position. A replay needs them to recognise duplicates,
+    /// because the deduplication set is ahead of the replay.
     repeats: BTreeSet<(LogIndex, u32)>,
     /// Whether entries fill the head.
     is_live: bool,
-    /// How often the head was emptied.
-    lives: u64,
+    /// How often the head was cleared.
+    head_epoch: u64,
     /// The log index up to which the head is complete.
     filled: LogIndex,
     tail: TailSize,
@@ -120,7 +120,7 @@ impl State {
         self.sealed.map_or(self.filled, |sealed| sealed.min(self.filled))
     }
 
-    fn takes(&self, index: LogIndex) -> bool {
+    fn accepts(&self, index: LogIndex) -> bool {
         self.sealed.is_none_or(|sealed| index <= sealed) || seeded_bugs::is(SeededBug::TakesAfterSeal)
     }
 }
@@ -133,8 +133,8 @@ pub struct Shard {
     state: Mutex<State>,
     /// One build at a time: building twice at once would hold twice the memory.
     building: Mutex<()>,
-    /// The live bytes at which [`Shard::make_room`] acts next; above the maximum after a failed attempt.
-    make_room_at: AtomicUsize,
+    /// The live bytes at which [`Shard::spill_if_full`] builds a block; above the maximum after a failed attempt.
+    spill_at_bytes: AtomicUsize,
 }
 
 impl Shard {
@@ -148,14 +148,14 @@ impl Shard {
 
     /// A follower's shard.
     pub fn following(group: GroupKey, options: ShardOptions) -> Self {
-        let make_room_at = AtomicUsize::new(options.live_bytes_max);
+        let spill_at_bytes = AtomicUsize::new(options.live_bytes_max);
         Self {
             group,
             options,
             head: Head::default(),
             state: Mutex::default(),
             building: Mutex::default(),
-            make_room_at,
+            spill_at_bytes,
         }
     }
 
@@ -173,14 +173,15 @@ impl Shard {
         &self.head
     }
 
-    /// Whether a sub-batch with this hash was committed lately, so that it need not be proposed again.
+    /// Whether a sub-batch with this hash was committed recently, so that it need not be proposed again.
     pub fn has_stored(&self, hash: u128) -> bool {
         self.state.lock().dedup.contains(hash)
     }
 
-    /// Applies log entry `index`. `hint` holds the sub-batches the entry was made of, when they are still in memory.
+    /// Applies log entry `index`. `hint` holds the sub-batches the entry was encoded from, when they are still in
+    /// memory.
     ///
-    /// Errors: malformed bytes; nothing was applied then.
+    /// Errors: the entry is malformed; nothing is applied.
     pub fn apply(&self, index: LogIndex, command: &Bytes, hint: Option<&[SubBatch]>) -> Result<Appended> {
         let counter = self
             .head
@@ -206,7 +207,7 @@ impl Shard {
                 stamped_unix_nanos,
                 entry,
             } => {
-                self.make_room();
+                self.spill_if_full();
                 self.append(index, stamped_unix_nanos, &entry, hint, counter)
             }
             ShardCommand::Flushed { to } => {
@@ -216,20 +217,20 @@ impl Shard {
                 let kept = state.repeats.split_off(&above);
                 state.repeats = kept;
                 let flushed = state.flushed;
-                state.dedup.no_snapshot_below(flushed);
-                Self::reach(&mut state, index);
+                state.dedup.trim_evicted(flushed);
+                Self::advance_applied(&mut state, index);
                 Ok(Appended::default())
             }
             ShardCommand::Seal { epoch: _ } => {
                 let mut state = self.state.lock();
                 state.sealed.get_or_insert(index);
-                Self::reach(&mut state, index);
+                Self::advance_applied(&mut state, index);
                 Ok(Appended::default())
             }
         }
     }
 
-    fn reach(state: &mut State, index: LogIndex) {
+    fn advance_applied(state: &mut State, index: LogIndex) {
         state.applied = state.applied.max(index);
         if state.is_live {
             state.filled = state.applied;
@@ -247,8 +248,8 @@ impl Shard {
         let decoded = Entry::decode(entry)?;
         let mut state = self.state.lock();
         let mut outcome = Appended::default();
-        if !state.takes(index) {
-            Self::reach(&mut state, index);
+        if !state.accepts(index) {
+            Self::advance_applied(&mut state, index);
             outcome.is_sealed = true;
             return Ok(outcome);
         }
@@ -276,12 +277,12 @@ impl Shard {
             state.tail.log_bytes += entry.len() as u64;
             state.tail.since.get_or_insert_with(|| self.options.clock.monotonic());
         } else if let Some(counter) = counter
-            && let Err(error) = self.count_apart(&decoded, &new, counter)
+            && let Err(error) = self.count_without_storing(&decoded, &new, counter)
         {
             // A replay of the tail hits the same error and reports it.
             tracing::warn!(%error, shard = %self.group, %index, "spans cannot be counted");
         }
-        Self::reach(&mut state, index);
+        Self::advance_applied(&mut state, index);
         outcome.stored = new.iter().filter(|new| **new).count() as u32;
         outcome.duplicates = new.len() as u32 - outcome.stored;
         Ok(outcome)
@@ -307,9 +308,9 @@ impl Shard {
         Ok(())
     }
 
-    /// Counts the spans of an entry that does not fill the head: another node leads by now, or the tail is not replayed
-    /// yet.
-    fn count_apart(&self, entry: &Entry, new: &[bool], counter: &dyn SpanCounter) -> Result<()> {
+    /// Counts the spans of an entry that does not fill the head: another node has become the leader, or the tail is not
+    /// replayed yet.
+    fn count_without_storing(&self, entry: &Entry, new: &[bool], counter: &dyn SpanCounter) -> Result<()> {
         let is_counted = |header: &SubBatchHeader| counter.is_on(&header.tenant);
         if !entry.headers().iter().any(is_counted) {
             return Ok(());
@@ -321,7 +322,7 @@ impl Shard {
                 let mut table = SpanTable::new();
                 let rows = 0..append_contents(&mut table, &contents)?;
                 let uncounted = [Uncounted { rows, arrived }];
-                counter.count(&header.tenant, &HeadChunk::apart(table), &uncounted);
+                counter.count(&header.tenant, &HeadChunk::detached(table), &uncounted);
             }
         }
         Ok(())
@@ -335,9 +336,9 @@ impl Shard {
     /// Makes the shard live: clears the head, replays the log above `watermark` through `read`, and from then on
     /// appends entries as they are applied. Returns false if `is_wanted` turned false meanwhile.
     ///
-    /// `read(after, upto)` gives committed entries above `after`, and how far they reach. Blocks the thread.
+    /// `read(after, upto)` returns committed entries above `after`, and the last index that it read. Blocks the thread.
     ///
-    /// Errors leave the shard following; call again.
+    /// Errors leave the shard following; the caller may retry.
     pub fn fill<E: From<crate::error::Error>>(
         &self,
         watermark: LogIndex,
@@ -362,7 +363,7 @@ impl Shard {
             };
             let (entries, reached) = read(from, upto)?;
             for (index, command) in entries {
-                self.make_room();
+                self.spill_if_full();
                 self.fill_entry(&mut self.state.lock(), index, &command)?;
             }
             let mut state = self.state.lock();
@@ -373,7 +374,7 @@ impl Shard {
 
     fn fill_entry(&self, state: &mut State, index: LogIndex, command: &Bytes) -> Result<()> {
         if let ShardCommand::Append { entry, .. } = ShardCommand::decode(command)?
-            && state.takes(index)
+            && state.accepts(index)
         {
             let decoded = Entry::decode(&entry)?;
             let positions = 0..decoded.headers().len() as u32;
@@ -409,8 +410,8 @@ impl Shard {
     /// The positions of duplicate sub-batches in entry `index`; empty for entries at or below the flushed mark.
     pub fn repeats_of(&self, index: LogIndex) -> Vec<u32> {
         let state = self.state.lock();
-        let here = state.repeats.range((index, 0)..=(index, u32::MAX));
-        here.map(|(_, position)| *position).collect()
+        let in_entry = state.repeats.range((index, 0)..=(index, u32::MAX));
+        in_entry.map(|(_, position)| *position).collect()
     }
 
     /// Called when another node leads: counts the pending spans and clears the head.
@@ -423,34 +424,34 @@ impl Shard {
         }
     }
 
-    /// Stops being live and forgets the spans.
+    /// Switches the shard to following and clears the head.
     pub fn follow(&self) {
         let _building = self.building.lock();
         let mut state = self.state.lock();
         state.is_live = false;
-        state.lives += 1;
+        state.head_epoch += 1;
         state.tail = TailSize::default();
         self.head.restart(LogIndex(0));
         state.filled = self.head.dropped_to();
     }
 
-    /// Whether the head has every span that was committed and is in no block.
+    /// Whether the head holds every committed span that is not in a block.
     pub fn is_live(&self) -> bool {
         self.state.lock().is_live
     }
 
     /// Whether every applied entry with spans is covered by blocks in the catalog. False for a shard that is not live,
     /// whose empty head says nothing about the log.
-    pub fn has_nothing_left(&self) -> bool {
+    pub fn is_fully_flushed(&self) -> bool {
         let state = self.state.lock();
         state.is_live && self.head.spooled_blocks() == 0 && self.head.spans() == 0
     }
 
-    /// A counter of the times the shard became live; `None` while it is not. If two calls agree, reads between them are
-    /// complete: the head was not cleared.
+    /// The head's epoch, which changes whenever the head is cleared; `None` while the shard is not live. If two calls
+    /// return the same epoch, reads between them are complete, because the head was not cleared.
     pub fn life(&self) -> Option<u64> {
         let state = self.state.lock();
-        state.is_live.then_some(state.lives)
+        state.is_live.then_some(state.head_epoch)
     }
 
     /// The entry that ended the generation, once it has been applied.
@@ -463,9 +464,9 @@ impl Shard {
     ///
     /// After a disk error the build is retried only after further growth, so that not every entry pays for a failing
     /// build. From twice the maximum on, nothing is applied until a build succeeds.
-    fn make_room(&self) {
+    fn spill_if_full(&self) {
         let max = self.options.live_bytes_max;
-        if self.head.heap_bytes() < self.make_room_at.load(Ordering::Relaxed) {
+        if self.head.heap_bytes() < self.spill_at_bytes.load(Ordering::Relaxed) {
             return;
         }
         while let Err(error) = self.build_cut() {
@@ -477,13 +478,13 @@ impl Shard {
                 "live spans fill their memory and cannot become a block"
             );
             if live < max.saturating_mul(2) {
-                self.make_room_at
+                self.spill_at_bytes
                     .store(live.saturating_add(max / 8 + 1), Ordering::Relaxed);
                 return;
             }
             (self.options.wait_for_disk)();
         }
-        self.make_room_at.store(max, Ordering::Relaxed);
+        self.spill_at_bytes.store(max, Ordering::Relaxed);
     }
 
     /// Cuts the head and builds the block, on this thread.
@@ -494,7 +495,7 @@ impl Shard {
         let (cut, tail_before) = {
             let mut state = self.state.lock();
             if !self.head.can_be_cut() {
-                // The tail is replayed from the log, from where that block ends.
+                // Another node's block ends inside the tail, which must first be replayed from that block's end.
                 return Ok(CutOutcome::Nothing);
             }
             let tail = std::mem::take(&mut state.tail);
@@ -541,9 +542,9 @@ impl Shard {
         self.state.lock().flushed
     }
 
-    /// Notes an entry that carries no command (a leader's first one, a membership).
+    /// Advances the applied index over an entry without a command (a leader's blank entry, a membership change).
     pub fn pass(&self, applied: LogIndex) {
-        Self::reach(&mut self.state.lock(), applied);
+        Self::advance_applied(&mut self.state.lock(), applied);
     }
 
     /// The replicated state as of [`Shard::flushed`].
@@ -570,7 +571,7 @@ impl Shard {
         (state.flushed, out.freeze())
     }
 
-    /// Replaces the replicated state by a snapshot taken at `at`.
+    /// Replaces the replicated state with a snapshot taken at `at`.
     pub fn install(&self, at: LogIndex, mut snapshot: Bytes) -> Result<(), CommandError> {
         let sealed = match snapshot.try_get_u8().map_err(|_| CommandError::Malformed)? {
             SNAPSHOT_FORMAT => None,

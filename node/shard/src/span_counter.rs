@@ -14,13 +14,13 @@ use crate::head::HeadChunk;
 
 /// Counts the spans of one shard. Calls may come from several threads at once.
 pub trait SpanCounter: std::fmt::Debug + Send + Sync {
-    /// Whether spans of this tenant are counted. Asked once per sub-batch.
+    /// Whether spans of this tenant are counted. Called once per sub-batch.
     fn is_on(&self, tenant: &TenantId) -> bool;
 
-    /// Counts rows of one table. No row comes twice.
+    /// Counts rows of one table. No row is passed twice.
     fn count(&self, tenant: &TenantId, chunk: &HeadChunk, rows: &[Uncounted]);
 
-    /// Another node leads the shard: the remaining spans of its traces will not arrive here.
+    /// Called when another node leads the shard: the remaining spans of its traces will not arrive here.
     fn let_go(&self);
 }
 
@@ -28,12 +28,12 @@ pub trait SpanCounter: std::fmt::Debug + Send + Sync {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Uncounted {
     pub rows: Range<u32>,
-    /// When the first of them came, on the monotonic clock.
+    /// The arrival time of the first row, on the monotonic clock.
     pub arrived: Duration,
 }
 
 /// Rows that arrive within this time of each other share one arrival time.
-const TOGETHER: Duration = Duration::from_millis(500);
+const COALESCE_WINDOW: Duration = Duration::from_millis(500);
 
 /// Row ranges that are still to be counted, in order.
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl UncountedRows {
             return;
         }
         match self.0.last_mut() {
-            Some(last) if last.rows.end == rows.start && arrived.saturating_sub(last.arrived) < TOGETHER => {
+            Some(last) if last.rows.end == rows.start && arrived.saturating_sub(last.arrived) < COALESCE_WINDOW => {
                 last.rows.end = rows.end;
             }
             _ => self.0.push(Uncounted { rows, arrived }),
@@ -62,18 +62,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_that_come_together_are_noted_once() {
+    fn adjacent_rows_that_arrive_together_are_coalesced() {
         let mut rows = UncountedRows::default();
         let at = Duration::from_millis;
         for (range, arrived) in [(0..3, 0), (3..3, 1), (3..5, 499), (5..6, 500), (9..10, 600)] {
             rows.push(range, at(arrived));
         }
-        let noted: Vec<_> = rows
+        let pending: Vec<_> = rows
             .take()
             .into_iter()
-            .map(|noted| (noted.rows, noted.arrived))
+            .map(|pending| (pending.rows, pending.arrived))
             .collect();
-        assert_eq!(noted, [(0..5, at(0)), (5..6, at(500)), (9..10, at(600))]);
+        assert_eq!(pending, [(0..5, at(0)), (5..6, at(500)), (9..10, at(600))]);
         assert!(rows.take().is_empty());
     }
 }

@@ -26,12 +26,12 @@ use crate::head::Cut;
 use crate::permissions;
 use crate::scratch::ScratchFile;
 
-/// One built block, on local disk. The file is deleted with the last reader.
+/// One built block, on local disk. The file is deleted when the last reference is dropped.
 #[derive(Debug)]
 pub struct SpooledBlock {
     range: LogRange,
     object: Mutex<ObjectId>,
-    /// Whether the object store may have it, or a part of it.
+    /// Whether an upload was attempted, so that the object store may hold the object or a part of it.
     was_sent: AtomicBool,
     file: ScratchFile,
     summary: BlockSummary,
@@ -42,9 +42,9 @@ pub struct SpooledBlock {
 /// The traces of one section, and where other parts of them may be.
 #[derive(Debug)]
 pub struct SectionTraces {
-    /// Sorted, so that later blocks and live tables can be checked for pieces of them.
+    /// The trace ids, sorted, so that later blocks and live tables can be checked for parts of these traces.
     pub ids: Arc<[TraceId]>,
-    /// Traces with a span so long that other parts may lie further away than [`SectionTraces::joined_times`] says.
+    /// Traces with a span so long that other parts may lie outside [`SectionTraces::joined_times`].
     pub long: Vec<TraceId>,
     /// The times that the spans cover, for pruning by window.
     pub times: TimeCoverage,
@@ -88,7 +88,7 @@ impl SectionTraces {
 }
 
 impl SpooledBlock {
-    /// The part of the log it holds.
+    /// The log range that the block covers.
     pub fn range(&self) -> LogRange {
         self.range
     }
@@ -136,7 +136,7 @@ impl SpooledBlock {
             .position(|section| section.tenant == *tenant)
     }
 
-    /// Whether it has spans of the tenant.
+    /// Whether the block has spans of the tenant.
     pub fn holds(&self, tenant: &TenantId) -> bool {
         self.section_of(tenant).is_some()
     }
@@ -151,7 +151,7 @@ impl SpooledBlock {
         self.traces.get(section)
     }
 
-    /// Whether a trace of the tenant is in it.
+    /// Whether the block holds this trace of the tenant.
     pub fn holds_trace(&self, tenant: &TenantId, trace: &TraceId) -> bool {
         self.section_of(tenant)
             .is_some_and(|section| self.traces(section).binary_search(trace).is_ok())
@@ -216,7 +216,7 @@ impl SpoolReader {
                 what: "end of object",
             });
         }
-        // Within the file, which is at most a few hundred megabytes.
+        // The range is within the file, which is at most a few hundred megabytes.
         let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or(usize::MAX)];
         let read = file.read_exact_at(&mut bytes, range.start);
         read.map_err(|error| failed(object, range, error))?;
@@ -238,9 +238,9 @@ fn failed(object: &Arc<str>, range: &Range<u64>, error: io::Error) -> block::Err
 
 impl RangeReader for SpoolReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, block::Result<Vec<Bytes>>> {
-        let whole = 0..0;
+        let empty_range = 0..0;
         let opened = File::open(self.dir.join(&**object));
-        let opened = opened.map_err(|error| failed(object, ranges.first().unwrap_or(&whole), error));
+        let opened = opened.map_err(|error| failed(object, ranges.first().unwrap_or(&empty_range), error));
         let read = opened.and_then(|file| {
             ranges
                 .iter()

@@ -1,7 +1,7 @@
 //! This cluster's objects in the object store: key layout, verified uploads, deletes.
 //!
 //! ```text
-//! <prefix>/owner.json                                        whose catalog names what is below this prefix
+//! <prefix>/owner.json                                        the cluster that owns this prefix
 //! <prefix>/cluster.json                                      the operator's marker
 //! <prefix>/l0/<shard>-<generation>/<from>-<to>-<uuid>.parquet   as flushed, all tenants of a cut
 //! <prefix>/blocks/<tenant>/<uuid>.parquet                    merged, one tenant
@@ -31,15 +31,15 @@ pub const PART_BYTES: usize = 16 << 20;
 /// Parts of one upload in flight.
 const PARTS_IN_FLIGHT: usize = 2;
 
-/// The object's ETag, if the store gives one.
+/// The object's ETag, if the store returns one.
 pub type Tag = Option<Arc<str>>;
 
-/// The object store, seen from inside the cluster's prefix.
+/// The object store, scoped to the cluster's prefix.
 #[derive(Debug, Clone)]
 pub struct Store {
     inner: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// `None` where unfinished uploads cannot be found.
+    /// `None` if the store cannot list incomplete uploads.
     uploads: Option<Arc<dyn Uploads>>,
 }
 
@@ -59,20 +59,20 @@ impl Store {
         self
     }
 
-    /// The store itself, for readers that take a full path.
+    /// The underlying store, for readers that take a full path.
     pub fn inner(&self) -> &Arc<dyn ObjectStore> {
         &self.inner
     }
 
     /// The full path of a key relative to the prefix.
     pub fn path(&self, key: &str) -> Path {
-        // Parsed, not converted: that would encode the percent signs of a tenant's folder once more, and the key that a
-        // listing gives would be another one.
+        // Parse instead of converting: a conversion would encode the percent signs of a tenant's segment again, and a
+        // listing would then return a different key.
         let key = Path::parse(key).unwrap_or_else(|_| Path::from(key));
         Path::from_iter(self.prefix.parts().chain(key.parts()))
     }
 
-    /// The key under which a flush uploads.
+    /// The key of a flushed object.
     pub fn flushed_key(range: LogRange, object: ObjectId) -> String {
         format!(
             "l0/{}/{:020}-{:020}-{}.parquet",
@@ -80,7 +80,7 @@ impl Store {
         )
     }
 
-    /// The key under which a merge uploads.
+    /// The key of a merged block's object.
     pub fn merged_key(tenant: &TenantId, object: ObjectId) -> String {
         format!("blocks/{}/{}.parquet", tenant.path_segment(), object.0)
     }
@@ -101,7 +101,7 @@ impl Store {
 
     /// Uploads a file and verifies its size in the store. Returns its ETag.
     ///
-    /// Cancel: the parts that were sent stay until the collector finds them.
+    /// Cancel: uploaded parts stay until the garbage collector aborts the upload.
     pub async fn upload_file(&self, key: &str, file: &FilePath, bytes: u64) -> Result<Tag> {
         let io = |source| Error::Spool {
             path: file.to_owned(),
@@ -130,7 +130,7 @@ impl Store {
             }
         };
         if let Err(error) = sending.await {
-            // If this fails too, the collector finds it.
+            // If the abort fails too, the garbage collector aborts the upload later.
             let _ = parts.abort().await;
             return Err(error);
         }
@@ -139,7 +139,7 @@ impl Store {
         self.verify(key, bytes).await
     }
 
-    /// Uploads below the prefix that wait for more parts, with their keys; none where they cannot be found.
+    /// Lists the incomplete uploads below the prefix, with their keys; empty if the store cannot list them.
     pub async fn unfinished(&self) -> Result<Vec<(String, IncompleteUpload)>> {
         let Some(uploads) = &self.uploads else {
             return Ok(Vec::new());
@@ -157,8 +157,8 @@ impl Store {
     /// Aborts an incomplete upload.
     pub async fn give_up(&self, upload: &IncompleteUpload) -> Result<()> {
         let Some(uploads) = &self.uploads else { return Ok(()) };
-        let given_up = uploads.give_up(upload).await;
-        given_up.map_err(Error::store("abort the upload of", &upload.path))
+        let aborted = uploads.give_up(upload).await;
+        aborted.map_err(Error::store("abort the upload of", &upload.path))
     }
 
     /// Uploads bytes and verifies their size in the store.
@@ -193,7 +193,7 @@ impl Store {
         Ok(head.e_tag.map(Arc::from))
     }
 
-    /// Writes a small object unless there is one of this name. Says whether it was written.
+    /// Writes a small object unless the key exists (a conditional put). Returns whether it was written.
     pub async fn create(&self, key: &str, body: Bytes) -> Result<bool> {
         let path = self.path(key);
         let options = PutOptions::from(PutMode::Create);
@@ -204,14 +204,14 @@ impl Store {
         }
     }
 
-    /// Reads a whole object.
+    /// Reads an entire object.
     pub async fn get(&self, key: &str) -> Result<Bytes> {
         let path = self.path(key);
         let read = async { self.inner.get(&path).await?.bytes().await };
         read.await.map_err(Error::store("read", &path))
     }
 
-    /// Deletes an object; succeeds if it is gone already.
+    /// Deletes an object; succeeds if it does not exist.
     pub async fn delete(&self, key: &str) -> Result<()> {
         let path = self.path(key);
         match self.inner.delete(&path).await {
@@ -231,7 +231,7 @@ impl Store {
         }))
     }
 
-    /// Every object in the folders of blocks and trace-id indexes, one folder after the other.
+    /// Lists the objects of blocks and trace-id indexes, one key prefix after the other.
     pub(crate) fn list_data(&self) -> BoxStream<'_, Result<(String, ObjectMeta)>> {
         futures::stream::iter(["l0", "blocks", "traces"])
             .flat_map(|folder| self.list(folder))
@@ -239,7 +239,7 @@ impl Store {
     }
 }
 
-/// The object that a key names; `None` unless the key is exactly one that [`Store`] makes.
+/// The object id in a key; `None` unless the key is exactly one that [`Store`] generates.
 pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
     let object = Store::object_of_key(key)?;
     let is_version_7 = (object.0.0 >> 76) & 0xf == 7 && (object.0.0 >> 62) & 0b11 == 0b10;
@@ -252,7 +252,7 @@ pub(crate) fn object_of(key: &str) -> Option<ObjectId> {
     (is_version_7 && is_ours).then_some(object)
 }
 
-/// The range in the key of a flushed object.
+/// Parses the log range from the key of a flushed object.
 pub(crate) fn flushed_range(key: &str) -> Option<LogRange> {
     let mut parts = key.strip_prefix("l0/")?.split('/');
     let (shard, generation) = parts.next()?.split_once('-')?;
@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn every_key_comes_back_from_a_listing() {
+    async fn keys_round_trip_through_a_listing() {
         let dir = tempfile::tempdir().unwrap();
         let disk = object_store::local::LocalFileSystem::new_with_prefix(dir.path()).unwrap();
         let stores: [Arc<dyn ObjectStore>; 2] = [Arc::new(object_store::memory::InMemory::new()), Arc::new(disk)];
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_name_their_object() {
+    fn the_object_id_is_parsed_from_its_key() {
         let object = ObjectId(BlockId::from_parts(1_700_000_000_000, 5));
         let key = Store::merged_key(&TenantId::new("a*b").unwrap(), object);
         assert_eq!(key, format!("blocks/a%2Ab/{}.parquet", object.0));

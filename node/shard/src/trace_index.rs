@@ -13,8 +13,8 @@
 //! Invariants:
 //! - Indexes grow by doubling: a new index absorbs those that are not larger than itself. So a tenant has few, and a
 //!   trace id is written about once per doubling. It is read from its block once.
-//! - Memory holds the trace ids of new blocks alone, however many traces the tenant has. [`TRACE_INDEXES_MAX`] indexes of
-//!   [`INDEX_ENTRIES_MAX`] entries are room for seventeen billion traces.
+//! - Memory holds only the trace ids of new blocks, however many traces the tenant has. [`TRACE_INDEXES_MAX`] indexes
+//!   of [`INDEX_ENTRIES_MAX`] entries hold seventeen billion traces.
 //! - Concurrent indexers need no coordination: [`Command::PutTraceIndex`] is all or nothing.
 //! - A crash or an error between any two steps leaves at most an orphan object, which [`crate::garbage_collector`]
 //!   deletes.
@@ -43,23 +43,23 @@ use crate::store::Store;
 /// cached, as this node's own flushes are.
 pub const UNCOVERED_MAX: usize = 16;
 
-/// Bytes that a trace of a new block takes while its index is made, with room to sort.
+/// Memory per trace of a new block while its index is built, including space for sorting.
 const ENTRY_BYTES: u64 = 16;
 
-/// An index of the catalog, and which of its blocks are still there.
+/// An existing index and its live blocks.
 #[derive(Debug, Clone)]
 pub struct ExistingIndex {
     pub object: ObjectId,
-    /// Blocks of the catalog that it covers.
+    /// The blocks of the catalog that the index covers.
     pub blocks: Vec<Arc<BlockRecord>>,
 }
 
-/// An index to be made, and those it replaces.
+/// An index to be built, and the indexes that it replaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PlannedIndex {
     /// The indexes that it replaces.
     pub old: Vec<ObjectId>,
-    /// Blocks to cover; none when there is nothing to make.
+    /// The blocks to cover; empty if old indexes are only dropped.
     pub blocks: Vec<Arc<BlockRecord>>,
 }
 
@@ -86,9 +86,11 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
     // Small blocks first, because each block saves a lookup the same reads.
     // Blocks that do not fit into memory wait for the next index.
     uncovered.sort_by_key(|record| (entries(record), record.id));
-    let mut room = Room::default();
+    let mut planned = IndexSize::default();
     for record in uncovered {
-        if (room.blocks == 0 || room.entries + entries(record) <= new_entries_max) && room.take(1, entries(record)) {
+        if (planned.blocks == 0 || planned.entries + entries(record) <= new_entries_max)
+            && planned.take(1, entries(record))
+        {
             choice.blocks.push(Arc::clone(record));
         }
     }
@@ -96,7 +98,7 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
     let mut smaller: Vec<_> = indexes.iter().filter(|index| !index.blocks.is_empty()).collect();
     smaller.sort_by_key(|index| (size(index), index.object));
     for index in smaller {
-        if size(index) > room.entries || !room.take(index.blocks.len(), size(index)) {
+        if size(index) > planned.entries || !planned.take(index.blocks.len(), size(index)) {
             break;
         }
         choice.old.push(index.object);
@@ -104,18 +106,18 @@ pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entrie
     }
     choice.blocks.sort_by_key(|record| record.id);
     // Checked before the work is done, because the catalog would refuse one more index.
-    let has_room = indexes.len() - choice.old.len() < TRACE_INDEXES_MAX;
-    has_room.then_some(choice)
+    let is_within_limit = indexes.len() - choice.old.len() < TRACE_INDEXES_MAX;
+    is_within_limit.then_some(choice)
 }
 
 /// The blocks and entries assigned to the planned index.
 #[derive(Debug, Default)]
-struct Room {
+struct IndexSize {
     blocks: usize,
     entries: u64,
 }
 
-impl Room {
+impl IndexSize {
     fn take(&mut self, blocks: usize, entries: u64) -> bool {
         let fits = self.blocks + blocks <= BLOCKS_MAX && self.entries + entries <= INDEX_ENTRIES_MAX;
         if fits {
@@ -138,7 +140,7 @@ pub enum Outcome {
     Nothing,
     /// A new index over `blocks` blocks replaced `replaced` others.
     Indexed { blocks: usize, replaced: usize },
-    /// Indexes of blocks that are all gone were dropped.
+    /// Indexes without any live block were dropped.
     Dropped(usize),
     /// A concurrent change of the catalog won.
     Lost,
@@ -152,7 +154,7 @@ pub struct Indexer {
     pub blocks: Arc<Blocks>,
     /// Generates version 7 UUIDs.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    /// Where indexes are written before they are uploaded.
+    /// The directory for indexes before their upload.
     pub scratch_dir: PathBuf,
     /// Memory for trace ids while an index is built; exceeded only if a single block has more.
     pub memory: u64,
@@ -178,8 +180,8 @@ impl Indexer {
         let blocks: Vec<_> = {
             let mut damaged = self.damaged.lock();
             damaged.retain(|id| view.block(*id).is_some());
-            let is_whole = |record: &&Arc<BlockRecord>| !damaged.contains(&record.id);
-            view.blocks_of(tenant).filter(is_whole).map(Arc::clone).collect()
+            let is_intact = |record: &&Arc<BlockRecord>| !damaged.contains(&record.id);
+            view.blocks_of(tenant).filter(is_intact).map(Arc::clone).collect()
         };
         let entries_max = (self.memory / ENTRY_BYTES).min(ENTRIES_MAX as u64);
         let Some(plan) = choose(&blocks, &indexes, entries_max) else {
@@ -221,8 +223,8 @@ impl Indexer {
         for record in view.trace_indexes_of(tenant) {
             let blocks = match self.blocks.open_index(record).await {
                 Ok(index) => {
-                    let there = view.blocks_of(tenant).filter(|block| index.number_of(block).is_some());
-                    there.map(Arc::clone).collect()
+                    let covered = view.blocks_of(tenant).filter(|block| index.number_of(block).is_some());
+                    covered.map(Arc::clone).collect()
                 }
                 Err(error) if error.damaged_object().is_some() => {
                     tracing::error!(
@@ -253,7 +255,7 @@ impl Indexer {
             .trace_indexes_of(tenant)
             .filter(|index| plan.old.contains(&index.object.id))
         {
-            // A damaged one covers nothing, so its blocks are read.
+            // A damaged index covers nothing, so its blocks are read.
             let Ok(index) = self.blocks.open_index(record).await else {
                 continue;
             };

@@ -4,10 +4,10 @@
 //! traces ─► blocks within an hour, by their records ─► their trace filters ─► the new record's list
 //! ```
 //! Invariants:
-//! - Of two blocks that share a trace within an hour, the one made later lists it.
-//! - A list may have false positives, which cost a query a check of trace ids. Lists of earlier releases, which
+//! - Of two blocks that share a trace within an hour, the newer block lists the trace.
+//! - A list may have false positives, which cost a query a check of trace ids. Lists written by earlier releases, which
 //!   compared with every block and had one filter, have many.
-//! - How many blocks are compared is bounded by the one-hour window, and by [`COMPARED_MAX`].
+//! - The number of compared blocks is bounded by the one-hour window and by [`COMPARED_MAX`].
 
 use std::sync::Arc;
 
@@ -20,13 +20,14 @@ use model::{TenantId, TimeCoverage, TraceId};
 use super::Blocks;
 use crate::error::Result;
 
-/// Most trace ids that a catalog record lists (256 KiB). With more, every trace of the block counts as split.
+/// Maximum number of trace ids that a catalog record lists (256 KiB). With more, every trace of the block counts as
+/// split.
 pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 
-/// Most blocks that a new block is compared with. A shard flushes about thirty times an hour, and blocks are merged
-/// eight at a time.
+/// Maximum number of blocks that a new block is compared with. A shard flushes about thirty times an hour, and blocks
+/// are merged eight at a time.
 pub const COMPARED_MAX: usize = 1024;
-/// Most filters read for one new block. The filters of this node's own flushes are in memory.
+/// Maximum number of filters read for one new block. The filters of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;
 /// Concurrent filter reads.
 const READS_IN_FLIGHT: usize = 16;
@@ -38,14 +39,14 @@ pub struct FoundShared {
     /// The times of the other blocks that hold these traces.
     times: TimeCoverage,
     /// Whether there were too many blocks to compare with.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl FoundShared {
     /// Adds traces that may continue in any block that covers `times`.
     pub fn add(&mut self, traces: impl IntoIterator<Item = TraceId>, times: &TimeCoverage) {
         let mut traces = traces.into_iter().peekable();
-        // Also for traces that are listed already: they may lie in several other blocks.
+        // Add the times even for traces that are already listed, because a trace may be in several other blocks.
         if traces.peek().is_some() {
             self.times.add_all(times);
         }
@@ -54,7 +55,7 @@ impl FoundShared {
 
     /// The fields for the new block's catalog record.
     pub fn into_record(self, extent: BlockExtent) -> (SplitTraces, BlockExtent) {
-        if self.is_cut || self.traces.len() > SPLIT_TRACES_MAX {
+        if self.is_truncated || self.traces.len() > SPLIT_TRACES_MAX {
             let shared_times = None;
             return (SplitTraces::All, BlockExtent { shared_times, ..extent });
         }
@@ -69,7 +70,7 @@ impl FoundShared {
 }
 
 impl Blocks {
-    /// Which of `traces` may also be in `others`. Reads a small part of each at most.
+    /// Finds the `traces` that may also be in the blocks `others`. Reads at most the trace-id filter of each block.
     ///
     /// A damaged block is assumed to hold every trace in its id range, so that no flush waits for its repair. Errors:
     /// the store is unavailable; retry.
@@ -88,7 +89,7 @@ impl Blocks {
             // Read the newest filters anyway, so that later flushes find them cached.
             others.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
             others.truncate(FILTERS_READ_MAX);
-            found.is_cut = true;
+            found.is_truncated = true;
         }
         let hashes: Vec<TraceHash> = traces.iter().map(TraceHash::from).collect();
         let mut filters = stream::iter(others)
@@ -98,7 +99,7 @@ impl Blocks {
             let filter = match filter {
                 Ok(filter) => Some(filter),
                 Err(error) if error.damaged_object().is_some() => {
-                    self.count_unlistable();
+                    self.count_damaged_filter();
                     tracing::error!(
                         error = &error as &dyn std::error::Error,
                         "a damaged block may hold parts of any trace"
@@ -135,7 +136,7 @@ mod tests {
     use crate::housekeeping::fixture::{Fixture, HOUR, START, tenant, trace};
 
     #[tokio::test]
-    async fn a_new_block_is_compared_with_so_many_others() {
+    async fn filter_reads_for_a_new_block_are_bounded() {
         let mut fixture = Fixture::new();
         let a = tenant("a");
         for n in 0..FILTERS_READ_MAX as u64 + 1 {
@@ -150,11 +151,15 @@ mod tests {
             fixture.view().block(id).unwrap().split_traces.clone()
         };
         fixture.close_blocks();
-        assert_eq!(listed(&fixture).await, SplitTraces::All, "one filter too many to read");
+        assert_eq!(
+            listed(&fixture).await,
+            SplitTraces::All,
+            "the limit on filter reads is exceeded by one"
+        );
         assert_eq!(
             listed(&fixture).await,
             SplitTraces::Listed([trace(1), trace(3)].into()),
-            "the others are in memory by now"
+            "the first flush cached the filters"
         );
     }
 

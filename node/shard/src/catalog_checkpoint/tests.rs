@@ -17,8 +17,8 @@ async fn newest(fixture: &Fixture) -> Newest {
 }
 
 /// The check that retention makes before deleting an object.
-pub(crate) fn dropped(folder: &CatalogCheckpointer) -> Arc<dyn Fn(ObjectId) -> bool + Send + Sync> {
-    let copy = Arc::clone(&folder.copy);
+pub(crate) fn dropped(checkpointer: &CatalogCheckpointer) -> Arc<dyn Fn(ObjectId) -> bool + Send + Sync> {
+    let copy = Arc::clone(&checkpointer.copy);
     Arc::new(move |object| copy.has_dropped(object))
 }
 
@@ -37,8 +37,8 @@ async fn a_checkpoint_round_trips() {
         fixture.flush(&[(&a, &[(1, 1, start)]), (&b, &[(2, 1, start)])]).await;
         fixture.advance(DAY);
     }
-    let folder = fixture.folder();
-    assert_eq!(folder.run().await.unwrap(), Outcome::Written { manifests: 8 });
+    let checkpointer = fixture.checkpointer();
+    assert_eq!(checkpointer.run().await.unwrap(), Outcome::Written { manifests: 8 });
     let kept = newest(&fixture).await;
     assert_eq!(kept.root.manifests.len(), 8, "four older days of two tenants");
     assert_eq!(kept.root.recent.view().block_count(), 2);
@@ -56,72 +56,72 @@ async fn a_checkpoint_round_trips() {
         view.objects()
             .all(|object| kept.catalog.view().object(object.id) == Some(object))
     );
-    assert_eq!(folder.run().await.unwrap(), Outcome::Unchanged);
-    // A day later only new data is written, and a leader that follows finds it.
+    assert_eq!(checkpointer.run().await.unwrap(), Outcome::Unchanged);
+    // A later run writes only new data, and the next leader's checkpointer finds that root.
     fixture.flush(&[(&a, &[(3, 1, START + 5 * DAY)])]).await;
-    let next = fixture.folder();
-    assert_eq!(folder.run().await.unwrap(), Outcome::Written { manifests: 0 });
+    let next = fixture.checkpointer();
+    assert_eq!(checkpointer.run().await.unwrap(), Outcome::Written { manifests: 0 });
     assert_eq!(next.run().await.unwrap(), Outcome::Unchanged);
 }
 
 #[tokio::test]
-async fn an_older_copy_never_hides_a_newer_one() {
+async fn an_older_catalog_never_overwrites_a_newer_checkpoint() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;
     let older = fixture.view();
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
-    let folder = fixture.folder();
-    folder.run().await.unwrap();
+    let checkpointer = fixture.checkpointer();
+    checkpointer.run().await.unwrap();
     let revision = fixture.view().revision();
     let other = Fixture::with(&fixture, Catalog::of((*older).clone()));
-    assert_eq!(other.folder().run().await.unwrap(), Outcome::Newer { revision });
-    // The same number of changes, but other ones.
-    let gone = other.view().blocks_of(&a).map(|record| record.id).collect();
+    assert_eq!(other.checkpointer().run().await.unwrap(), Outcome::Newer { revision });
+    // The same revision, reached by different changes.
+    let deleted = other.view().blocks_of(&a).map(|record| record.id).collect();
     let reason = DeleteReason::Operator;
     other
         .catalog
         .inner
-        .change(Command::Delete { ids: gone, reason })
+        .change(Command::Delete { ids: deleted, reason })
         .await
         .unwrap();
     while other.view().revision() < revision {
         other.announce(ObjectId(other.names.next())).await;
     }
-    assert_eq!(other.folder().run().await.unwrap(), Outcome::Newer { revision });
+    assert_eq!(other.checkpointer().run().await.unwrap(), Outcome::Newer { revision });
     assert_eq!(newest(&fixture).await.catalog.view().block_count(), 2);
 }
 
 #[tokio::test]
-async fn nothing_is_deleted_that_the_newest_root_needs() {
+async fn objects_needed_by_the_newest_root_are_not_deleted() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
-    let folder = fixture.folder();
+    let checkpointer = fixture.checkpointer();
     let retention = Retention {
-        is_dropped: dropped(&folder),
+        is_dropped: dropped(&checkpointer),
         ..fixture.retention()
     };
-    folder.run().await.unwrap();
+    checkpointer.run().await.unwrap();
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_told, tell) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), tell).await.unwrap();
+    let (_stop_sender, stop) = watch::channel(false);
+    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
     fixture.advance(2 * HOUR);
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 0);
     *fixture.inner.refuse.lock() = Refuse::Puts;
-    assert!(folder.run().await.is_err());
+    assert!(checkpointer.run().await.is_err());
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 0);
     *fixture.inner.refuse.lock() = Refuse::Nothing;
-    folder.run().await.unwrap();
+    checkpointer.run().await.unwrap();
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 2);
-    folder.copy.forget();
-    let gone = fixture.view().blocks_of(&a).map(|record| record.id).collect();
+    checkpointer.copy.forget();
+    let deleted = fixture.view().blocks_of(&a).map(|record| record.id).collect();
     let reason = DeleteReason::Operator;
     fixture
         .catalog
-        .change(Command::Delete { ids: gone, reason })
+        .change(Command::Delete { ids: deleted, reason })
         .await
         .unwrap();
     fixture.advance(2 * HOUR);
@@ -132,18 +132,18 @@ async fn nothing_is_deleted_that_the_newest_root_needs() {
 async fn old_roots_and_manifests_are_deleted() {
     let fixture = Fixture::new();
     let a = tenant("a");
-    let folder = fixture.folder();
-    // The store stamps with the machine's clock, which is years ahead of the test's.
+    let checkpointer = fixture.checkpointer();
+    // The store's modification times come from the real clock, which is years ahead of the test's.
     let mut first = Vec::new();
     for day in 0..8 {
         first.extend(fixture.flush(&[(&a, &[(1, 1, START + day * DAY)])]).await);
         fixture.advance(DAY);
-        folder.run().await.unwrap();
+        checkpointer.run().await.unwrap();
     }
     let roots = fixture.objects().into_iter().filter(|key| key.contains("/roots/"));
     assert_eq!(roots.count(), ROOTS_KEPT);
     assert_eq!(manifests(&fixture).len(), 7);
-    // Every day's manifest changes; the former ones stay until they are old by the store's clock.
+    // Every day's manifest changes; the old manifests stay until they are old by the store's clock.
     let ids = first.split_off(6);
     let reason = DeleteReason::Operator;
     fixture
@@ -151,7 +151,7 @@ async fn old_roots_and_manifests_are_deleted() {
         .change(Command::Delete { ids: first, reason })
         .await
         .unwrap();
-    folder.run().await.unwrap();
+    checkpointer.run().await.unwrap();
     assert_eq!(
         (manifests(&fixture).len(), newest(&fixture).await.root.manifests.len()),
         (7, 1)
@@ -160,24 +160,24 @@ async fn old_roots_and_manifests_are_deleted() {
     for id in ids {
         let (ids, reason) = (vec![id], DeleteReason::Operator);
         fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
-        folder.run().await.unwrap();
+        checkpointer.run().await.unwrap();
     }
     fixture.announce(ObjectId(fixture.names.next())).await;
-    folder.run().await.unwrap();
+    checkpointer.run().await.unwrap();
     assert_eq!(newest(&fixture).await.root.manifests, []);
     assert!(
         manifests(&fixture).len() <= 2,
-        "what the kept roots name: {:?}",
+        "only manifests of the kept roots remain: {:?}",
         manifests(&fixture)
     );
 }
 
 #[tokio::test]
-async fn damage_is_told() {
+async fn corrupt_and_foreign_checkpoints_are_errors() {
     let fixture = Fixture::new();
     fixture.flush(&[(&tenant("a"), &[(1, 1, START)])]).await;
     fixture.advance(5 * DAY);
-    fixture.folder().run().await.unwrap();
+    fixture.checkpointer().run().await.unwrap();
     assert!(
         read_newest(&fixture.store, 8)
             .await
@@ -187,15 +187,15 @@ async fn damage_is_told() {
     );
     let root = Root::key(fixture.view().revision());
     for key in [manifests(&fixture)[0].strip_prefix("our/prefix/").unwrap(), &root] {
-        let whole = fixture.store.get(key).await.unwrap();
-        for at in 0..whole.len() {
-            let mut broken = whole.to_vec();
+        let original = fixture.store.get(key).await.unwrap();
+        for at in 0..original.len() {
+            let mut broken = original.to_vec();
             broken[at] ^= 1 << (at % 8);
             fixture.store.upload(key, broken.into()).await.unwrap();
             let error = read_newest(&fixture.store, 7).await.unwrap_err();
             assert!(matches!(error, Error::Checkpoint { .. }), "byte {at}: {error}");
         }
-        fixture.store.upload(key, whole).await.unwrap();
+        fixture.store.upload(key, original).await.unwrap();
     }
     assert_eq!(newest(&fixture).await.catalog.view().block_count(), 1);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::BlockId;
 
-/// The first backoff: about the delay that a busy object store asks for.
+/// The first backoff: about the delay that a busy object store requests.
 const BACKOFF_MIN: Duration = Duration::from_secs(30);
 /// The longest backoff. A damaged block is retried hourly, in case it was repaired.
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(3_600);
@@ -18,7 +18,7 @@ struct Delay {
     length: Duration,
 }
 
-/// The blocks that are not to be merged for a while. Times are monotonic.
+/// The blocks that are excluded from merges until their backoff ends. Times are monotonic.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     blocks: HashMap<BlockId, Delay>,
@@ -45,9 +45,9 @@ impl Backoff {
         self.blocks.insert(id, Delay { until, length });
     }
 
-    /// Forgets blocks that are gone.
-    pub(super) fn retain(&mut self, is_there: impl Fn(BlockId) -> bool) {
-        self.blocks.retain(|id, _| is_there(*id));
+    /// Drops the entries of blocks that no longer exist.
+    pub(super) fn retain(&mut self, exists: impl Fn(BlockId) -> bool) {
+        self.blocks.retain(|id, _| exists(*id));
     }
 }
 
@@ -58,19 +58,19 @@ mod tests {
     #[test]
     fn the_backoff_doubles_up_to_a_bound() {
         let id = BlockId(1);
-        let mut resting = Backoff::default();
+        let mut backoff = Backoff::default();
         let mut now = Duration::ZERO;
         for seconds in [30, 60, 120, 240, 480, 960, 1_920, 3_600, 3_600] {
-            assert!(!resting.contains(id, now));
-            resting.add(id, BACKOFF_MAX, now);
+            assert!(!backoff.contains(id, now));
+            backoff.add(id, BACKOFF_MAX, now);
             now += Duration::from_secs(seconds);
-            assert!(resting.contains(id, now - Duration::from_nanos(1)));
+            assert!(backoff.contains(id, now - Duration::from_nanos(1)));
         }
-        resting.add(id, TRANSIENT_BACKOFF_MAX, now);
+        backoff.add(id, TRANSIENT_BACKOFF_MAX, now);
         now += TRANSIENT_BACKOFF_MAX;
-        assert!(!resting.contains(id, now));
-        resting.add_damaged(BlockId(2), now);
-        resting.retain(|there| there == BlockId(2));
-        assert!(resting.contains(BlockId(2), now) && !resting.contains(id, Duration::ZERO));
+        assert!(!backoff.contains(id, now));
+        backoff.add_damaged(BlockId(2), now);
+        backoff.retain(|existing| existing == BlockId(2));
+        assert!(backoff.contains(BlockId(2), now) && !backoff.contains(id, Duration::ZERO));
     }
 }

@@ -27,16 +27,16 @@ use crate::store::Store;
 #[derive(Clone)]
 pub struct CompactorOptions {
     pub settings: CompactionSettings,
-    /// Where results are written before they are uploaded. Belongs to the compactor alone; emptied at the start.
+    /// The directory for results before their upload. Used only by the compactor, and emptied at startup.
     pub scratch_dir: PathBuf,
     pub store: Store,
     pub catalog: Arc<dyn CatalogClient>,
     pub blocks: Arc<Blocks>,
     /// Generates version 7 UUIDs.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
-    /// For the backoff after failures.
+    /// The clock for the backoff after failures.
     pub clock: Arc<dyn Clock>,
-    /// How long a tenant keeps its spans.
+    /// Returns a tenant's retention period.
     pub retention_of: Arc<dyn Fn(&TenantId) -> Duration + Send + Sync>,
     pub metrics: Arc<HousekeepingMetrics>,
 }
@@ -50,7 +50,7 @@ impl std::fmt::Debug for CompactorOptions {
     }
 }
 
-/// Picks and runs merges. May be shared: [`Compactor::next`] never hands out a block twice.
+/// Picks and runs merges. May be shared: [`Compactor::next`] never claims a block twice.
 #[derive(Debug)]
 pub struct Compactor {
     options: CompactorOptions,
@@ -114,7 +114,7 @@ impl std::fmt::Debug for Rewrite<'_> {
 /// The outcome of a merge that did not fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// This block has taken the place of the inputs.
+    /// The block with this id has replaced the inputs.
     Merged(BlockId),
     /// Another merge or retention removed an input first; the result was discarded.
     Lost,
@@ -167,8 +167,8 @@ impl Compactor {
         state.backoff.retain(|id| view.block(id).is_some());
         let tenants: Vec<_> = view.tenants().collect();
         let after = state.last_tenant.as_ref();
-        let turn = after.map_or(0, |last| tenants.partition_point(|(tenant, _)| *tenant <= last));
-        for (tenant, blocks) in tenants[turn..].iter().chain(&tenants[..turn]) {
+        let first_tenant = after.map_or(0, |last| tenants.partition_point(|(tenant, _)| *tenant <= last));
+        for (tenant, blocks) in tenants[first_tenant..].iter().chain(&tenants[..first_tenant]) {
             let is_free = |record: &&Arc<BlockRecord>| {
                 !state.busy.contains(&record.id) && !state.backoff.contains(record.id, now)
             };
@@ -185,7 +185,7 @@ impl Compactor {
         None
     }
 
-    /// Claims one block for [`Compactor::rewrite`]. `None`: it is gone, or being merged.
+    /// Claims one block for [`Compactor::rewrite`]. `None` if the block is no longer in the catalog or is being merged.
     pub fn claim(&self, block: BlockId) -> Option<Claim> {
         let record = Arc::clone(self.options.catalog.view().block(block)?);
         let mut state = self.state.lock();
@@ -243,12 +243,12 @@ impl Compactor {
     pub fn measure_outstanding(&self) -> u64 {
         let view = self.options.catalog.view();
         let now = self.options.catalog.now().unix_nanos;
-        let waiting = view
+        let backlog = view
             .tenants()
             .map(|(tenant, blocks)| outstanding(blocks.iter(), &self.rules_of(tenant, blocks), now));
-        let waiting = waiting.sum();
-        set_gauge(&self.options.metrics.outstanding_blocks, waiting);
-        waiting
+        let backlog = backlog.sum();
+        set_gauge(&self.options.metrics.outstanding_blocks, backlog);
+        backlog
     }
 
     /// Runs a merge. It ends early when `stop` becomes true or its sender is dropped.
@@ -315,7 +315,7 @@ impl Compactor {
         })
     }
 
-    /// The inputs, opened; `None` when one is gone.
+    /// Opens the inputs; `None` if one has left the catalog.
     async fn open(&self, job: &Job) -> Result<Option<Vec<Arc<OpenBlock>>>> {
         let view = self.options.catalog.view();
         let mut inputs = Vec::with_capacity(job.inputs.len());
@@ -337,8 +337,8 @@ impl Compactor {
     ) -> Result<Merged> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
         let (dir, options) = (self.options.scratch_dir.clone(), self.merge);
-        // Dropping this future drops `here`, and the thread notices.
-        let (here, mut gone) = watch::channel(());
+        // Dropping this future drops `cancel_guard`, which cancels the thread.
+        let (cancel_guard, mut cancelled) = watch::channel(());
         let runtime = tokio::runtime::Handle::current();
         let thread = tokio::task::spawn_blocking(move || {
             let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
@@ -351,7 +351,7 @@ impl Compactor {
             let merged = runtime.block_on(async {
                 tokio::select! {
                     biased;
-                    _ = gone.changed() => None,
+                    _ = cancelled.changed() => None,
                     merged = writing => Some(merged),
                 }
             });
@@ -365,8 +365,8 @@ impl Compactor {
             }))
         });
         let merged = thread.await.expect("a merge does not panic")?;
-        drop(here);
-        Ok(merged.expect("a merge ends early only when its caller is gone"))
+        drop(cancel_guard);
+        Ok(merged.expect("a merge ends early only when its future is dropped"))
     }
 
     async fn record(
@@ -385,7 +385,7 @@ impl Compactor {
         let record = record_of_section(section, (self.options.new_block_id)(), object, listed);
         Ok(record.map(|mut record| {
             record.level = level.saturating_add(1);
-            // The summary counts removed spans too, and ranges and retention have to find it by their times.
+            // The block's summary still counts removed spans, so queries and retention need the inputs' time range.
             for input in &job.inputs {
                 record.min_unix_nanos = record.min_unix_nanos.min(input.min_unix_nanos);
                 record.max_unix_nanos = record.max_unix_nanos.max(input.max_unix_nanos);
@@ -409,7 +409,7 @@ impl Compactor {
         if is_certainly_lost(&view, job, object_id) {
             // Best effort: the garbage collector would delete the object a day later.
             if let Err(error) = self.options.store.delete(&key).await {
-                tracing::debug!(%key, %error, "cannot delete the result of a merge that came too late");
+                tracing::debug!(%key, %error, "cannot delete the result of a merge that lost to a concurrent change");
             }
             return Ok(Outcome::Lost);
         }
@@ -419,16 +419,16 @@ impl Compactor {
     fn back_off(&self, job: &Job, error: &Error) {
         let now = self.options.clock.monotonic();
         let view = self.options.catalog.view();
-        let culprit = error.damaged_object();
+        let damaged_path = error.damaged_object();
         let path = |record: &BlockRecord| {
             view.object(record.object)
                 .map(|object| self.options.store.path(&object.path))
         };
-        let is_culprit = |record: &BlockRecord| {
-            culprit.is_some_and(|culprit| path(record).is_some_and(|path| path.as_ref() == culprit))
+        let is_damaged = |record: &BlockRecord| {
+            damaged_path.is_some_and(|damaged_path| path(record).is_some_and(|path| path.as_ref() == damaged_path))
         };
         let mut state = self.state.lock();
-        if let Some(damaged) = job.inputs.iter().find(|record| is_culprit(record)) {
+        if let Some(damaged) = job.inputs.iter().find(|record| is_damaged(record)) {
             state.backoff.add_damaged(damaged.id, now);
             return;
         }
@@ -441,15 +441,15 @@ impl Compactor {
         }
     }
 
-    /// Where results are written before they are uploaded.
+    /// The directory for results before their upload.
     pub fn scratch_dir(&self) -> &Path {
         &self.options.scratch_dir
     }
 }
 
-/// Whether this view proves that the catalog will never take the result: an input is gone and the result is unknown.
-/// Committing the result would have changed both in one step, so another change removed the input.
+/// Whether this view proves that the catalog will never accept the result: an input was removed and the result is
+/// unknown. Committing the result would have changed both in one step, so another change removed the input.
 fn is_certainly_lost(view: &CatalogView, job: &Job, object: ObjectId) -> bool {
-    let is_gone = job.inputs.iter().any(|input| view.block(input.id).is_none());
-    is_gone && !view.knows_object(object)
+    let is_input_removed = job.inputs.iter().any(|input| view.block(input.id).is_none());
+    is_input_removed && !view.knows_object(object)
 }

@@ -2,18 +2,19 @@
 //! blocks in, at most one job out.
 //!
 //! Blocks are merged with neighbours in time only, those that end in the same [`Window`], so that retention can drop
-//! old data without newer data in the same block holding it back. The less a tenant sends, the longer its windows are
-//! ([`Rules::for_tenant`]): one with a few spans a minute has a few blocks, not one for each hour. Inside a window:
+//! old data without newer data in the same block holding it back. The less data a tenant sends, the longer its windows
+//! are ([`Rules::for_tenant`]): a tenant with a few spans a minute has a few blocks, not one for each hour. Inside a
+//! window:
 //!
-//! - A block that is half as large as a block may become is *full*: it is not merged again.
-//! - While the window is open, blocks of one size class (powers of eight) are merged when [`FAN_IN`] of them are there.
+//! - A block that has reached half of the maximum block size is *full*: it is not merged again.
+//! - While the window is open, blocks of one size class (powers of eight) are merged when [`FAN_IN`] of them exist.
 //!   Each merge lifts its spans by a class, so a span is written at most once per class.
 //! - When the window is closed, everything that is not full is merged, smallest first. A block is taken only if the
 //!   smaller ones together make a quarter of it, or if it is small anyway: a few stragglers do not cause a large block
 //!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
 //!   the next smaller one.
 //!
-//! Thinned blocks are merged with each other alone, by the day, once no block of that day is left to be thinned.
+//! Thinned blocks are merged only with each other, per day, once no block of that day is left to be thinned.
 //!
 //! Closed windows come first, oldest first. They receive only stragglers, so this work ends, and an open window waits
 //! at most until it closes.
@@ -27,8 +28,8 @@ use settings::CompactionSettings;
 
 use catalog::BlockRecord;
 
-/// Most spans per block. A trace lookup costs the same in a block of any size; with ten million spans a block is about
-/// 550 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
+/// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
+/// block is about 550 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
 pub const BLOCK_SPANS_MAX: u64 = 10_000_000;
 /// The number of blocks of one size class that triggers a merge. With 8, a span is written about twice before its
 /// window closes.
@@ -58,7 +59,7 @@ const INPUT_ROWS: u64 = 8_192;
 pub struct Rules {
     /// Length of a window. Not 0.
     pub window_nanos: u64,
-    /// Most inputs of one merge; at least 2.
+    /// Maximum number of inputs of one merge; at least 2.
     pub inputs_max: usize,
     pub block_bytes_max: u64,
     pub block_spans_max: u64,
@@ -77,7 +78,7 @@ pub struct Job {
 /// A time range whose blocks are merged with each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Window {
-    /// The nth since the epoch.
+    /// The nth window since the Unix epoch.
     At(u64),
     /// The thinned blocks of the nth day.
     Thinned(u64),
@@ -93,7 +94,7 @@ impl Rules {
             inputs_max: (settings.input_blocks_max as usize).clamp(2, block::MERGE_INPUTS_MAX),
             block_bytes_max: settings.block_bytes_max.bytes().max(2),
             block_spans_max: BLOCK_SPANS_MAX,
-            // The other half is for the batch that is laid out and encoded.
+            // The other half is for the output batch while it is laid out and encoded.
             input_memory: settings.job_memory_bytes() / 2,
         }
     }
@@ -206,10 +207,10 @@ fn windows<'a>(
     rules: &Rules,
 ) -> BTreeMap<Window, Vec<Sized<'a>>> {
     let mut windows = BTreeMap::<_, Vec<_>>::new();
-    let mut whole_days = BTreeSet::new();
+    let mut unthinned_days = BTreeSet::new();
     for record in blocks {
         if !record.extent.is_thinned {
-            whole_days.insert(record.max_unix_nanos / DAY_NANOS);
+            unthinned_days.insert(record.max_unix_nanos / DAY_NANOS);
         }
         let size = rules.size(record);
         if !rules.is_full(size) {
@@ -217,7 +218,7 @@ fn windows<'a>(
             windows.entry(window).or_default().push(Sized { size, record });
         }
     }
-    windows.retain(|window, _| !matches!(window, Window::Thinned(day) if whole_days.contains(day)));
+    windows.retain(|window, _| !matches!(window, Window::Thinned(day) if unthinned_days.contains(day)));
     windows
 }
 

@@ -3,7 +3,7 @@
 //! A trace in two blocks is listed by the later one. So the candidates are only the traces that the inputs list, minus
 //! those now wholly in the result. A trace that only a block outside the merge lists stays listed there. Blocks added
 //! during the merge list their traces against its inputs, which stay in the catalog until the result replaces them.
-//! Only blocks whose records say that they may share traces with an input are checked.
+//! Only blocks whose records show that they may share traces with an input are checked.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,13 +15,14 @@ use super::picker::Job;
 use crate::blocks::{Blocks, OpenBlock};
 use crate::error::Result;
 
-/// The list for the result of `job`, and the result's extent. `cut` are traces that the result itself holds in pieces.
+/// Returns the split traces and the extent of the result of `job`. `split_in_result` are the traces that the result
+/// itself holds in several pieces.
 pub(super) async fn of_result(
     blocks: &Blocks,
     view: &CatalogView,
     job: &Job,
     inputs: &[Arc<OpenBlock>],
-    cut: &[TraceId],
+    split_in_result: &[TraceId],
 ) -> Result<(SplitTraces, BlockExtent)> {
     let is_input = |id: BlockId| job.inputs.iter().any(|input| input.id == id);
     let is_other = |record: &&Arc<BlockRecord>| {
@@ -33,11 +34,12 @@ pub(super) async fn of_result(
         false => candidates(job, inputs).await?,
     };
     let mut shared = blocks.find_shared(view, others, &candidates).await?;
-    shared.add(cut.iter().copied(), &TimeCoverage::default());
+    shared.add(split_in_result.iter().copied(), &TimeCoverage::default());
     Ok(shared.into_record(BlockExtent::merged(job.inputs.iter().map(|input| &**input))))
 }
 
-/// Traces that the inputs list, ascending. An input that could not list its traces contributes all of them: 16 bytes each.
+/// Traces that the inputs list, ascending. An input with [`SplitTraces::All`] contributes all its traces, at 16 bytes
+/// each.
 async fn candidates(job: &Job, inputs: &[Arc<OpenBlock>]) -> Result<Vec<TraceId>> {
     let mut candidates = BTreeSet::new();
     for (record, open) in job.inputs.iter().zip(inputs) {

@@ -1,4 +1,4 @@
-//! Merges of real blocks: every span survives, despite concurrent changes.
+//! Tests of the compactor with real blocks: every span survives a merge, despite concurrent changes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::catalog_client::CatalogClient;
 use crate::housekeeping::fixture::faults::{Lose, Refuse};
 use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trace};
 
-fn never() -> watch::Receiver<bool> {
+fn never_stop() -> watch::Receiver<bool> {
     let (sender, stop) = watch::channel(false);
-    // The sender must outlive the merge; a test is short.
+    // Leak the sender, because dropping it would stop the merge.
     std::mem::forget(sender);
     stop
 }
@@ -26,7 +26,7 @@ fn never() -> watch::Receiver<bool> {
 async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     while let Some(claim) = compactor.next() {
-        outcomes.push(compactor.run(claim, never()).await.unwrap());
+        outcomes.push(compactor.run(claim, never_stop()).await.unwrap());
     }
     outcomes
 }
@@ -34,11 +34,11 @@ async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
 fn listed(fixture: &Fixture, id: BlockId) -> Vec<model::TraceId> {
     match &fixture.view().block(id).unwrap().split_traces {
         SplitTraces::Listed(traces) => traces.to_vec(),
-        SplitTraces::All => panic!("could not be listed"),
+        SplitTraces::All => panic!("the block has no list of split traces"),
     }
 }
 
-/// Gives a block another list: a copy of its record takes its place, because the catalog never changes one.
+/// Replaces a block's list of split traces by swapping in a copy of its record, because records are immutable.
 fn set_split(fixture: &Fixture, id: BlockId, split_traces: SplitTraces) {
     let view = fixture.view();
     let record = (**view.block(id).unwrap()).clone();
@@ -66,7 +66,7 @@ fn set_split(fixture: &Fixture, id: BlockId, split_traces: SplitTraces) {
 }
 
 #[tokio::test]
-async fn a_merged_block_answers_what_its_inputs_answered() {
+async fn a_merged_block_holds_the_same_traces_as_its_inputs() {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a"), tenant("b*"));
     // Trace 1 is in three flushes, one span of it in two of them; trace 9 is in both tenants.
@@ -80,7 +80,7 @@ async fn a_merged_block_answers_what_its_inputs_answered() {
         .flush(&[(&a, &[(1, 4, START + 7), (3, 1, START)]), (&b, &[(9, 2, START)])])
         .await;
     let before = (fixture.traces(&a).await, fixture.traces(&b).await);
-    assert_eq!(before.0[&trace(1)].len(), 3, "a span that is there twice counts once");
+    assert_eq!(before.0[&trace(1)].len(), 3, "a duplicate span counts once");
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     assert_eq!(compactor.measure_outstanding(), 5);
@@ -125,7 +125,7 @@ async fn the_checksum_is_that_of_the_object() {
 }
 
 #[tokio::test]
-async fn traces_that_also_lie_elsewhere_stay_listed() {
+async fn traces_shared_with_other_blocks_stay_listed() {
     let fixture = Fixture::new();
     let a = tenant("a");
     // Trace 1 ends in the next window; trace 2 is in two blocks of this one.
@@ -149,7 +149,7 @@ async fn traces_that_also_lie_elsewhere_stay_listed() {
 }
 
 #[tokio::test]
-async fn inputs_that_could_not_list_their_traces_are_asked_for_all_of_them() {
+async fn all_traces_of_an_input_without_a_split_list_are_checked() {
     let fixture = Fixture::new();
     let a = tenant("a");
     let first = fixture.flush(&[(&a, &[(1, 1, START), (2, 1, START)])]).await[0];
@@ -186,12 +186,12 @@ async fn of_two_compactors_one_wins_and_the_other_leaves_nothing() {
     );
     let claims = (one.next().unwrap(), other.next().unwrap());
     assert_eq!(claims.0.job(), claims.1.job());
-    let outcomes = tokio::join!(one.run(claims.0, never()), other.run(claims.1, never()));
+    let outcomes = tokio::join!(one.run(claims.0, never_stop()), other.run(claims.1, never_stop()));
     let lost = [&outcomes.0, &outcomes.1].map(|outcome| matches!(outcome, Ok(Outcome::Lost)));
     assert_eq!(lost.iter().filter(|lost| **lost).count(), 1, "{outcomes:?}");
     assert_eq!(fixture.view().block_count(), 1);
     assert_eq!(fixture.traces(&tenant("a")).await, before);
-    // Two inputs that wait for their deletion, one result.
+    // Two inputs pending deletion, and one result.
     assert_eq!(fixture.objects().len(), 3);
     assert_eq!(fixture.metrics.merges_lost.load(Ordering::Relaxed), 1);
     for scratch in ["one", "other"] {
@@ -207,16 +207,16 @@ async fn a_crash_between_upload_and_replace_leaves_an_orphan_that_is_collected()
     let inputs = fixture.objects();
     *fixture.catalog.lose.lock() = Lose::Command;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let failed = compactor.run(compactor.next().unwrap(), never()).await;
+    let failed = compactor.run(compactor.next().unwrap(), never_stop()).await;
     assert_eq!(failed.unwrap_err().kind(), crate::Kind::Unavailable);
     assert_eq!(
         fixture.objects().len(),
         3,
-        "nobody knows whether it was agreed on: it stays"
+        "the result is kept while the outcome of the commit is unknown"
     );
-    assert!(compactor.next().is_none(), "a merge that failed rests");
+    assert!(compactor.next().is_none(), "a failed merge backs off");
 
-    // After a restart.
+    // Simulate a restart.
     drop(compactor);
     let collector = fixture.collector();
     assert_eq!(collector.run().await.unwrap().orphans_deleted, 0);
@@ -243,22 +243,22 @@ async fn a_lost_reply_is_looked_up_in_the_catalog() {
 }
 
 #[tokio::test]
-async fn retention_may_take_an_input_while_it_is_merged() {
+async fn retention_may_delete_an_input_of_a_claimed_merge() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     let claim = compactor.next().unwrap();
     let ids = vec![claim.job().inputs[0].id];
     let reason = DeleteReason::Retention;
-    // Whether before it begins, or at its end.
+    // Retention deletes an input after the merge was claimed.
     fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
-    assert_eq!(compactor.run(claim, never()).await.unwrap(), Outcome::Lost);
-    assert_eq!(fixture.view().block_count(), 1, "what was deleted does not come back");
+    assert_eq!(compactor.run(claim, never_stop()).await.unwrap(), Outcome::Lost);
+    assert_eq!(fixture.view().block_count(), 1, "a deleted input does not reappear");
     assert_eq!(fixture.objects().len(), 2);
 }
 
 #[tokio::test]
-async fn a_result_is_deleted_only_when_the_catalog_proves_that_it_is_not_named() {
+async fn a_result_is_deleted_only_when_provably_unreferenced() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let settings = CompactionSettings::default;
@@ -267,13 +267,17 @@ async fn a_result_is_deleted_only_when_the_catalog_proves_that_it_is_not_named()
         fixture.compactor(settings(), "other"),
     );
     let claims = (one.next().unwrap(), other.next().unwrap());
-    // This node does not see the other's merge.
+    // The second compactor has a stale view that lacks the first one's merge.
     let stale = fixture.view();
-    one.run(claims.0, never()).await.unwrap();
+    one.run(claims.0, never_stop()).await.unwrap();
     *fixture.catalog.stale.lock() = Some(stale);
-    let refused = other.run(claims.1, never()).await.unwrap_err();
+    let refused = other.run(claims.1, never_stop()).await.unwrap_err();
     assert_eq!(refused.kind(), crate::Kind::Fenced);
-    assert_eq!(fixture.objects().len(), 4, "left to the collector");
+    assert_eq!(
+        fixture.objects().len(),
+        4,
+        "the result is left to the garbage collector"
+    );
 }
 
 fn scratch_files(compactor: &Compactor) -> usize {
@@ -281,24 +285,24 @@ fn scratch_files(compactor: &Compactor) -> usize {
 }
 
 #[tokio::test]
-async fn a_merge_stops_when_it_is_told_to_or_when_nobody_waits_for_it() {
+async fn a_merge_stops_on_signal_or_when_its_future_is_dropped() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    // The inputs are open; their row groups never come.
+    // Open the inputs, then block reads so that their row groups never arrive.
     for record in fixture.view().blocks_of(&tenant("a")) {
         fixture.blocks.open(&fixture.view(), record).await.unwrap();
     }
     fixture.inner.hold_reads.send_replace(true);
-    for is_told in [true, false] {
+    for is_signalled in [true, false] {
         let (sender, stop) = watch::channel(false);
         let mut run = Box::pin(compactor.run(compactor.next().unwrap(), stop));
         while scratch_files(&compactor) == 0 {
             assert!(futures::poll!(run.as_mut()).is_pending());
             tokio::task::yield_now().await;
         }
-        assert!(compactor.next().is_none(), "it is being done");
-        if is_told {
+        assert!(compactor.next().is_none(), "the running merge holds the claim");
+        if is_signalled {
             sender.send_replace(true);
             assert_eq!(run.await.unwrap(), Outcome::Stopped);
         } else {
@@ -308,11 +312,11 @@ async fn a_merge_stops_when_it_is_told_to_or_when_nobody_waits_for_it() {
             tokio::task::yield_now().await;
         }
     }
-    assert!(compactor.next().is_some(), "the claim is given back");
+    assert!(compactor.next().is_some(), "the claim is released");
     let (sender, stop) = watch::channel(false);
     drop(sender);
     let stopped = compactor.run(compactor.next().unwrap(), stop).await.unwrap();
-    assert_eq!(stopped, Outcome::Stopped, "whoever could stop it is gone");
+    assert_eq!(stopped, Outcome::Stopped, "dropping the sender stops the merge");
     assert_eq!((fixture.view().block_count(), fixture.objects().len()), (2, 2));
 }
 
@@ -322,7 +326,7 @@ async fn a_store_that_refuses_uploads_changes_nothing() {
     two_small_blocks(&fixture).await;
     *fixture.inner.refuse.lock() = Refuse::Puts;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    assert!(compactor.run(compactor.next().unwrap(), never()).await.is_err());
+    assert!(compactor.run(compactor.next().unwrap(), never_stop()).await.is_err());
     assert_eq!(fixture.metrics.merges_failed.load(Ordering::Relaxed), 1);
     assert_eq!(fixture.view().block_count(), 2);
     assert_eq!(std::fs::read_dir(compactor.scratch_dir()).unwrap().count(), 0);
@@ -348,12 +352,15 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
         .unwrap();
     fixture.close_blocks();
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let error = compactor.run(compactor.next().unwrap(), never()).await.unwrap_err();
+    let error = compactor
+        .run(compactor.next().unwrap(), never_stop())
+        .await
+        .unwrap_err();
     assert_eq!(error.kind(), crate::Kind::Corrupt);
-    // The block may hold a part of any trace that its neighbours list.
+    // The damaged block may hold a part of any trace that its neighbours list.
     let listing = fixture.view().blocks_of(&a).nth(1).unwrap().split_traces.clone();
     assert_eq!(listing, SplitTraces::Listed([trace(1)].into()));
-    let outcome = compactor.run(compactor.next().unwrap(), never()).await.unwrap();
+    let outcome = compactor.run(compactor.next().unwrap(), never_stop()).await.unwrap();
     let Outcome::Merged(merged) = outcome else {
         panic!("{outcome:?}")
     };
@@ -361,11 +368,14 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
     assert_eq!(listed(&fixture, merged), [trace(1)]);
     assert!(compactor.next().is_none());
     fixture.clock.advance(backoff::BACKOFF_MAX);
-    assert!(compactor.next().is_some(), "somebody may have repaired it");
+    assert!(
+        compactor.next().is_some(),
+        "the damaged block is retried in case it was repaired"
+    );
 }
 
 #[tokio::test]
-async fn nothing_is_claimed_twice_and_tenants_take_turns() {
+async fn claims_are_exclusive_and_round_robin_over_tenants() {
     let fixture = Fixture::new();
     let names = ["a", "b", "c"].map(tenant);
     for window in 0..2 {
@@ -386,8 +396,8 @@ async fn nothing_is_claimed_twice_and_tenants_take_turns() {
     while let Some(claim) = compactor.next() {
         claims.push(claim);
     }
-    let turns: Vec<_> = claims.iter().map(|claim| claim.job().tenant.as_str()).collect();
-    assert_eq!(turns, ["a", "b", "c", "a", "b", "c"]);
+    let claimed_tenants: Vec<_> = claims.iter().map(|claim| claim.job().tenant.as_str()).collect();
+    assert_eq!(claimed_tenants, ["a", "b", "c", "a", "b", "c"]);
     claims.pop();
     assert_eq!(compactor.next().unwrap().job().tenant, names[2]);
     let off = CompactionSettings {
@@ -417,14 +427,14 @@ async fn concurrent_merges_are_bounded() {
         assert_eq!(claims.len(), jobs_max as usize);
         claims.pop();
         claims.extend(compactor.next());
-        assert_eq!(claims.len(), jobs_max as usize, "one is over");
+        assert_eq!(claims.len(), jobs_max as usize, "a released claim frees a slot");
         assert!(compactor.next().is_none());
     }
     assert_eq!(CompactionSettings::default().jobs_max, 2);
 }
 
 #[tokio::test]
-async fn small_memory_merges_few_at_a_time_and_loses_nothing() {
+async fn pairwise_merges_lose_no_span() {
     let fixture = Fixture::new();
     let a = tenant("a");
     for n in 0..12 {
@@ -443,7 +453,7 @@ async fn small_memory_merges_few_at_a_time_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_start_empties_the_scratch_directory() {
+async fn startup_empties_the_scratch_directory() {
     let fixture = Fixture::new();
     let left = fixture.dir.path().join("scratch");
     std::fs::create_dir(&left).unwrap();
@@ -457,9 +467,9 @@ async fn a_start_empties_the_scratch_directory() {
 enum Step {
     /// Spans as (trace, span id, hour).
     Flush(Vec<(u8, u8, u64)>),
-    /// A merge by one of two nodes that know nothing of each other, or by both at once.
+    /// A merge by one of two independent compactors, or by both concurrently.
     Merge { by_one: bool, by_other: bool },
-    /// Time goes on.
+    /// Advances the clocks.
     Wait { minutes: u64 },
     /// The oldest block expires.
     Expire,
@@ -475,20 +485,20 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Of two blocks that hold a trace within an hour, one lists it, and their records say that they share traces: else a query
-/// would not join it.
+/// Checks that, of two blocks that hold a trace within an hour, one lists the trace and their records show that they
+/// may share traces. Otherwise a query would not join the trace.
 async fn check_splits(fixture: &Fixture, of: &model::TenantId) {
     let view = fixture.view();
     for n in 0..12 {
-        let mut places: Vec<(&Arc<BlockRecord>, u64)> = Vec::new();
+        let mut locations: Vec<(&Arc<BlockRecord>, u64)> = Vec::new();
         for record in view.blocks_of(of) {
             let open = fixture.blocks.open(&view, record).await.unwrap();
             let spans = open.block().trace(&trace(n)).await.unwrap();
             let starts = spans.iter().flat_map(|rows| rows.view().start.to_vec());
-            places.extend(starts.map(|start| (record, start)));
+            locations.extend(starts.map(|start| (record, start)));
         }
-        for (one, start) in &places {
-            for (other, later) in places.iter().filter(|(other, _)| other.id > one.id) {
+        for (one, start) in &locations {
+            for (other, later) in locations.iter().filter(|(other, _)| other.id > one.id) {
                 if start.abs_diff(*later) > HOUR {
                     continue;
                 }
@@ -508,7 +518,7 @@ async fn check_splits(fixture: &Fixture, of: &model::TenantId) {
     }
 }
 
-async fn live(steps: Vec<Step>) {
+async fn run_steps(steps: Vec<Step>) {
     let fixture = Fixture::new();
     let a = tenant("a");
     let compactors = [
@@ -539,7 +549,7 @@ async fn live(steps: Vec<Step>) {
                     let compactor = &compactors[n];
                     async move {
                         if let Some(claim) = claim.flatten() {
-                            compactor.run(claim, never()).await.unwrap();
+                            compactor.run(claim, never_stop()).await.unwrap();
                         }
                     }
                 };
@@ -562,8 +572,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn no_order_of_flushes_merges_and_deletions_changes_an_answer(steps in proptest::collection::vec(step(), 1..20)) {
+    fn merges_preserve_traces_under_any_order_of_operations(steps in proptest::collection::vec(step(), 1..20)) {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-        runtime.block_on(live(steps));
+        runtime.block_on(run_steps(steps));
     }
 }

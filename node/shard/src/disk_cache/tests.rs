@@ -1,4 +1,4 @@
-//! Hits, misses, damage and bounds of the cache on disk.
+//! Tests of the disk cache: hits, misses, corrupt files and limits.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,33 +9,33 @@ use parking_lot::Mutex;
 
 use super::*;
 
-/// Answers each range with bytes of its own, and records the requests.
+/// A reader that fills each range with its start offset and records the requests.
 #[derive(Debug, Default)]
 struct Source {
-    asked: Mutex<Vec<(Range<u64>, bool)>>,
+    requests: Mutex<Vec<(Range<u64>, bool)>>,
 }
 
 impl Source {
-    fn answer(&self, ranges: &[Range<u64>], again: bool) -> Result<Vec<Bytes>, Error> {
-        self.asked
+    fn respond(&self, ranges: &[Range<u64>], is_reread: bool) -> Result<Vec<Bytes>, Error> {
+        self.requests
             .lock()
-            .extend(ranges.iter().map(|range| (range.clone(), again)));
+            .extend(ranges.iter().map(|range| (range.clone(), is_reread)));
         let bytes = |range: &Range<u64>| vec![range.start as u8; (range.end - range.start) as usize].into();
         Ok(ranges.iter().map(bytes).collect())
     }
 
     fn take(&self) -> Vec<(Range<u64>, bool)> {
-        std::mem::take(&mut self.asked.lock())
+        std::mem::take(&mut self.requests.lock())
     }
 }
 
 impl RangeReader for Source {
     fn read<'a>(&'a self, _: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
-        futures::future::ready(self.answer(ranges, false)).boxed()
+        futures::future::ready(self.respond(ranges, false)).boxed()
     }
 
     fn read_again<'a>(&'a self, _: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
-        futures::future::ready(self.answer(ranges, true)).boxed()
+        futures::future::ready(self.respond(ranges, true)).boxed()
     }
 }
 
@@ -83,7 +83,7 @@ async fn read(cache: &DiskCache, object: &str, ranges: &[Range<u64>]) -> Vec<u8>
 }
 
 #[tokio::test]
-async fn only_what_is_missing_is_fetched_even_by_the_next_process() {
+async fn only_missing_ranges_are_fetched_even_after_a_restart() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
     assert_eq!(read(&cache, "a", &[1..5, 20..30]).await, [1, 20]);
@@ -97,17 +97,17 @@ async fn only_what_is_missing_is_fetched_even_by_the_next_process() {
     assert_eq!(fixture.files().len(), 3);
     assert_eq!(read(&cache, "a", &[1..5, 7..9, 20..30]).await, [1, 7, 20]);
     assert_eq!(fixture.source.take(), []);
-    // Another object, and another range of the same bytes.
+    // Another object, or a different range over the same bytes, is a miss.
     assert_eq!(read_one(&cache, "b", 1..5).await, [1]);
     assert_eq!(read_one(&cache, "a", 1..4).await, [1]);
     assert_eq!(fixture.source.take(), [(1..5, false), (1..4, false)]);
 }
 
 #[tokio::test]
-async fn a_file_that_is_damaged_short_or_gone_is_a_miss() {
+async fn a_corrupt_truncated_or_missing_file_is_a_miss() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 20);
-    let hurts: [fn(&Path); 4] = [
+    let corruptions: [fn(&Path); 4] = [
         |file| {
             let mut bytes = fs::read(file).unwrap();
             bytes[3] ^= 1;
@@ -119,12 +119,12 @@ async fn a_file_that_is_damaged_short_or_gone_is_a_miss() {
     ];
     read_one(&cache, "a", 1..50).await;
     fixture.source.take();
-    for hurt in hurts {
-        hurt(&fixture.files()[0]);
+    for corrupt in corruptions {
+        corrupt(&fixture.files()[0]);
         assert_eq!(read_one(&cache, "a", 1..50).await, [1]);
-        assert_eq!(fixture.source.take(), [(1..50, false)], "fetched");
+        assert_eq!(fixture.source.take(), [(1..50, false)], "the range is fetched again");
         assert_eq!(read_one(&cache, "a", 1..50).await, [1]);
-        assert_eq!(fixture.source.take(), [], "and kept again");
+        assert_eq!(fixture.source.take(), [], "the range is cached again");
     }
 }
 
@@ -177,7 +177,10 @@ async fn files_never_take_more_than_the_capacity() {
         let taken: u64 = fixture.files().len() as u64 * PAGE_BYTES;
         assert!(taken <= capacity && taken == cache.kept_bytes(), "{taken}");
     }
-    assert!(cache.kept_bytes() >= capacity / 2, "and most of it is used");
+    assert!(
+        cache.kept_bytes() >= capacity / 2,
+        "at least half of the capacity is used"
+    );
     drop(cache);
     let smaller = fixture.open(capacity / 4);
     assert!(smaller.kept_bytes() <= capacity / 4);
@@ -185,10 +188,14 @@ async fn files_never_take_more_than_the_capacity() {
 }
 
 #[tokio::test]
-async fn ranges_at_the_limit_and_one_beyond_it() {
+async fn ranges_above_the_size_limit_are_not_cached() {
     let fixture = Fixture::new();
     let cache = fixture.open(1 << 30);
-    for (length, kept) in [(KEPT_RANGE_MAX - 1, 1), (KEPT_RANGE_MAX, 2), (KEPT_RANGE_MAX + 1, 2)] {
+    for (length, kept) in [
+        (CACHED_RANGE_MAX - 1, 1),
+        (CACHED_RANGE_MAX, 2),
+        (CACHED_RANGE_MAX + 1, 2),
+    ] {
         read_one(&cache, "a", 0..length).await;
         assert_eq!(fixture.files().len(), kept, "{length}");
     }

@@ -14,7 +14,8 @@ use crate::store::Store;
 
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// Reads every object below the prefix. Returns how many there are, and the keys of those that hold one of `secrets`.
+/// Reads every object below the prefix. Returns the number of objects, and the keys of those that contain any of
+/// `secrets`.
 pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, Vec<String>)> {
     let (mut listed, mut objects, mut holding) = (store.list(""), 0, Vec::new());
     while let Some((key, meta)) = listed.try_next().await? {
@@ -41,9 +42,9 @@ pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, V
 /// Searches one stream of bytes, piece by piece.
 pub struct SecretSearch<'a> {
     secrets: &'a [&'a [u8]],
-    /// The end of the stream so far.
+    /// The last bytes of the stream so far.
     window: Vec<u8>,
-    /// Frames that go on in the next piece, each with the end of its output so far.
+    /// The zstd frames that continue in the next piece, each with the last bytes of its output so far.
     frames: Vec<(Decoder<'static>, Vec<u8>)>,
 }
 
@@ -69,11 +70,11 @@ impl<'a> SecretSearch<'a> {
         }
         let fresh = &self.window[(self.window.len() - piece.len()).saturating_sub(ZSTD_MAGIC.len() - 1)..];
         let decoder = || Decoder::new().expect("a decoder without a dictionary needs only memory");
-        let begun = memmem::find_iter(fresh, &ZSTD_MAGIC).map(|at| ((decoder(), Vec::new()), &fresh[at..]));
-        let going_on = std::mem::take(&mut self.frames).into_iter().map(|frame| (frame, piece));
+        let started = memmem::find_iter(fresh, &ZSTD_MAGIC).map(|at| ((decoder(), Vec::new()), &fresh[at..]));
+        let continued = std::mem::take(&mut self.frames).into_iter().map(|frame| (frame, piece));
         let mut plain = vec![0; 128 << 10];
-        for ((mut decoder, mut window), mut input) in going_on.chain(begun) {
-            // An error means that these four bytes began no frame.
+        for ((mut decoder, mut window), mut input) in continued.chain(started) {
+            // An error means that the magic bytes did not start a real frame.
             while let Ok(status) = decoder.run_on_buffers(input, &mut plain) {
                 if slide(&mut window, &plain[..status.bytes_written], self.secrets) {
                     return true;

@@ -21,31 +21,31 @@ use crate::housekeeping::fixture::{DAY, Fixture, GROUP, HOUR, START, tenant};
 use crate::retention::Retention;
 use crate::trace_index::UNCOVERED_MAX;
 
-/// A snapshot of a node's disk and bucket.
-struct Moment {
+/// A snapshot of a node's catalog, log position and bucket.
+struct Snapshot {
     catalog: Vec<u8>,
-    /// The end of its log.
+    /// The last index of the node's log.
     log_end: u64,
     bucket: InMemory,
     now: RingTime,
 }
 
-impl Moment {
+impl Snapshot {
     fn catalog(&self) -> Catalog {
         Catalog::decode(&self.catalog).unwrap()
     }
 }
 
-/// Five flushes, one of which crashed before its block was named; a merge of the first ones and its aftermath; a merge that
-/// was lost. A moment after every change of the catalog and after every upload.
-async fn a_life() -> Vec<Moment> {
+/// Runs five flushes, one of which crashes before its commit, a merge with the deletion of its inputs, and a merge
+/// whose commit is lost. Returns a snapshot after every catalog change and every upload.
+async fn record_history() -> Vec<Snapshot> {
     let fixture = Arc::new(Fixture::new());
-    let (moments, log_end) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicU64::new(0)));
-    let stats = (Arc::downgrade(&fixture), Arc::clone(&moments), Arc::clone(&log_end));
+    let (snapshots, log_end) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicU64::new(0)));
+    let stats = (Arc::downgrade(&fixture), Arc::clone(&snapshots), Arc::clone(&log_end));
     *fixture.catalog.observer.lock() = Some(Box::new(move |catalog: &LocalCatalog| {
-        let (fixture, moments, log_end) = &stats;
+        let (fixture, snapshots, log_end) = &stats;
         let Some(fixture) = fixture.upgrade() else { return };
-        moments.lock().push(Moment {
+        snapshots.lock().push(Snapshot {
             catalog: catalog.edit(|catalog| catalog.encode()),
             log_end: log_end.load(Ordering::Relaxed),
             bucket: fixture.inner.copy(),
@@ -55,7 +55,7 @@ async fn a_life() -> Vec<Moment> {
     let uploads = Arc::downgrade(&fixture);
     *fixture.inner.after_put.lock() = Some(Box::new(move |_| {
         if let Some(fixture) = uploads.upgrade() {
-            fixture.catalog.note();
+            fixture.catalog.notify_observer();
         }
     }));
     let a = tenant("a");
@@ -71,8 +71,8 @@ async fn a_life() -> Vec<Moment> {
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_told, tell) = watch::channel(false);
-    let merged = compactor.run(compactor.next().unwrap(), tell.clone()).await.unwrap();
+    let (_stop_sender, stop) = watch::channel(false);
+    let merged = compactor.run(compactor.next().unwrap(), stop.clone()).await.unwrap();
     assert!(matches!(merged, crate::compaction::Outcome::Merged(_)));
     let retention = fixture.retention();
     fixture.advance(2 * HOUR);
@@ -81,26 +81,26 @@ async fn a_life() -> Vec<Moment> {
     flush(4).await;
     fixture.advance(2 * HOUR);
     *fixture.catalog.lose.lock() = Lose::Command;
-    assert!(compactor.run(compactor.next().unwrap(), tell).await.is_err());
+    assert!(compactor.run(compactor.next().unwrap(), stop).await.is_err());
     fixture.advance(2 * HOUR);
     flush(5).await;
     fixture.catalog.observer.lock().take();
-    let moments = std::mem::take(&mut *moments.lock());
-    assert!(moments.len() > 20, "{}", moments.len());
-    moments
+    let snapshots = std::mem::take(&mut *snapshots.lock());
+    assert!(snapshots.len() > 20, "{}", snapshots.len());
+    snapshots
 }
 
 fn keys(store: &InMemory) -> BTreeSet<String> {
     use futures::{FutureExt, StreamExt};
     let listed = object_store::ObjectStore::list(store, None).collect::<Vec<_>>();
-    let listed = listed.now_or_never().expect("memory does not wait");
+    let listed = listed.now_or_never().expect("an in-memory listing is ready at once");
     let keys = listed.into_iter().map(|meta| meta.unwrap().location.to_string());
     keys.map(|key| key.strip_prefix("our/prefix/").unwrap().to_owned())
         .collect()
 }
 
 /// The bucket's contents and the collector's report after two days with this catalog.
-async fn two_days_later(catalog: Catalog, at: &Moment) -> (BTreeSet<String>, CollectorRun) {
+async fn two_days_later(catalog: Catalog, at: &Snapshot) -> (BTreeSet<String>, CollectorRun) {
     let fixture = Fixture::new();
     let bucket = Arc::new(at.bucket.fork());
     let now = RingTime {
@@ -127,20 +127,20 @@ async fn two_days_later(catalog: Catalog, at: &Moment) -> (BTreeSet<String>, Col
     (keys(&bucket), run)
 }
 
-/// (from, to] in the key of a flushed block.
+/// Parses the log range (from, to] from the key of a flushed block.
 fn range_of(key: &str) -> Option<(u64, u64)> {
     let name = key.strip_prefix("l0/0-1/")?;
     Some((name[..20].parse().unwrap(), name[21..41].parse().unwrap()))
 }
 
 #[tokio::test]
-async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
-    let moments = a_life().await;
+async fn a_restored_older_catalog_deletes_only_data_that_it_still_has() {
+    let snapshots = record_history().await;
     let (mut unknown, mut lost, mut pairs) = (0, 0, 0);
-    for (end, last) in moments.iter().enumerate() {
+    for (end, last) in snapshots.iter().enumerate() {
         let newest = last.catalog();
         let named: BTreeSet<String> = newest.view().object_keys().map(str::to_owned).collect();
-        for (begin, copy) in moments[..end].iter().enumerate() {
+        for (begin, copy) in snapshots[..end].iter().enumerate() {
             let restored = copy.catalog();
             let (left, run) = two_days_later(restored.clone(), last).await;
             let watermark = restored.view().watermark(GROUP).unwrap_or(LogIndex(0)).0;
@@ -154,7 +154,7 @@ async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
                         .collect();
                     assert!(
                         !inputs.is_empty() && inputs.iter().all(|input| left.contains(input)),
-                        "{begin} of {end}: deleted {key} although {inputs:?} are gone"
+                        "{begin} of {end}: deleted {key} although {inputs:?} are missing"
                     );
                     continue;
                 };
@@ -165,7 +165,7 @@ async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
                 );
             }
             if run.unknown > 0 {
-                assert_eq!(left, keys(&last.bucket), "{begin} of {end}: nothing at all goes");
+                assert_eq!(left, keys(&last.bucket), "{begin} of {end}: nothing is deleted");
             }
             unknown += u32::from(run.unknown > 0);
             lost += u32::from(run.unknown == 0 && matches!(run.held, Some(Safeguard::Lost { .. })));
@@ -180,9 +180,9 @@ async fn an_older_copy_of_any_moment_deletes_nothing_that_it_has_not_itself() {
 
 #[tokio::test]
 async fn orphans_are_collected_after_a_crash_at_any_step() {
-    for (n, moment) in a_life().await.iter().enumerate() {
-        let catalog = moment.catalog();
-        let (left, run) = two_days_later(catalog.clone(), moment).await;
+    for (n, snapshot) in record_history().await.iter().enumerate() {
+        let catalog = snapshot.catalog();
+        let (left, run) = two_days_later(catalog.clone(), snapshot).await;
         assert_eq!((run.unknown, run.lost, run.held), (0, 0, None), "{n}");
         let named: BTreeSet<String> = catalog.view().object_keys().map(str::to_owned).collect();
         assert_eq!(left, named, "{n}");
@@ -197,10 +197,10 @@ async fn merges_and_indexes_announce_their_uploads() {
         fixture.flush(&[(&a, &[(n, 1, START)])]).await;
     }
     fixture.advance(2 * HOUR);
-    let (looking, uploads) = (Arc::downgrade(&fixture), Arc::new(Mutex::new(Vec::new())));
+    let (weak_fixture, uploads) = (Arc::downgrade(&fixture), Arc::new(Mutex::new(Vec::new())));
     let uploaded = Arc::clone(&uploads);
     *fixture.inner.after_put.lock() = Some(Box::new(move |path| {
-        let fixture = looking.upgrade().expect("the test is not over");
+        let fixture = weak_fixture.upgrade().expect("the fixture is alive");
         let object = Store::object_of_key(path.as_ref()).expect("a key of ours");
         let folder = path.parts().nth(2).expect("a folder below the prefix");
         uploaded
@@ -209,21 +209,21 @@ async fn merges_and_indexes_announce_their_uploads() {
     }));
     fixture.indexer().run(&a).await.unwrap();
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_told, tell) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), tell).await.unwrap();
+    let (_stop_sender, stop) = watch::channel(false);
+    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
     let uploads = std::mem::take(&mut *uploads.lock());
     assert_eq!(uploads, [("traces".to_owned(), true), ("blocks".to_owned(), true)]);
 }
 
 #[tokio::test]
-async fn an_unknown_object_keeps_everything_until_it_is_gone() {
+async fn an_unknown_object_blocks_all_deletions_until_it_is_removed() {
     let fixture = Fixture::new();
     let a = tenant("a");
-    let gone = fixture.flush(&[(&a, &[(1, 1, START)])]).await;
+    let deleted = fixture.flush(&[(&a, &[(1, 1, START)])]).await;
     let reason = DeleteReason::Operator;
     fixture
         .catalog
-        .change(Command::Delete { ids: gone, reason })
+        .change(Command::Delete { ids: deleted, reason })
         .await
         .unwrap();
     let unknown = Store::merged_key(&a, ObjectId(fixture.names.next()));
@@ -237,7 +237,7 @@ async fn an_unknown_object_keeps_everything_until_it_is_gone() {
     assert_eq!(
         (run.unknown, run.an_unknown.as_deref()),
         (1, Some(unknown.as_str())),
-        "at any age"
+        "an unknown object is reported at any age"
     );
     assert_eq!(fixture.metrics.unknown_objects.load(Ordering::Relaxed), 1);
     fixture.advance(2 * HOUR);
@@ -258,24 +258,24 @@ async fn an_unknown_object_keeps_everything_until_it_is_gone() {
     assert_eq!((run.unknown, run.held), (0, None));
     assert_eq!(fixture.metrics.unknown_objects.load(Ordering::Relaxed), 0);
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 1);
-    // Another node has looked after the store meanwhile.
+    // Another node took over maintenance, so the survey is no longer valid.
     collector.safeguards.stand_down();
     let run = retention.run(&|_| Duration::MAX).await.unwrap();
     assert_eq!(run.held, Some(Safeguard::NotSurveyed));
 }
 
 #[tokio::test]
-async fn an_upload_that_comes_while_the_store_is_listed_is_not_unknown() {
+async fn an_upload_concurrent_with_the_listing_is_not_unknown() {
     use futures::FutureExt;
     let fixture = Arc::new(Fixture::new());
     fixture.flush(&[(&tenant("a"), &[(1, 1, START)])]).await;
-    let coming = Arc::clone(&fixture);
-    // The first folder is listed at its end; the object comes into the last.
+    let uploader = Arc::clone(&fixture);
+    // The hook runs after the first prefix is listed; the object is uploaded under the last prefix.
     *fixture.inner.after_list.lock() = Some(Box::new(move || {
-        let object = ObjectId(coming.names.next());
-        coming.announce(object).now_or_never().unwrap();
+        let object = ObjectId(uploader.names.next());
+        uploader.announce(object).now_or_never().unwrap();
         let key = Store::trace_index_key(&tenant("a"), object.0);
-        let uploaded = coming.store.upload(&key, "index".into());
+        let uploaded = uploader.store.upload(&key, "index".into());
         uploaded.now_or_never().unwrap().unwrap();
     }));
     let run = fixture.collector().run().await.unwrap();

@@ -20,7 +20,7 @@ use crate::incomplete_uploads::{IncompleteUpload, Uploads};
 const MILLI: u64 = 1_000_000;
 
 #[test]
-fn only_keys_that_we_would_write_are_ours() {
+fn only_keys_in_our_exact_format_are_recognised() {
     let object = ObjectId(BlockId::from_parts(START / MILLI, 77));
     let range = LogRange {
         group: GroupKey {
@@ -66,12 +66,12 @@ fn only_keys_that_we_would_write_are_ours() {
 
 proptest! {
     #[test]
-    fn no_key_makes_it_panic(key in "(l0|blocks|traces)?/?[-0-9a-fé./]{0,60}(.parquet|.index)?") {
+    fn parsing_arbitrary_keys_never_panics(key in "(l0|blocks|traces)?/?[-0-9a-fé./]{0,60}(.parquet|.index)?") {
         let _ = object_of(&key);
     }
 }
 
-/// Uploads an object that the catalog does not name.
+/// Announces and uploads an object without adding it to the catalog.
 async fn orphan(fixture: &Fixture, of: &str) -> String {
     let object = ObjectId(fixture.names.next());
     fixture.announce(object).await;
@@ -81,9 +81,9 @@ async fn orphan(fixture: &Fixture, of: &str) -> String {
 }
 
 #[tokio::test]
-async fn an_orphan_goes_when_it_is_old_enough() {
+async fn an_orphan_is_deleted_once_it_is_old_enough() {
     let fixture = Fixture::new();
-    // This tenant's folder is percent-encoded, and once more by the store.
+    // This tenant's key segment is percent-encoded, and the store encodes it again.
     orphan(&fixture, "a*(b)").await;
     let collector = fixture.collector();
     fixture.advance(DAY);
@@ -95,28 +95,28 @@ async fn an_orphan_goes_when_it_is_old_enough() {
     assert_eq!(fixture.metrics.orphans_deleted.load(Ordering::Relaxed), 1);
 }
 
-/// Uploads that were begun and not finished, and whether the store lists them.
+/// A fake list of incomplete uploads, which can be made to fail.
 #[derive(Debug, Default)]
-struct Begun {
+struct FakeUploads {
     uploads: parking_lot::Mutex<Vec<IncompleteUpload>>,
     is_refused: std::sync::atomic::AtomicBool,
 }
 
-impl Uploads for Begun {
+impl Uploads for FakeUploads {
     fn unfinished<'a>(&'a self, below: &'a Path) -> BoxFuture<'a, object_store::Result<Vec<IncompleteUpload>>> {
         assert_eq!(below.as_ref(), "our/prefix");
-        let answer = match self.is_refused.load(Ordering::Relaxed) {
+        let result = match self.is_refused.load(Ordering::Relaxed) {
             true => Err(object_store::Error::NotImplemented {
                 operation: "list".to_owned(),
                 implementer: "it".to_owned(),
             }),
             false => Ok(self.uploads.lock().clone()),
         };
-        futures::future::ready(answer).boxed()
+        futures::future::ready(result).boxed()
     }
 
     fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>> {
-        self.uploads.lock().retain(|begun| begun != upload);
+        self.uploads.lock().retain(|incomplete| incomplete != upload);
         futures::future::ready(Ok(())).boxed()
     }
 }
@@ -124,7 +124,7 @@ impl Uploads for Begun {
 #[tokio::test]
 async fn an_old_incomplete_upload_is_aborted() {
     let fixture = Fixture::new();
-    let begun = Arc::new(Begun::default());
+    let incomplete = Arc::new(FakeUploads::default());
     let upload = |key: &str| IncompleteUpload {
         path: fixture.store.path(key),
         id: key.to_owned(),
@@ -132,21 +132,21 @@ async fn an_old_incomplete_upload_is_aborted() {
     };
     let ours = upload(&Store::merged_key(&tenant("a*(b)"), ObjectId(fixture.names.next())));
     let foreign = upload("backup/other.parquet");
-    *begun.uploads.lock() = vec![ours, foreign.clone()];
+    *incomplete.uploads.lock() = vec![ours, foreign.clone()];
     let mut collector = fixture.collector();
-    collector.store = collector.store.with_uploads(Some(begun.clone()));
+    collector.store = collector.store.with_uploads(Some(incomplete.clone()));
     fixture.advance(DAY);
-    assert_eq!(collector.run().await.unwrap().uploads_given_up, 0);
+    assert_eq!(collector.run().await.unwrap().uploads_aborted, 0);
     fixture.advance(MILLI);
-    begun.is_refused.store(true, Ordering::Relaxed);
+    incomplete.is_refused.store(true, Ordering::Relaxed);
     assert_eq!(
-        collector.run().await.unwrap().uploads_given_up,
+        collector.run().await.unwrap().uploads_aborted,
         0,
-        "no error of the run"
+        "a failed listing of uploads does not fail the run"
     );
-    begun.is_refused.store(false, Ordering::Relaxed);
-    assert_eq!(collector.run().await.unwrap().uploads_given_up, 1);
-    assert_eq!(*begun.uploads.lock(), [foreign]);
+    incomplete.is_refused.store(false, Ordering::Relaxed);
+    assert_eq!(collector.run().await.unwrap().uploads_aborted, 1);
+    assert_eq!(*incomplete.uploads.lock(), [foreign]);
 }
 
 #[tokio::test]
@@ -166,7 +166,7 @@ async fn a_run_deletes_up_to_a_bound() {
 }
 
 #[tokio::test]
-async fn settings_cannot_make_it_race_a_slow_upload() {
+async fn no_setting_makes_the_collector_race_a_slow_upload() {
     let fixture = Fixture::new();
     let mut collector = fixture.collector();
     collector.settings.orphan_age = Period::minutes(1);
@@ -174,14 +174,14 @@ async fn settings_cannot_make_it_race_a_slow_upload() {
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)])]).await;
     fixture.advance(NAME_AGE_MAX_NANOS);
     assert_eq!(collector.run().await.unwrap().orphans_deleted, 0);
-    fixture.name(uploaded).await.unwrap();
+    fixture.commit(uploaded).await.unwrap();
     let late = fixture.upload(&[(&a, &[(2, 1, START)])]).await;
     fixture.advance(NAME_AGE_MAX_NANOS + NAME_MARGIN_NANOS + MILLI);
     assert_eq!(collector.run().await.unwrap().orphans_deleted, 1);
     assert_eq!(
-        fixture.name(late).await.unwrap_err().kind(),
+        fixture.commit(late).await.unwrap_err().kind(),
         Kind::Fenced,
-        "nobody can name it any more"
+        "the catalog refuses the collected object"
     );
     assert_eq!(fixture.traces(&a).await.len(), 1);
 }
@@ -191,11 +191,11 @@ async fn objects_in_the_catalog_are_kept() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;
-    let gone = fixture.flush(&[(&a, &[(2, 1, START)])]).await;
+    let deleted = fixture.flush(&[(&a, &[(2, 1, START)])]).await;
     let reason = DeleteReason::Operator;
     fixture
         .catalog
-        .change(Command::Delete { ids: gone, reason })
+        .change(Command::Delete { ids: deleted, reason })
         .await
         .unwrap();
     fixture.advance(30 * DAY);
@@ -203,7 +203,7 @@ async fn objects_in_the_catalog_are_kept() {
     assert_eq!(
         fixture.objects().len(),
         2,
-        "one is read, the other waits for its deletion"
+        "one object is live, the other pending deletion"
     );
 }
 
@@ -223,29 +223,29 @@ async fn foreign_objects_are_counted_and_never_touched() {
 }
 
 #[tokio::test]
-async fn an_object_that_is_named_while_it_is_listed_stays() {
+async fn an_object_committed_during_the_listing_is_kept() {
     let fixture = Arc::new(Fixture::new());
     let a = tenant("a");
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)])]).await;
-    // Time is trusted by the collector, but not yet by the node that adds the block.
+    // The collector trusts the time, but the node that adds the block does not yet.
     fixture.advance(2 * DAY);
     let now = fixture.catalog.now();
-    let naming = Arc::clone(&fixture);
+    let committer = Arc::clone(&fixture);
     *fixture.inner.after_list.lock() = Some(Box::new(move || {
         let distrust = RingTime {
             is_trusted: false,
             ..now
         };
-        naming.catalog.inner.set_now(distrust);
-        naming.name(uploaded).now_or_never().unwrap().unwrap();
-        naming.catalog.inner.set_now(now);
+        committer.catalog.inner.set_now(distrust);
+        committer.commit(uploaded).now_or_never().unwrap().unwrap();
+        committer.catalog.inner.set_now(now);
     }));
     assert_eq!(fixture.collector().run().await.unwrap().orphans_deleted, 0);
     assert_eq!(fixture.traces(&a).await.len(), 1);
 }
 
 #[tokio::test]
-async fn a_node_that_has_fallen_behind_deletes_nothing_that_is_named() {
+async fn a_node_with_a_stale_view_deletes_no_committed_object() {
     let fixture = Fixture::new();
     let a = tenant("a");
     let stale = fixture.view();
@@ -254,7 +254,7 @@ async fn a_node_that_has_fallen_behind_deletes_nothing_that_is_named() {
     *fixture.catalog.stale.lock() = Some(Arc::clone(&stale));
     assert_eq!(fixture.collector().run().await.unwrap().orphans_deleted, 0);
     assert_eq!(fixture.traces(&a).await.len(), 1);
-    // Nor does one that cannot reach the ring.
+    // A node that cannot reach the ring deletes nothing either.
     orphan(&fixture, "a").await;
     fixture.advance(2 * DAY);
     *fixture.catalog.stale.lock() = Some(stale);
@@ -264,12 +264,12 @@ async fn a_node_that_has_fallen_behind_deletes_nothing_that_is_named() {
 }
 
 #[tokio::test]
-async fn a_store_that_refuses_is_an_error_and_nothing_goes() {
+async fn a_store_error_fails_the_run_without_deletions() {
     let fixture = Fixture::new();
     orphan(&fixture, "a").await;
     fixture.advance(2 * DAY);
     let collector = fixture.collector();
-    for refuse in [Refuse::Lists, Refuse::DeleteOnEvict] {
+    for refuse in [Refuse::Lists, Refuse::Deletes] {
         *fixture.inner.refuse.lock() = refuse;
         assert_eq!(collector.run().await.unwrap_err().kind(), Kind::Unavailable);
         assert_eq!(fixture.objects().len(), 1);
@@ -277,7 +277,7 @@ async fn a_store_that_refuses_is_an_error_and_nothing_goes() {
     assert_eq!(
         *fixture.inner.deletes.lock(),
         1,
-        "a listing that fails deletes nothing of what it gave before"
+        "the partial results of a failed listing cause no deletion"
     );
     assert_eq!(fixture.metrics.runs_failed.load(Ordering::Relaxed), 2);
     *fixture.inner.refuse.lock() = Refuse::Nothing;
@@ -307,5 +307,8 @@ async fn safeguards_hold_before_and_during_a_run() {
     assert_eq!(fixture.objects().len(), 1);
     assert_eq!(fixture.metrics.runs_held.load(Ordering::Relaxed), 2);
     fixture.clock.jump_to(now.unix_nanos + HOUR + SECOND);
-    assert!(collector.run().await.unwrap().held.is_some(), "until the node restarts");
+    assert!(
+        collector.run().await.unwrap().held.is_some(),
+        "the safeguard holds until the node restarts"
+    );
 }

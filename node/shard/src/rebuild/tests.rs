@@ -1,4 +1,4 @@
-//! After any history, the bucket alone yields all flushed spans.
+//! Tests that, after any history, a rebuild from the bucket alone yields all flushed spans.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,13 +21,13 @@ enum Step {
         twice: bool,
         both: bool,
     },
-    /// A range without spans is covered.
+    /// Advances the watermark over a range without spans.
     Empty,
     Merge,
-    Fold,
-    /// Hours pass, and objects whose time has come are deleted.
+    Checkpoint,
+    /// Advances the clocks by this many hours and runs retention.
     Wait(u64),
-    /// The oldest block of the first tenant is deleted.
+    /// Deletes the oldest block of the first tenant.
     Drop,
 }
 
@@ -36,7 +36,7 @@ fn step() -> impl Strategy<Value = Step> {
         5 => (any::<bool>(), any::<bool>()).prop_map(|(twice, both)| Step::Flush { twice, both }),
         1 => Just(Step::Empty),
         2 => Just(Step::Merge),
-        3 => Just(Step::Fold),
+        3 => Just(Step::Checkpoint),
         3 => (1u64..40).prop_map(Step::Wait),
         1 => Just(Step::Drop),
     ]
@@ -52,18 +52,18 @@ fn spans(view: &CatalogView) -> u64 {
     view.blocks().map(|record| record.spans).sum()
 }
 
-async fn run(steps: &[Step], folds_at_end: bool) {
+async fn run(steps: &[Step], checkpoints_at_end: bool) {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a"), tenant("b"));
-    let folder = fixture.folder();
+    let checkpointer = fixture.checkpointer();
     let retention = Retention {
-        is_dropped: dropped(&folder),
+        is_dropped: dropped(&checkpointer),
         ..fixture.retention()
     };
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     let mut span = 0u8;
     let mut dropped = 0;
-    for step in steps.iter().chain(folds_at_end.then_some(&Step::Fold)) {
+    for step in steps.iter().chain(checkpoints_at_end.then_some(&Step::Checkpoint)) {
         match step {
             Step::Flush { twice, both } => {
                 span += 1;
@@ -87,13 +87,13 @@ async fn run(steps: &[Step], folds_at_end: bool) {
                 fixture.catalog.inner.change(command).await.unwrap();
             }
             Step::Merge => {
-                let (_told, tell) = watch::channel(false);
+                let (_stop_sender, stop) = watch::channel(false);
                 while let Some(claim) = compactor.next() {
-                    compactor.run(claim, tell.clone()).await.unwrap();
+                    compactor.run(claim, stop.clone()).await.unwrap();
                 }
             }
-            Step::Fold => {
-                folder.run().await.unwrap();
+            Step::Checkpoint => {
+                checkpointer.run().await.unwrap();
             }
             Step::Wait(hours) => {
                 fixture.advance(hours * HOUR);
@@ -120,28 +120,28 @@ async fn run(steps: &[Step], folds_at_end: bool) {
         report,
     } = match rebuilt {
         Ok(rebuilt) => rebuilt,
-        // Merges before the first fold, and nothing was deleted since.
-        Err(Error::Checkpoint { why, .. }) if why.starts_with("is empty") && !folds_at_end => return,
+        // The history merged blocks before its first checkpoint, so the rebuild is refused.
+        Err(Error::Checkpoint { why, .. }) if why.starts_with("is empty") && !checkpoints_at_end => return,
         Err(error) => panic!("{error}"),
     };
     assert_eq!((&report.lost, &report.unreadable), (&Vec::new(), &Vec::new()));
     assert!(next_generation.0 >= 2 || span == 0);
-    let (there, then) = (spans(&fixture.view()), traces(&fixture).await);
+    let (expected_spans, expected) = (spans(&fixture.view()), traces(&fixture).await);
     assert_eq!(report.spans, spans(catalog.view()));
-    let again = Fixture::with(&fixture, catalog);
-    let now = traces(&again).await;
-    if folds_at_end || dropped == 0 {
-        assert_eq!((report.spans, now), (there, then));
+    let recovered = Fixture::with(&fixture, catalog);
+    let now = traces(&recovered).await;
+    if checkpoints_at_end || dropped == 0 {
+        assert_eq!((report.spans, now), (expected_spans, expected));
     } else {
-        // Blocks dropped after the last checkpoint are back; the rest is as it was.
-        for (then, now) in then.iter().zip(&now) {
-            for (trace, spans) in then {
+        // Blocks dropped after the last checkpoint reappear; all other spans are unchanged.
+        for (before, now) in expected.iter().zip(&now) {
+            for (trace, spans) in before {
                 assert!(spans.iter().all(|span| now[trace].contains(span)));
             }
         }
     }
     // Nothing is unknown: unreferenced objects will be collected.
-    assert_eq!(again.collector().run().await.unwrap().unknown, 0);
+    assert_eq!(recovered.collector().run().await.unwrap().unknown, 0);
 }
 
 proptest! {
@@ -150,10 +150,10 @@ proptest! {
     #[test]
     fn a_rebuild_finds_everything_that_was_flushed(
         steps in prop::collection::vec(step(), 1..24),
-        folds_at_end in any::<bool>(),
+        checkpoints_at_end in any::<bool>(),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        runtime.block_on(run(&steps, folds_at_end));
+        runtime.block_on(run(&steps, checkpoints_at_end));
     }
 
     #[test]
@@ -182,10 +182,10 @@ async fn an_unreadable_object_is_reported_and_kept() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;
-    let gone = fixture.flush(&[(&a, &[(2, 1, START)])]).await[0];
+    let corrupt = fixture.flush(&[(&a, &[(2, 1, START)])]).await[0];
     let view = fixture.view();
-    let gone = &view.object(view.block(gone).unwrap().object).unwrap().path;
-    fixture.store.upload(gone, "half a block".into()).await.unwrap();
+    let corrupt = &view.object(view.block(corrupt).unwrap().object).unwrap().path;
+    fixture.store.upload(corrupt, "half a block".into()).await.unwrap();
     let names = Arc::clone(&fixture.names);
     let rebuilt = rebuild(&fixture.store, 7, RebuildOptions::default(), &|| names.next())
         .await
@@ -194,23 +194,23 @@ async fn an_unreadable_object_is_reported_and_kept() {
     let [(key, why)] = &rebuilt.report.unreadable[..] else {
         panic!("{:?}", rebuilt.report)
     };
-    assert!(**key == **gone && why.contains("parquet footer"), "{key}: {why}");
+    assert!(**key == **corrupt && why.contains("parquet footer"), "{key}: {why}");
     fixture.advance(2 * DAY);
-    let again = Fixture::with(&fixture, rebuilt.catalog);
-    let run = again.collector().run().await.unwrap();
+    let recovered = Fixture::with(&fixture, rebuilt.catalog);
+    let run = recovered.collector().run().await.unwrap();
     assert_eq!((run.unknown, run.orphans_deleted), (1, 0));
 }
 
 #[tokio::test]
-async fn without_a_root_merged_blocks_are_taken_only_on_demand() {
+async fn merged_blocks_without_a_root_need_an_explicit_option() {
     let fixture = Fixture::new();
     let a = tenant("a");
     fixture.flush(&[(&a, &[(1, 1, START)])]).await;
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_told, tell) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), tell).await.unwrap();
+    let (_stop_sender, stop) = watch::channel(false);
+    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
     let names = Arc::clone(&fixture.names);
     let refused = rebuild(&fixture.store, 7, RebuildOptions::default(), &|| names.next()).await;
     assert!(refused.unwrap_err().to_string().contains("merged blocks"));
@@ -219,8 +219,8 @@ async fn without_a_root_merged_blocks_are_taken_only_on_demand() {
     assert_eq!(
         (rebuilt.report.blocks_since, rebuilt.report.spans),
         (3, 4),
-        "both, and so twice"
+        "the merged block and its inputs are all kept, so spans count twice"
     );
-    let again = Fixture::with(&fixture, rebuilt.catalog);
-    assert_eq!(fixture.traces(&a).await, again.traces(&a).await);
+    let recovered = Fixture::with(&fixture, rebuilt.catalog);
+    assert_eq!(fixture.traces(&a).await, recovered.traces(&a).await);
 }

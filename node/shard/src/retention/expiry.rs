@@ -9,12 +9,12 @@ use super::safeguards::{Safeguard, Safeguards};
 use catalog::BlockRecord;
 use catalog::{CatalogView, RingTime};
 
-/// Blocks to drop.
+/// The expired blocks of one run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Expired {
-    /// The oldest by their latest span, of all tenants.
+    /// The oldest expired blocks of all tenants, by their latest span.
     pub ids: Vec<BlockId>,
-    /// How many more have expired.
+    /// The number of expired blocks beyond the limit.
     pub left: usize,
 }
 
@@ -31,7 +31,7 @@ pub fn expired(
     let mut ends: Vec<(u64, BlockId)> = Vec::new();
     for (tenant, blocks) in view.tenants() {
         let kept = u64::try_from(retention_of(tenant).as_nanos()).unwrap_or(u64::MAX);
-        // No time before the epoch: a retention longer than that keeps everything.
+        // A retention that reaches back before the Unix epoch keeps everything.
         let Some(cutoff) = now.unix_nanos.checked_sub(kept) else {
             continue;
         };

@@ -1,9 +1,9 @@
 //! Detects mass deletions: runs that would drop more than the passage of time explains.
 //!
 //! Runs follow each other closely, so a block is normally found just after it expires. Blocks that expired long ago
-//! mean a wrong clock, a shortened retention, or a long pause between runs. Nothing here can tell which, so where it is
-//! a large part of a tenant's blocks they are kept for a while ([`super::Safeguards::hold_back`]), so that an operator
-//! can check.
+//! mean a wrong clock, a shortened retention, or a long pause between runs. These causes are indistinguishable here, so
+//! if a large part of a tenant's blocks is affected, the deletion is delayed ([`super::Safeguards::delay_large_drops`]) to let
+//! an operator check.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const LARGE_PART: usize = 5;
 /// An expiry is normal if it is no older than this plus the interval between runs.
 const LATE_AFTER: Duration = Duration::from_secs(3_600);
 
-/// Blocks of a tenant that have expired at once.
+/// A mass deletion: many blocks of one tenant that expired at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LargeDrop {
     pub tenant: TenantId,
@@ -37,7 +37,7 @@ pub fn large_drops(
     let late_after = nanos(LATE_AFTER + interval);
     let large = view.tenants().filter_map(|(tenant, blocks)| {
         let kept = retention_of(tenant);
-        // With the minimum retention there is nothing to save. This is also how a tenant is deleted.
+        // The minimum retention is never delayed, because setting it is how a tenant is deleted.
         if kept <= settings::limits::RETENTION_MIN.duration() {
             return None;
         }

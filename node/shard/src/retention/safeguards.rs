@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 use super::large_deletions::LargeDrop;
 use catalog::RingTime;
 
-/// The minimum tolerance between the clocks, whatever the settings say: ring time advances only in steps.
+/// The minimum tolerance between the clocks, regardless of the settings: ring time advances only in steps.
 const DIFFERENCE_MIN: Duration = Duration::from_secs(60);
 
-/// Why nothing is deleted.
+/// An active safeguard: the reason why nothing is deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Safeguard {
     /// Ring time jumped and has not advanced steadily for long enough since. Clears by itself.
@@ -22,7 +22,7 @@ pub enum Safeguard {
     /// This node's wall clock moved against its monotonic clock. Stays on until the node restarts.
     #[error("the wall clock moved by {moved:?} against the monotonic clock")]
     ClockJumped {
-        /// How far, in either direction, when it was noticed.
+        /// The size of the jump, in either direction, when it was detected.
         moved: Duration,
     },
     /// This node's wall clock disagrees with the ring's time, so one of them is wrong. Clears when they agree again.
@@ -35,18 +35,19 @@ pub enum Safeguard {
     /// The store has not been compared with the catalog since this node took over its maintenance.
     #[error("the object store has not been compared with the catalog yet")]
     NotSurveyed,
-    /// The store holds objects that the catalog should know and does not. Clears when they are gone.
+    /// The store holds objects of this cluster that the catalog neither lists nor announced. Clears when they are
+    /// removed.
     #[error(
         "the object store holds {unknown} objects of this cluster that its catalog has never heard of, so the data directory \
          seems to be older than they are"
     )]
     OlderCopy { unknown: u64 },
-    /// The catalog names objects that are not in the store. Clears when they are back or no longer named.
+    /// The catalog names objects that are not in the store. Clears when they are restored or leave the catalog.
     #[error("the catalog names {lost} objects that are not in the object store")]
     Lost { lost: u64 },
 }
 
-/// Checks the clocks and the last survey of the store before anything is deleted. One per node, made at its start and
+/// Checks the clocks and the last survey of the store before anything is deleted. One per node, created at startup and
 /// shared by all deleting tasks.
 pub struct Safeguards {
     clock: Arc<dyn Clock>,
@@ -57,7 +58,7 @@ pub struct Safeguards {
     /// Unknown objects at the last survey of the store; `None` before the first.
     unknown: Mutex<Option<u64>>,
     /// Tenants with a delayed mass deletion, and since when on the monotonic clock.
-    held_back: Mutex<BTreeMap<TenantId, Duration>>,
+    delayed_since: Mutex<BTreeMap<TenantId, Duration>>,
 }
 
 impl std::fmt::Debug for Safeguards {
@@ -78,7 +79,7 @@ impl Safeguards {
             jump_max,
             jumped: Mutex::default(),
             unknown: Mutex::default(),
-            held_back: Mutex::default(),
+            delayed_since: Mutex::default(),
         }
     }
 
@@ -87,26 +88,26 @@ impl Safeguards {
         *self.unknown.lock() = Some(unknown);
     }
 
-    /// Another node takes over maintenance: discards the findings and timers, which would go stale.
+    /// Called when another node takes over maintenance: discards the findings and timers, which would go stale.
     pub fn stand_down(&self) {
         *self.unknown.lock() = None;
-        self.held_back.lock().clear();
+        self.delayed_since.lock().clear();
     }
 
-    /// The `large` drops that have to wait: they have been found in every run for less than `wait`.
-    pub fn hold_back(&self, large: Vec<LargeDrop>, wait: Duration) -> Vec<LargeDrop> {
+    /// Returns the `large` drops that are still delayed: those that consecutive runs have found for less than `wait`.
+    pub fn delay_large_drops(&self, large: Vec<LargeDrop>, wait: Duration) -> Vec<LargeDrop> {
         let now = self.clock.monotonic();
-        let mut held_back = self.held_back.lock();
+        let mut delayed_since = self.delayed_since.lock();
         let mut found = BTreeMap::new();
         let mut waiting = Vec::new();
-        for one in large {
-            let since = held_back.get(&one.tenant).copied().unwrap_or(now);
-            found.insert(one.tenant.clone(), since);
+        for large_drop in large {
+            let since = delayed_since.get(&large_drop.tenant).copied().unwrap_or(now);
+            found.insert(large_drop.tenant.clone(), since);
             if now.saturating_sub(since) < wait {
-                waiting.push(one);
+                waiting.push(large_drop);
             }
         }
-        *held_back = found;
+        *delayed_since = found;
         waiting
     }
 

@@ -1,4 +1,4 @@
-//! Expired blocks are deleted, others stay, and a wrong clock deletes nothing.
+//! Tests of retention: expired blocks are deleted, others are kept, and a wrong clock deletes nothing.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ fn days(n: u64) -> impl Fn(&TenantId) -> Duration + Sync {
     move |_| Duration::from_nanos(n * DAY)
 }
 
-/// A catalog of blocks that end when they are said to, and were stored then.
+/// A catalog of (tenant, end time) blocks, each stored at its end time.
 fn catalog_of(blocks: &[(&str, u64)]) -> Catalog {
     let stored: Vec<_> = blocks
         .iter()
@@ -30,7 +30,7 @@ fn catalog_of(blocks: &[(&str, u64)]) -> Catalog {
     catalog_stored(&stored)
 }
 
-/// A catalog of blocks of a tenant that end at one time and were stored at another.
+/// A catalog of (tenant, end time, storage time) blocks.
 fn catalog_stored(blocks: &[(&str, u64, u64)]) -> Catalog {
     let mut catalog = Catalog::new();
     catalog.open_group(GROUP);
@@ -84,18 +84,18 @@ fn at(unix_nanos: u64) -> RingTime {
     }
 }
 
-fn calm() -> (Arc<ManualClock>, Safeguards) {
-    calm_at(START)
+fn safeguards_at_start() -> (Arc<ManualClock>, Safeguards) {
+    safeguards_at(START)
 }
 
-fn calm_at(unix_nanos: u64) -> (Arc<ManualClock>, Safeguards) {
+fn safeguards_at(unix_nanos: u64) -> (Arc<ManualClock>, Safeguards) {
     let clock = Arc::new(ManualClock::at(unix_nanos));
     let safeguards = Safeguards::new(clock.clone(), Duration::from_secs(600));
     (clock, safeguards)
 }
 
 #[test]
-fn a_block_goes_when_its_latest_span_is_older_than_the_tenant_keeps() {
+fn a_block_expires_when_its_latest_span_is_older_than_the_retention() {
     let now = START + YEAR;
     let kept = now - 14 * DAY;
     let blocks = [
@@ -105,10 +105,10 @@ fn a_block_goes_when_its_latest_span_is_older_than_the_tenant_keeps() {
         ("long", kept, now),
         ("long", now + DAY, now),
         ("long", u64::MAX, now),
-        // Impossible when they were stored, and stored too long ago.
+        // Blocks with impossible end times, which expire by their storage time.
         ("short", now, now - 3 * DAY),
         ("long", u64::MAX, kept - 1),
-        // Just possible when it was stored.
+        // An end time exactly at the limit of the possible.
         ("short", now - 2 * DAY, now - 3 * DAY),
         ("for", 0, now),
     ];
@@ -118,15 +118,15 @@ fn a_block_goes_when_its_latest_span_is_older_than_the_tenant_keeps() {
         "for" => Duration::MAX,
         _ => Duration::from_nanos(14 * DAY),
     };
-    let (_, safeguards) = calm_at(now);
-    let gone = expired(catalog.view(), &retention_of, at(now), &safeguards, 100).unwrap();
-    let ends: Vec<_> = gone
+    let (_, safeguards) = safeguards_at(now);
+    let dropped = expired(catalog.view(), &retention_of, at(now), &safeguards, 100).unwrap();
+    let ends: Vec<_> = dropped
         .ids
         .iter()
         .map(|id| catalog.view().block(*id).unwrap().max_unix_nanos)
         .collect();
     assert_eq!(ends, [u64::MAX, kept - 1, now, now - 2 * DAY - 1]);
-    assert_eq!(gone.left, 0);
+    assert_eq!(dropped.left, 0);
 }
 
 #[test]
@@ -135,11 +135,11 @@ fn a_run_drops_the_oldest_up_to_a_bound() {
         .map(|n| (["a", "b"][n as usize % 2], START + (n * 7) % 10))
         .collect();
     let catalog = catalog_of(&blocks);
-    let (_, safeguards) = calm_at(START + 2 * DAY);
+    let (_, safeguards) = safeguards_at(START + 2 * DAY);
     for (drops_max, expected, left) in [(9, 9, 1), (10, 10, 0), (11, 10, 0)] {
-        let gone = expired(catalog.view(), &days(1), at(START + 2 * DAY), &safeguards, drops_max).unwrap();
-        assert_eq!((gone.ids.len(), gone.left), (expected, left));
-        let ends = gone
+        let dropped = expired(catalog.view(), &days(1), at(START + 2 * DAY), &safeguards, drops_max).unwrap();
+        assert_eq!((dropped.ids.len(), dropped.left), (expected, left));
+        let ends = dropped
             .ids
             .iter()
             .map(|id| catalog.view().block(*id).unwrap().max_unix_nanos);
@@ -148,9 +148,9 @@ fn a_run_drops_the_oldest_up_to_a_bound() {
 }
 
 #[test]
-fn time_that_is_not_trusted_deletes_nothing_until_it_is() {
+fn untrusted_ring_time_blocks_deletions() {
     let catalog = catalog_of(&[("a", START)]);
-    let (_, safeguards) = calm_at(START + YEAR);
+    let (_, safeguards) = safeguards_at(START + YEAR);
     let jumped = RingTime {
         is_trusted: false,
         ..at(START + YEAR)
@@ -167,7 +167,7 @@ fn time_that_is_not_trusted_deletes_nothing_until_it_is() {
 }
 
 #[test]
-fn a_wall_clock_that_jumps_holds_until_the_node_restarts() {
+fn a_wall_clock_jump_blocks_deletions_until_restart() {
     let catalog = catalog_of(&[("a", START)]);
     let minute = 60 * SECOND;
     let jumps: [(i64, bool); 8] = [
@@ -181,7 +181,7 @@ fn a_wall_clock_that_jumps_holds_until_the_node_restarts() {
         (-600, false),
     ];
     for (seconds, is_held) in jumps {
-        let (clock, safeguards) = calm();
+        let (clock, safeguards) = safeguards_at_start();
         let run = || expired(catalog.view(), &days(14), at(START + YEAR), &safeguards, 10);
         clock.advance(Duration::from_nanos(YEAR));
         assert!(run().is_ok());
@@ -199,12 +199,13 @@ fn a_wall_clock_that_jumps_holds_until_the_node_restarts() {
     }
 }
 
-/// Whichever of the two is wrong, and also when the node was started like that.
+/// It does not matter which of the two clocks is wrong, or whether it was already wrong at startup.
 #[test]
-fn a_wall_clock_that_is_not_the_rings_time_holds_until_it_is() {
+fn skew_between_wall_clock_and_ring_time_blocks_deletions() {
     let catalog = catalog_of(&[("a", START)]);
-    let (clock, safeguards) = calm_at(START + YEAR);
-    let run = |ring: u64| expired(catalog.view(), &days(14), at(ring), &safeguards, 10).map(|gone| gone.ids.len());
+    let (clock, safeguards) = safeguards_at(START + YEAR);
+    let run =
+        |ring: u64| expired(catalog.view(), &days(14), at(ring), &safeguards, 10).map(|dropped| dropped.ids.len());
     let wall = clock.unix_nanos();
     for (seconds, is_held) in [(0, false), (600, false), (601, true), (3_600, true), (31_536_000, true)] {
         let nanos = seconds * SECOND;
@@ -217,7 +218,7 @@ fn a_wall_clock_that_is_not_the_rings_time_holds_until_it_is() {
             assert_eq!(run(ring), expected, "{seconds} {is_ahead}");
         }
     }
-    assert_eq!(run(wall), Ok(1), "it goes off by itself");
+    assert_eq!(run(wall), Ok(1), "the safeguard clears when the clocks agree");
 }
 
 #[test]
@@ -235,23 +236,23 @@ fn a_sudden_expiry_is_a_large_drop() {
     for (kept, now, expected, why) in [
         (14 * DAY, now, None, "nothing is due"),
         (14 * DAY, now + YEAR, Some((10, 10)), "a year at once"),
-        (7 * DAY, now, None, "two in ten are few"),
-        (6 * DAY, now, Some((3, 10)), "somebody keeps less from now on"),
-        (HOUR, now, None, "the shortest retention is asked for to delete"),
-        (HOUR + 1, now, Some((9, 10)), "and nothing else is"),
+        (7 * DAY, now, None, "two of ten blocks are below the threshold"),
+        (6 * DAY, now, Some((3, 10)), "the retention was shortened"),
+        (HOUR, now, None, "the minimum retention is a deliberate deletion"),
+        (HOUR + 1, now, Some((9, 10)), "any longer retention is checked"),
         (u64::MAX, now, None, "for ever"),
     ] {
         assert_eq!(due(kept, now), expected, "{why}");
     }
-    // All of it becomes due within the time between two runs: a tenant that sent for an hour and never again.
+    // All blocks expire between two runs, as for a tenant that sent data for only one hour.
     let catalog = catalog_of(&[("a", START), ("a", START + HOUR)]);
     let now = at(START + 14 * DAY + HOUR + 600 * SECOND);
     assert_eq!(large_drops(catalog.view(), &days(14), now, interval), []);
 }
 
 #[test]
-fn a_large_drop_waits_for_as_long_as_it_is_found() {
-    let (clock, safeguards) = calm();
+fn a_large_drop_is_delayed_from_its_first_consecutive_detection() {
+    let (clock, safeguards) = safeguards_at_start();
     let wait = Duration::from_secs(3_600);
     let of = |name| LargeDrop {
         tenant: tenant(name),
@@ -260,28 +261,32 @@ fn a_large_drop_waits_for_as_long_as_it_is_found() {
     };
     let waiting = |after: u64, found: &[&'static str]| {
         clock.advance(Duration::from_secs(after));
-        let waiting = safeguards.hold_back(found.iter().copied().map(of).collect(), wait);
+        let waiting = safeguards.delay_large_drops(found.iter().copied().map(of).collect(), wait);
         waiting.iter().map(|drop| drop.tenant.to_string()).collect::<Vec<_>>()
     };
     assert_eq!(waiting(0, &["a"]), ["a"]);
     assert_eq!(waiting(3_599, &["a", "b"]), ["a", "b"]);
     assert_eq!(waiting(1, &["a", "b"]), ["b"]);
-    assert_eq!(waiting(600, &["a", "b"]), ["b"], "what goes on has waited");
+    assert_eq!(
+        waiting(600, &["a", "b"]),
+        ["b"],
+        "a drop that has waited is not delayed again"
+    );
     assert!(
         waiting(600, &["b"]) == ["b"] && waiting(600, &["a", "b"]) == ["a", "b"],
-        "it was over"
+        "the delay restarts after a run without the drop"
     );
     safeguards.stand_down();
     assert_eq!(
-        safeguards.hold_back(vec![of("b")], wait).len(),
+        safeguards.delay_large_drops(vec![of("b")], wait).len(),
         1,
-        "somebody else looked meanwhile"
+        "the delay restarts after another node took over"
     );
 }
 
 #[test]
 fn small_jumps_add_up() {
-    let (clock, safeguards) = calm();
+    let (clock, safeguards) = safeguards_at_start();
     clock.jump_to(START + 400 * SECOND);
     assert!(safeguards.check(at(START)).is_ok());
     clock.jump_to(START + 800 * SECOND);
@@ -292,7 +297,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn nothing_younger_than_its_retention_ever_goes(
+    fn no_block_within_its_retention_is_ever_deleted(
         ends in proptest::collection::vec((0..3usize, 0..40 * DAY), 1..60),
         kept in proptest::array::uniform3(HOUR..30 * DAY),
         steps in proptest::collection::vec((0..10 * DAY, -40i64..40, any::<bool>(), 1..20usize), 1..8),
@@ -300,7 +305,7 @@ proptest! {
         let names = ["a", "b", "c"];
         let blocks: Vec<_> = ends.iter().map(|(of, end)| (names[*of], START + end)).collect();
         let mut catalog = catalog_of(&blocks);
-        let (clock, safeguards) = calm();
+        let (clock, safeguards) = safeguards_at_start();
         let by_tenant: BTreeMap<_, _> = names.iter().zip(kept).map(|(name, kept)| (tenant(name), kept)).collect();
         let retention_of = |of: &TenantId| Duration::from_nanos(by_tenant[of]);
         let mut now = START;
@@ -330,11 +335,11 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_deleted_block_leaves_the_catalog_then_the_store_for_good() {
+async fn an_expired_block_is_removed_from_the_catalog_then_the_store() {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a"), tenant("b"));
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)]), (&b, &[(2, 1, START)])]).await;
-    fixture.name(uploaded.clone()).await.unwrap();
+    fixture.commit(uploaded.clone()).await.unwrap();
     fixture.advance(2 * DAY + 12 * HOUR);
     fixture.flush(&[(&a, &[(3, 1, START + 3 * DAY + 6 * HOUR)])]).await;
     let retention_of = |of: &TenantId| Duration::from_nanos(if of.as_str() == "a" { 2 * DAY } else { 4 * DAY });
@@ -350,14 +355,14 @@ async fn a_deleted_block_leaves_the_catalog_then_the_store_for_good() {
     );
     fixture.advance(2 * DAY);
     assert_eq!(retention.run(&retention_of).await.unwrap().blocks_expired, 1);
-    assert_eq!(fixture.objects().len(), 2, "a query may still read it");
+    assert_eq!(fixture.objects().len(), 2, "a query may still read the object");
     fixture.advance(DELETE_GRACE_NANOS - 1);
     assert_eq!(retention.run(&retention_of).await.unwrap().objects_deleted, 0);
     fixture.advance(1);
     assert_eq!(retention.run(&retention_of).await.unwrap().objects_deleted, 1);
     assert_eq!((fixture.objects().len(), fixture.view().pending().count()), (1, 0));
     assert_eq!(retention.run(&retention_of).await.unwrap(), RetentionRun::default());
-    // A deposed leader tries to name it again.
+    // A deposed leader tries to commit the block again.
     let from_the_start = Command::AddBlock {
         group: GROUP,
         from: LogIndex(0),
@@ -398,7 +403,7 @@ async fn a_store_that_refuses_deletions_keeps_the_object_and_its_record() {
     let retention = fixture.retention();
     retention.run(&days(14)).await.unwrap();
     fixture.advance(2 * HOUR);
-    *fixture.inner.refuse.lock() = Refuse::DeleteOnEvict;
+    *fixture.inner.refuse.lock() = Refuse::Deletes;
     assert_eq!(
         retention.run(&days(14)).await.unwrap_err().kind(),
         crate::Kind::Unavailable
@@ -411,13 +416,13 @@ async fn a_store_that_refuses_deletions_keeps_the_object_and_its_record() {
 }
 
 #[tokio::test]
-async fn an_object_that_is_gone_already_is_forgotten() {
+async fn the_record_of_an_already_deleted_object_is_removed() {
     let fixture = Fixture::new();
     one_old_block(&fixture).await;
     let retention = fixture.retention();
     retention.run(&days(14)).await.unwrap();
     fixture.advance(2 * HOUR);
-    // A crash between deleting and forgetting.
+    // A crash between the deletion and `ForgetObject`.
     *fixture.catalog.lose.lock() = Lose::Command;
     assert!(retention.run(&days(14)).await.is_err());
     assert_eq!((fixture.objects().len(), fixture.view().pending().count()), (0, 1));
@@ -458,23 +463,23 @@ async fn a_safeguard_keeps_blocks_and_objects() {
 }
 
 #[tokio::test]
-async fn settings_may_ask_for_a_longer_wait_but_not_for_a_shorter_one() {
-    for (grace, waits) in [(0, DELETE_GRACE_NANOS), (3 * HOUR, 3 * HOUR)] {
+async fn settings_can_extend_the_grace_period_but_not_shorten_it() {
+    for (grace, delay) in [(0, DELETE_GRACE_NANOS), (3 * HOUR, 3 * HOUR)] {
         let fixture = Fixture::new();
         one_old_block(&fixture).await;
         let mut retention = fixture.retention();
         retention.settings.delete_grace = settings::Period(Duration::from_nanos(grace));
         retention.run(&days(14)).await.unwrap();
-        fixture.advance(waits - 1);
+        fixture.advance(delay - 1);
         assert_eq!(retention.run(&days(14)).await.unwrap().objects_deleted, 0);
         fixture.advance(1);
         assert_eq!(retention.run(&days(14)).await.unwrap().objects_deleted, 1);
     }
 }
 
-/// An object's disk cache entries go when the catalog forgets the object, and nothing else does.
+/// Disk cache entries are evicted when their object has no live block, and other entries are kept.
 #[tokio::test]
-async fn cached_parts_of_what_was_forgotten_go_too() {
+async fn cached_ranges_of_deleted_blocks_are_evicted() {
     let fixture = Fixture::new();
     let a = tenant("a");
     let old = fixture.flush(&[(&a, &[(1, 1, START)])]).await;
@@ -491,7 +496,7 @@ async fn cached_parts_of_what_was_forgotten_go_too() {
     }
     let files = || std::fs::read_dir(dir.path()).unwrap().count();
     cache.written().await;
-    assert_eq!(files(), 4, "index and filter of each");
+    assert_eq!(files(), 4, "the index and filter of each block");
     assert_eq!(
         cache.keep_only(Objects::named(&fixture.view(), &fixture.store)).await,
         0

@@ -1,4 +1,4 @@
-//! Tests the policy alone, with synthetic records and merges that only add up sizes.
+//! Tests of the compaction policy in isolation, with synthetic records and merges that only add up sizes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ const OPEN: u64 = START + HOUR / 2;
 const CLOSED: u64 = START + HOUR + CLOSING_NANOS;
 
 #[test]
-fn an_open_window_waits_for_eight_of_a_size() {
+fn an_open_window_merges_once_a_size_class_has_eight_blocks() {
     let mut blocks: Vec<_> = (0..7).map(|n| record(n, 100_000, SECOND)).collect();
     blocks.push(record(7, 5_000, SECOND));
     assert_eq!(ids(choose(&blocks, &rules(), OPEN)), []);
@@ -80,7 +80,11 @@ fn a_window_is_closed_some_time_after_its_end_and_then_merged_fully() {
     assert_eq!(ids(choose(&blocks, &rules(), CLOSED - 1)), []);
     assert_eq!(ids(choose(&blocks, &rules(), CLOSED)), [0, 1, 2]);
     let next = [record(0, 100_000, HOUR - 1), record(1, 100_000, HOUR)];
-    assert_eq!(ids(choose(&next, &rules(), CLOSED + HOUR)), [], "two windows");
+    assert_eq!(
+        ids(choose(&next, &rules(), CLOSED + HOUR)),
+        [],
+        "blocks of different windows are not merged"
+    );
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn the_memory_of_a_merge_is_bounded() {
 }
 
 #[test]
-fn large_blocks_are_left_alone() {
+fn full_blocks_are_not_merged() {
     let half = BLOCK_SPANS_MAX / 2;
     let spans = [record(0, half, 0), record(1, half, 0), record(2, half - 1, 0)];
     assert_eq!(ids(choose(&spans, &rules(), CLOSED)), []);
@@ -141,7 +145,7 @@ fn a_few_stragglers_do_not_rewrite_a_large_block() {
 }
 
 #[test]
-fn bounds_hold_at_their_edges() {
+fn merge_limits_hold_at_their_boundaries() {
     let blocks: Vec<_> = (0..101).map(|n| record(n, 1_000, 0)).collect();
     for (inputs_max, expected) in [(2, 2), (99, 99), (100, 100)] {
         let rules = Rules { inputs_max, ..rules() };
@@ -172,7 +176,7 @@ fn bounds_hold_at_their_edges() {
 }
 
 #[test]
-fn blocks_from_an_impossible_future_stay_among_themselves() {
+fn blocks_with_impossible_times_are_merged_only_with_each_other() {
     let ahead = |id| {
         Arc::new(BlockRecord {
             max_unix_nanos: u64::MAX - u64::try_from(id).unwrap() * HOUR,
@@ -185,7 +189,7 @@ fn blocks_from_an_impossible_future_stay_among_themselves() {
     assert_eq!(
         ids(choose(&blocks, &rules(), CLOSED)),
         [2, 3],
-        "well-dated blocks come first"
+        "blocks with plausible times are merged first"
     );
 }
 
@@ -201,8 +205,8 @@ fn the_oldest_closed_window_comes_first() {
     assert_eq!(outstanding(&blocks, &rules(), CLOSED + 2 * HOUR), 4);
 }
 
-/// Merges until nothing is left to do. Answers the blocks and how many spans were written.
-fn settle(mut blocks: Vec<Arc<BlockRecord>>, rules: &Rules, now: u64) -> (Vec<Arc<BlockRecord>>, u64) {
+/// Merges until no job is due. Returns the remaining blocks and the number of spans written.
+fn merge_until_stable(mut blocks: Vec<Arc<BlockRecord>>, rules: &Rules, now: u64) -> (Vec<Arc<BlockRecord>>, u64) {
     let mut written = 0;
     let mut id = (1 << 64) + u128::from(now);
     while let Some(job) = choose(&blocks, rules, now) {
@@ -230,7 +234,10 @@ fn check(blocks: &[Arc<BlockRecord>], job: &Job, rules: &Rules) {
     assert!(sum(|input| input.spans) <= rules.block_spans_max);
     assert!(sum(|input| input.bytes) <= rules.block_bytes_max + 2 * job.inputs.len() as u64 * 110);
     let is_large = |input: &BlockRecord| 2 * input.spans >= rules.block_spans_max;
-    assert!(!job.inputs.iter().any(|input| is_large(input)), "large blocks stay");
+    assert!(
+        !job.inputs.iter().any(|input| is_large(input)),
+        "full blocks are not merged"
+    );
     let backwards: Vec<_> = blocks.iter().rev().cloned().collect();
     assert_eq!(
         choose(&backwards, rules, CLOSED + DAY),
@@ -257,7 +264,7 @@ proptest! {
         let blocks: Vec<_> = drawn.iter().enumerate().map(|(n, (spans, at))| record(n as u128, *spans, *at)).collect();
         let total: u64 = blocks.iter().map(|block| block.spans).sum();
         let now = if all_closed { CLOSED + DAY } else { CLOSED };
-        let (left, _) = settle(blocks, &rules, now);
+        let (left, _) = merge_until_stable(blocks, &rules, now);
         assert_eq!(left.iter().map(|block| block.spans).sum::<u64>(), total);
         let mut windows = BTreeMap::<_, Vec<u64>>::new();
         for block in &left {
@@ -272,7 +279,7 @@ proptest! {
                 }
                 assert!(small.len() <= 12);
             } else {
-                // Seven of each of eight size classes.
+                // At most seven blocks in each of eight size classes.
                 assert!(small.len() <= 7 * 8, "{sizes:?}");
             }
         }
@@ -292,10 +299,10 @@ fn a_day_of_traffic_is_written_about_twice() {
             flushed += spans;
             blocks.push(record(u128::from(minute * 100 + shard), spans, minute * 60 * SECOND));
         }
-        // And a straggler of a random hour.
+        // Each minute also adds a straggler block from a random earlier time.
         let late = (minute * 7_919) % (minute + 1);
         blocks.push(record(u128::from(minute * 100 + 99), 50, late * 60 * SECOND));
-        let (settled, more) = settle(blocks, &rules, now);
+        let (settled, more) = merge_until_stable(blocks, &rules, now);
         blocks = settled;
         written += more;
         most = most.max(blocks.len());
@@ -307,7 +314,7 @@ fn a_day_of_traffic_is_written_about_twice() {
 }
 
 #[test]
-fn a_quiet_tenant_has_a_few_blocks() {
+fn a_low_volume_tenant_has_few_blocks() {
     // Three spans a minute, a flush every two, kept for two weeks; also measures the write amplification.
     let kept = Duration::from_secs(14 * 24 * 3_600);
     let kept_nanos = u64::try_from(kept.as_nanos()).unwrap();
@@ -335,7 +342,7 @@ fn a_quiet_tenant_has_a_few_blocks() {
 }
 
 #[test]
-fn windows_are_as_long_as_a_tenant_takes_to_fill_them() {
+fn window_length_follows_a_tenants_volume_and_retention() {
     let hours = |spans: u64, kept_days: u64| {
         let blocks: Vec<_> = (0..48)
             .map(|n| record(n, spans, u64::try_from(n).unwrap() * HOUR + 1))
@@ -347,6 +354,6 @@ fn windows_are_as_long_as_a_tenant_takes_to_fill_them() {
     assert_eq!(hours(10, 7), 24);
     assert_eq!(hours(50_000, 14), 12);
     assert_eq!(hours(5_000_000, 14), 1);
-    assert_eq!(hours(10, 0), 1, "never shorter than the settings say");
+    assert_eq!(hours(10, 0), 1, "never shorter than the configured window");
     assert_eq!(hours(10, 3_650), 7 * 24);
 }
