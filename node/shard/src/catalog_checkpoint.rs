@@ -87,7 +87,7 @@ pub struct Checkpoint {
 }
 
 /// Splits a catalog into a root and manifests. Equal catalogs at equal times give equal bytes.
-pub fn build_checkpoint(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
+pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
     let day_of = |record: &BlockRecord| record.id.unix_millis() / MILLIS_PER_DAY;
     let recent_from = (now_unix_nanos / 1_000_000 / MILLIS_PER_DAY).saturating_sub(RECENT_DAYS - 1);
     let mut older: BTreeMap<(&TenantId, u64), Vec<&Arc<BlockRecord>>> = BTreeMap::new();
@@ -375,7 +375,7 @@ impl CatalogCheckpointer {
         let cluster = self.cluster;
         let checkpointed_view = Arc::clone(&view);
         let checkpoint = tokio::task::spawn_blocking(move || {
-            let checkpoint = build_checkpoint(cluster, &checkpointed_view, now);
+            let checkpoint = fold(cluster, &checkpointed_view, now);
             (checkpoint.root.encode(), checkpoint)
         });
         let (root, checkpoint) = checkpoint.await.expect("encoding a checkpoint does not panic");
