@@ -2,7 +2,7 @@
 //!
 //! After a restart [`Groups::on_disk`] lists the groups that this node was a member of; each is opened with a new state
 //! machine and recovers from its local state. A group whose log is damaged fails to open with [`crate::Kind::Corrupt`]:
-//! it may have lost a vote, so it must not take part again, see [`Groups::forget`].
+//! it may have lost a vote, so it must not participate again, see [`Groups::forget`].
 
 mod leadership_transfer;
 

@@ -12,9 +12,10 @@
 //! therefore be refused earlier, as [`crate::Group::propose`] does.
 //!
 //! # Reads that end early
-//! openraft's state machine worker requests a range of committed entries and counts all of it as applied when the stream
-//! ends; it compares the two only in builds with debug assertions. So [`LogStore::entries_stream`] ends with an error, never
-//! silently, when it lacks an entry at or below the commit position, which openraft saves before the request.
+//! openraft's state machine worker requests a range of committed entries and counts all of it as applied when the
+//! stream ends; it compares the two only in builds with debug assertions. So [`LogStore::entries_stream`] ends with an
+//! error, never silently, when it lacks an entry at or below the commit position, which openraft saves before the
+//! request.
 //!
 //! An entry can be missing from that range only if the group was removed from this node while its worker still had
 //! entries to apply. [`crate::Groups::forget`] therefore waits for the worker first. Nothing else removes such entries:

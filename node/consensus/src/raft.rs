@@ -5,7 +5,7 @@
 //! candidates of one term are ordered and a split vote cannot tie.
 //!
 //! openraft counts entries from 0 and we count from 1, so that 0 can mean "before the first entry". The conversion is
-//! [`index_of`] and [`raft_index`] and happens only at the edge of this crate, and once more in the on-disk encoding.
+//! [`index_of`] and [`raft_index`] and happens only at the edge of this crate, and also in the on-disk encoding.
 
 use std::sync::Arc;
 use std::time::Duration;

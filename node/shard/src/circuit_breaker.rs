@@ -6,9 +6,9 @@
 //! are let through as probes: several, because opening a block takes two concurrent reads and fails if one is refused.
 //! Meanwhile queries return live spans and report the blocks as missing.
 //!
-//! Other users of the store report their successes ([`WatchedReader::record_response`]), which closes the breaker. A caller
-//! that issues many concurrent reads and aborts at the first refusal, such as a flush, would otherwise cancel its own
-//! probes.
+//! Other users of the store report their successes ([`WatchedReader::record_response`]), which closes the breaker. A
+//! caller that issues many concurrent reads and aborts at the first refusal, such as a flush, would otherwise cancel
+//! its own probes.
 //!
 //! Invariants: only reads without a response count as failures. "Not found" and "permission denied" are responses.
 //!

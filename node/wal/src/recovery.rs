@@ -10,7 +10,7 @@
 //! segment, was acknowledged: nothing is truncated, and the groups that may have lost records are reported.
 //!
 //! After a failed sync the page cache may show bytes that never reached the disk. Data above the mark is therefore
-//! written once more and synced before anyone may build on it.
+//! rewritten and synced before the log accepts new records.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};

@@ -76,7 +76,7 @@ impl Log {
             }
             let (mut next, mut is_good) = self.check(&sealed, at, &mut step.bytes);
             if !is_good {
-                // A transiently failed read must not be answered from the page cache again.
+                // A transiently failed read must be retried from the disk, not the page cache.
                 sealed.file.drop_page_cache();
                 (next, is_good) = self.check(&sealed, at, &mut step.bytes);
             }

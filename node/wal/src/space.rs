@@ -23,7 +23,7 @@ pub enum Level {
     Normal,
     /// Flush and purge, so that the oldest segments are freed.
     FlushAdvised,
-    /// Answer 503: `admit` refuses.
+    /// Respond with HTTP 503: `admit` refuses.
     RejectWrites,
     /// The remaining space is for votes, truncations, purges and reserved entries.
     ReservedOnly,

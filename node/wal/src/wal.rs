@@ -230,7 +230,7 @@ impl Wal {
     /// Admission control: whether data of this size should be accepted now. Call it before proposing data, and on a
     /// follower before taking a batch. Votes and other small records need no admission.
     ///
-    /// Errors: `Full` (answer 503), `Throttled` (answer 429), `Fatal`.
+    /// Errors: `Full` (HTTP 503), `Throttled` (HTTP 429), `Fatal`.
     pub fn admit(&self, bytes: usize) -> Result<(), WalError> {
         self.admit_with_in_flight(bytes, bytes)
     }

@@ -1,6 +1,6 @@
 //! Group commit: one write, one sync, then the completions in order.
 //!
-//! A batch that opens a segment takes two syncs more: the old segment must be durable before the new header says where
+//! A batch that opens a segment takes two extra syncs: the old segment must be durable before the new header says where
 //! it ended, and that header must be durable before the first record overwrites the recycled segment's old contents.
 //! The databend log once forgot the first of these at rotation (databend#19438).
 
@@ -224,7 +224,7 @@ impl Log {
         }
     }
 
-    /// Poisons the log. The owner is told first, so that it can abort before any caller acts on the error.
+    /// Poisons the log. The owner is notified first, so that it can abort before any caller acts on the error.
     fn poison(&self, operation: &'static str, segment: u64, source: io::Error, batch: Vec<Pending>) {
         let source = Arc::new(source);
         let error = WalError::Fatal {

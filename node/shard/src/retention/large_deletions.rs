@@ -2,8 +2,8 @@
 //!
 //! Runs follow each other closely, so a block is normally found just after it expires. Blocks that expired long ago
 //! mean a wrong clock, a shortened retention, or a long pause between runs. These causes are indistinguishable here, so
-//! if a large part of a tenant's blocks is affected, the deletion is delayed ([`super::Safeguards::delay_large_drops`]) to let
-//! an operator check.
+//! if a large part of a tenant's blocks is affected, the deletion is delayed ([`super::Safeguards::delay_large_drops`])
+//! to let an operator check.
 
 use std::time::Duration;
 
