@@ -5,8 +5,8 @@
 //!
 //! Requirements on an implementation:
 //! - Deliver to the addressed member, or fail. Never respond on its behalf: a fabricated vote loses data.
-//! [`PeerNetwork::stream`] pipelines requests in order, returns the responses in the same order, and ends them when the
-//! requests end.
+//! - [`PeerNetwork::stream`] pipelines requests in order, returns the responses in the same order, and ends them when the
+//!   requests end.
 //! - Keep [`TrafficClass::Control`] off the connection that carries entries, so that a large append cannot delay a heartbeat.
 //!
 //! Out of scope: authentication and address lookup (`server` looks addresses up in the ring).
