@@ -1,18 +1,20 @@
-//! Authentication and authorization (the token check): verifies the token, JWT or client certificate of each request
-//! before its body is read.
+//! Authentication and authorization: checks the bearer token, JWT or client certificate of each request before its body
+//! is read. [`verify_token`] authenticates, and [`Access::authorize`] checks roles and tenants.
 //!
-//! Owns [`Access`]. Credentials are parsed by [`credential`], the grants in force are a [`policy`], and error responses
-//! are in [`denial`]; all three are pure. JWTs are verified by a [`verifier`] with the [`keys`] of their issuers. This
-//! module keeps the policy that is in force, counts and logs.
+//! Owns [`Access`]. [`credential`] parses credentials, [`policy`] holds the active grants, and [`denial`] builds error
+//! responses; all three are pure. A [`verifier`] verifies JWTs with the [`keys`] of their issuers. This module holds
+//! the active policy, updates metrics and logs.
 //!
 //! Invariants:
-//! - identity belongs to the request, not to the connection: proxies and Grafana send those of many people over one;
-//! - a running node opens only for a written `mode: open`: settings that cannot be read, or have lost the section, leave the
-//!   former policy in force;
-//! - neither logs, metrics nor answers hold a credential; of a token that begins as ours do, eight digits of its digest;
-//! - a request that is covered costs one hash, one look-up and no allocation.
+//! - identity belongs to the request, not to the connection: proxies and Grafana send many users' requests over one
+//!   connection;
+//! - only an explicit `mode: open` turns access control off on a running node: settings that are unreadable or lack the
+//!   `access` section leave the previous policy in force;
+//! - logs, metrics and responses never contain a credential; for a token with Vivace's prefix, eight hex digits of its
+//!   digest are logged;
+//! - an authorized request costs one hash, one lookup and no allocation.
 //!
-//! Without `access` in the settings everything is open.
+//! Without `access` in the settings every request is allowed.
 
 pub(crate) mod credential;
 mod denial;
@@ -53,7 +55,7 @@ const NOTICE: &str = "access";
 const ALLOWED: &str = "allowed";
 const REFUSED: &str = "refused";
 const WOULD_REFUSE: &str = "would_refuse";
-/// Names in one log line.
+/// Maximum number of grant names in one log line.
 const NAMES_MAX: usize = 20;
 
 /// The parts of a request that authorization needs.
@@ -77,7 +79,7 @@ impl std::fmt::Debug for AccessRequest<'_> {
     }
 }
 
-/// The policy in force. One per node.
+/// A node's access control: its active policy.
 pub struct Access {
     /// `None`: the settings have no section `access`.
     policy: ArcSwapOption<Policy>,
@@ -104,7 +106,7 @@ impl std::fmt::Debug for Access {
 }
 
 impl Access {
-    /// From settings that were checked.
+    /// `settings` must have been validated.
     pub fn new(settings: &NodeSettings, clock: Arc<dyn Clock>, metrics: Arc<Metrics>, notices: Arc<Notices>) -> Self {
         let access = Self {
             policy: ArcSwapOption::empty(),
@@ -134,20 +136,20 @@ impl Access {
         self.mode() == AccessMode::Open
     }
 
-    /// Whether a request for a tenant that it may not write for is refused.
+    /// Whether unauthorized requests are refused, rather than served.
     pub(crate) fn is_required(&self) -> bool {
         self.mode() == AccessMode::Required
     }
 
     /// Applies new settings and returns whether the policy changed.
     ///
-    /// Errors: why the former policy stays in force.
+    /// Errors: the reason why the previous policy stays in force.
     pub fn configure(&self, settings: &NodeSettings) -> Result<bool, &'static str> {
-        let former = self.policy.load();
-        match (&settings.access, former.as_ref()) {
+        let previous = self.policy.load();
+        match (&settings.access, previous.as_ref()) {
             (None, None) => return Ok(false),
-            (Some(new), Some(former)) if *new == former.settings => return Ok(false),
-            (None, Some(former)) if former.settings.mode != AccessMode::Open => {
+            (Some(new), Some(previous)) if *new == previous.settings => return Ok(false),
+            (None, Some(previous)) if previous.settings.mode != AccessMode::Open => {
                 return Err(
                     "the settings have lost the section `access`: to open this node, write `access: {mode: open}`",
                 );
@@ -176,10 +178,11 @@ impl Access {
     }
 
     fn apply_policy(&self, settings: &AccessSettings) {
-        let former = self.policy.load_full();
-        let grants = former.iter().flat_map(|policy| &policy.grants);
-        let mut left: BTreeMap<&str, &Arc<Usage>> = grants.map(|grant| (grant.name.as_str(), &grant.usage)).collect();
-        let mut came = Vec::new();
+        let previous = self.policy.load_full();
+        let grants = previous.iter().flat_map(|policy| &policy.grants);
+        let mut removed: BTreeMap<&str, &Arc<Usage>> =
+            grants.map(|grant| (grant.name.as_str(), &grant.usage)).collect();
+        let mut added = Vec::new();
         let known = self.issuers();
         let issuers = settings.issuers.iter().map(|(name, issuer)| {
             let same = known
@@ -188,10 +191,10 @@ impl Access {
             same.map_or_else(|| Arc::new(IssuerKeys::new(name, issuer, self)), Arc::clone)
         });
         let policy = Policy::new(settings, self.is_multitenant, issuers.collect(), |name| {
-            match left.remove(name) {
+            match removed.remove(name) {
                 Some(usage) => Arc::clone(usage),
                 None => {
-                    came.push(name.to_owned());
+                    added.push(name.to_owned());
                     let allowed = self.metrics.access_requests.get_or_create(&labels(name, ALLOWED));
                     Arc::new(Usage {
                         allowed: allowed.clone(),
@@ -200,7 +203,7 @@ impl Access {
                 }
             }
         });
-        for name in left.keys() {
+        for name in removed.keys() {
             for outcome in [ALLOWED, REFUSED, WOULD_REFUSE] {
                 self.metrics.access_requests.remove(&labels(name, outcome));
             }
@@ -210,8 +213,8 @@ impl Access {
             mode = ?settings.mode,
             policy = policy.hash,
             grants = policy.grants.len(),
-            came = listed(came.iter().map(String::as_str)),
-            went = listed(left.keys().copied()),
+            came = join_names(added.iter().map(String::as_str)),
+            went = join_names(removed.keys().copied()),
             "a policy is in force"
         );
         self.policy.store(Some(Arc::new(policy)));
@@ -227,7 +230,7 @@ impl Access {
             .unwrap_or_default()
     }
 
-    /// Supplies the cluster's time while this node's clock is known to be wrong; `None`: it is right.
+    /// Supplies the cluster's time while this node's clock is known to be wrong; `None` means that the clock is right.
     pub(crate) fn correct_clock(&self, unix_nanos: Option<u64>) {
         let error = unix_nanos.map_or(0, |right| i128::from(self.clock.unix_nanos()) - i128::from(right));
         let error = i64::try_from(error).unwrap_or_default();
@@ -239,56 +242,60 @@ impl Access {
         self.metrics.access_open.set(i64::from(is_open));
     }
 
-    /// The tenant that a request writes for, and whether it used an ambient credential (one that browsers send
+    /// Authorizes a write. Returns its tenant, and whether it used an ambient credential (one that browsers send
     /// automatically).
-    pub async fn writer(&self, tenancy: &Tenancy, asked: AccessRequest<'_>) -> Result<(TenantId, bool), ApiError> {
-        let judged = self.authorize(asked, |grant| {
-            let tenant = grant.writer(tenancy.named(asked.headers)?)?;
+    pub async fn authorize_write(
+        &self,
+        tenancy: &Tenancy,
+        request: AccessRequest<'_>,
+    ) -> Result<(TenantId, bool), ApiError> {
+        let decision = self.authorize(request, |grant| {
+            let tenant = grant.write_tenant(tenancy.named(request.headers)?)?;
             if grant.is_new(&tenant) {
                 tenancy.admit(&tenant)?;
             }
             Ok(tenant)
         });
-        let judged = judged.await?;
-        match judged {
+        let decision = decision.await?;
+        match decision {
             Some((is_ambient, tenant)) => Ok((tenant, is_ambient)),
             None => {
-                let tenant = tenancy.of_write(asked.headers)?;
+                let tenant = tenancy.of_write(request.headers)?;
                 tenancy.admit(&tenant)?;
                 Ok((tenant, false))
             }
         }
     }
 
-    /// Authorizes a request to the query port. A request that names no tenant gets the header that names its grant's
-    /// only one, so that later code sees the tenant that was authorized here.
+    /// Authorizes a request to the query port. If the request names no tenant, the tenant header is set to its grant's
+    /// only tenant, so that later code sees the tenant that was authorized here.
     ///
     /// Returns whether the request used an ambient credential (one that browsers send automatically).
-    pub(crate) async fn enter(
+    pub(crate) async fn authorize_request(
         &self,
         port: &'static str,
         tenancy: &Tenancy,
         (roles, client): (&[Role], &Client),
         headers: &mut HeaderMap,
     ) -> Result<bool, ApiError> {
-        let asked = AccessRequest {
+        let request = AccessRequest {
             roles,
             port,
             client,
             headers,
         };
-        let judged = self.authorize(asked, |grant| {
+        let decision = self.authorize(request, |grant| {
             if !roles.contains(&Role::Read) {
                 return Ok(None);
             }
-            if tenancy.named(asked.headers)?.is_none() {
-                return grant.reader();
+            if tenancy.named(request.headers)?.is_none() {
+                return grant.default_tenant_header();
             }
-            grant.check_readable(&tenancy.of_read(asked.headers)?)?;
+            grant.check_readable(&tenancy.of_read(request.headers)?)?;
             Ok(None)
         });
-        let judged = judged.await?;
-        let Some((is_ambient, only_tenant)) = judged else {
+        let decision = decision.await?;
+        let Some((is_ambient, only_tenant)) = decision else {
             return Ok(false);
         };
         if let Some(tenant) = only_tenant {
@@ -303,56 +310,66 @@ impl Access {
         let Some(policy) = policy.filter(|policy| policy.settings.mode == AccessMode::Required) else {
             return true;
         };
-        let (shown, now) = (credential::shown(headers, &policy.token_headers), self.now());
-        let is_anonymous = matches!(shown, Ok(None));
+        let (presented, now) = (credential::presented_token(headers, &policy.token_headers), self.now());
+        let is_anonymous = matches!(presented, Ok(None));
         let client = Client::default();
-        let grant = grant(&policy, (shown, headers, &client), &[], now).await;
-        !is_anonymous && grant.is_ok_and(|(grant, _)| !grant.has_ended(now))
+        let grant = verify_token(&policy, (presented, headers, &client), &[], now).await;
+        !is_anonymous && grant.is_ok_and(|(grant, _)| !grant.has_expired(now))
     }
 
-    /// Applies `rest` to the request's grant; also returns whether the credential is ambient. `None`: nothing depends
-    /// on it, because the node is open, or only observes and the request names its tenant.
+    /// Authenticates the request, checks its roles and applies `check_tenant` to its grant. Returns whether the
+    /// credential is ambient, and the result of `check_tenant`. Returns `None` if the grant does not matter: the mode
+    /// is `open`, or the mode is `observe` and the request names its tenant or would be denied.
     async fn authorize<T>(
         &self,
-        asked: AccessRequest<'_>,
-        rest: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
+        request: AccessRequest<'_>,
+        check_tenant: impl FnOnce(&ActiveGrant) -> Result<T, Denial> + Send,
     ) -> Result<Option<(bool, T)>, ApiError> {
         let policy = self.policy.load_full();
         let Some(policy) = policy.filter(|policy| policy.settings.mode != AccessMode::Open) else {
             return Ok(None);
         };
         let is_required = policy.settings.mode == AccessMode::Required;
-        let (shown, now) = (credential::shown(asked.headers, &policy.token_headers), self.now());
-        let found = grant(&policy, (shown, asked.headers, asked.client), asked.roles, now).await;
-        let (judged, subject) = match &found {
+        let (presented, now) = (
+            credential::presented_token(request.headers, &policy.token_headers),
+            self.now(),
+        );
+        let found = verify_token(
+            &policy,
+            (presented, request.headers, request.client),
+            request.roles,
+            now,
+        )
+        .await;
+        let (decision, subject) = match &found {
             Err(denial) => (Err((None, denial.clone())), denial.subject()),
             Ok((grant, identity)) => {
-                let judged = match grant.check(asked.roles, now).and_then(|()| rest(grant)) {
-                    Ok(judged) => Ok((grant, judged)),
+                let decision = match grant.check(request.roles, now).and_then(|()| check_tenant(grant)) {
+                    Ok(decision) => Ok((grant, decision)),
                     Err(denial) => Err((Some(grant), denial)),
                 };
-                (judged, identity.as_ref().map(|identity| identity.subject.as_str()))
+                (decision, identity.as_ref().map(|identity| identity.subject.as_str()))
             }
         };
-        match judged {
-            Ok((grant, judged)) => {
-                note_use(grant, subject, asked, now);
-                let is_ambient = match shown {
-                    Ok(Some(shown)) => shown.is_basic,
-                    _ => policy.certificate(asked.client).is_some(),
+        match decision {
+            Ok((grant, decision)) => {
+                record_use(grant, subject, request, now);
+                let is_ambient = match presented {
+                    Ok(Some(presented)) => presented.is_basic,
+                    _ => policy.certificate(request.client).is_some(),
                 };
-                // A client that has got its token need not name the tenant any more, also before tokens are required.
-                let names_tenant = asked.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
-                Ok((is_required || !names_tenant).then_some((is_required && is_ambient, judged)))
+                // A client with a token may omit the tenant header, even in mode `observe`.
+                let names_tenant = request.headers.get(TENANT_HEADER).is_some_and(|name| !name.is_empty());
+                Ok((is_required || !names_tenant).then_some((is_required && is_ambient, decision)))
             }
             Err((grant, denial)) => {
                 let outcome = if is_required { REFUSED } else { WOULD_REFUSE };
                 let name = grant.map_or("", |grant| grant.name.as_str());
                 self.metrics.access_requests.get_or_create(&labels(name, outcome)).inc();
-                let tenant = tenant_of(asked, grant.and_then(|grant| grant.only_tenant()));
-                log_denial(&denial, asked, (name, subject, tenant), shown, is_required);
+                let tenant = tenant_of(request, grant.and_then(|grant| grant.only_tenant()));
+                log_denial(&denial, request, (name, subject, tenant), presented, is_required);
                 if is_required {
-                    Err(denial.refusal(asked))
+                    Err(denial.refusal(request))
                 } else {
                     Ok(None)
                 }
@@ -416,52 +433,52 @@ impl Access {
         }
     }
 
-    /// The hash of the active settings, by which their author can tell that they are in force.
+    /// The hash of the active access settings, by which their author can confirm that they were applied.
     pub(crate) fn hash(&self) -> Option<String> {
         self.policy.load().as_ref().map(|policy| policy.hash.clone())
     }
 }
 
 /// The grant for a request, and the caller's identity if a JWT or certificate proves one.
-type Found = (Arc<ActiveGrant>, Option<Arc<Identity>>);
+type Authenticated = (Arc<ActiveGrant>, Option<Arc<Identity>>);
 
-/// Verifies a request's token or certificate and returns its grant. Only a JWT that was not seen before takes a
-/// signature check, and perhaps a wait for its key.
-async fn grant(
+/// Checks a request's bearer token, basic auth password or client certificate, and returns the matching grant. Only an
+/// uncached JWT needs a signature check, and possibly a wait for its issuer's key.
+async fn verify_token(
     policy: &Policy,
-    (shown, headers, client): (Result<Option<PresentedToken>, CredentialError>, &HeaderMap, &Client),
+    (presented, headers, client): (Result<Option<PresentedToken>, CredentialError>, &HeaderMap, &Client),
     roles: &[Role],
     now: Timestamp,
-) -> Result<Found, Denial> {
-    let of = |identity: Arc<Identity>| (Arc::clone(identity.grant(roles)), Some(identity));
-    if let (Ok(None), Some(certificate)) = (shown, policy.certificate(client)) {
-        return policy.of_certificate(certificate, now).map(of);
+) -> Result<Authenticated, Denial> {
+    let with_grant = |identity: Arc<Identity>| (Arc::clone(identity.grant(roles)), Some(identity));
+    if let (Ok(None), Some(certificate)) = (presented, policy.certificate(client)) {
+        return policy.certificate_identity(certificate, now).map(with_grant);
     }
-    let denial = match policy.grant(shown) {
+    let denial = match policy.grant(presented) {
         Ok(grant) => return Ok((Arc::clone(grant), None)),
         Err(denial) => denial,
     };
     let verifier = &policy.verifier;
-    let Some(shown) = shown
+    let Some(presented) = presented
         .ok()
         .flatten()
-        .filter(|shown| shown.is_jwt && !verifier.issuers.is_empty())
+        .filter(|presented| presented.is_jwt && !verifier.issuers.is_empty())
     else {
         return Err(denial);
     };
-    if let Some(identity) = verifier.remembered(&shown.digest, now) {
-        return Ok(of(identity));
+    if let Some(identity) = verifier.cached(&presented.digest, now) {
+        return Ok(with_grant(identity));
     }
     let token = credential::jwt(headers, &policy.token_headers).ok_or(denial)?;
-    let verified = verifier.verify(&token, shown.digest, now, |issuer, claims| {
-        policy.fitting(issuer, claims)
+    let verified = verifier.verify(&token, presented.digest, now, |issuer, claims| {
+        policy.matching_grants(issuer, claims)
     });
-    Box::pin(verified).await.map(of)
+    Box::pin(verified).await.map(with_grant)
 }
 
-/// A request's tenant, for logs: the one that it names, else the `only` one of its grant.
-fn tenant_of(asked: AccessRequest<'_>, only: Option<&TenantId>) -> Option<TenantId> {
-    match asked.headers.get(TENANT_HEADER).filter(|name| !name.is_empty()) {
+/// A request's tenant, for logs: the tenant in its header, or else `only`, its grant's only tenant.
+fn tenant_of(request: AccessRequest<'_>, only: Option<&TenantId>) -> Option<TenantId> {
+    match request.headers.get(TENANT_HEADER).filter(|name| !name.is_empty()) {
         Some(name) => TenantId::new(name.to_str().ok()?).ok(),
         None => only.cloned(),
     }
@@ -474,7 +491,7 @@ fn labels(grant: &str, outcome: &'static str) -> AccessLabels {
     }
 }
 
-fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+fn join_names<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     let rest = names.len().saturating_sub(NAMES_MAX);
     let mut names: Vec<_> = names.take(NAMES_MAX).map(str::to_owned).collect();
     if rest > 0 {
@@ -483,7 +500,7 @@ fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
     names.join(", ")
 }
 
-fn note_use(grant: &ActiveGrant, subject: Option<&str>, asked: AccessRequest<'_>, now: Timestamp) {
+fn record_use(grant: &ActiveGrant, subject: Option<&str>, request: AccessRequest<'_>, now: Timestamp) {
     grant.usage.allowed.inc();
     let now = u64::try_from(now.as_second()).unwrap_or_default().max(1);
     let last_used = &grant.usage.last_used;
@@ -492,8 +509,8 @@ fn note_use(grant: &ActiveGrant, subject: Option<&str>, asked: AccessRequest<'_>
     }
     // Most requests find this second already stored, and so avoid writing to a cache line that all threads share.
     if last_used.load(Ordering::Relaxed) != now && last_used.swap(now, Ordering::Relaxed) == 0 {
-        let (role, port, peer) = (asked.roles.first(), asked.port, asked.client.peer);
-        let tenant = tenant_of(asked, grant.only_tenant());
+        let (role, port, peer) = (request.roles.first(), request.port, request.client.peer);
+        let tenant = tenant_of(request, grant.only_tenant());
         let (grant, tenant) = (grant.name.as_str(), tenant.as_ref().map(TenantId::as_str));
         tracing::info!(target: "access", grant, tenant, ?role, port, ?peer, subject, "a grant is used for the first time");
     }
@@ -501,15 +518,20 @@ fn note_use(grant: &ActiveGrant, subject: Option<&str>, asked: AccessRequest<'_>
 
 fn log_denial(
     denial: &Denial,
-    asked: AccessRequest<'_>,
+    request: AccessRequest<'_>,
     (grant, subject, tenant): (&str, Option<&str>, Option<TenantId>),
-    shown: Result<Option<PresentedToken>, CredentialError>,
+    presented: Result<Option<PresentedToken>, CredentialError>,
     is_required: bool,
 ) {
     // Other tokens may have too little entropy for their digest to be logged.
-    let ours = shown.ok().flatten().filter(|shown| shown.is_ours);
-    let token_sha256 = ours.map(|shown| TokenDigest(shown.digest).short());
-    let (role, port, peer, reason) = (asked.roles.first(), asked.port, asked.client.peer, denial.reason());
+    let ours = presented.ok().flatten().filter(|presented| presented.is_ours);
+    let token_sha256 = ours.map(|presented| TokenDigest(presented.digest).short());
+    let (role, port, peer, reason) = (
+        request.roles.first(),
+        request.port,
+        request.client.peer,
+        denial.reason(),
+    );
     let tenant = tenant.as_ref().map(TenantId::as_str);
     // Logging is rate-limited per call site, so that anonymous requests cannot drown out invalid credentials.
     macro_rules! warn {

@@ -1,11 +1,11 @@
-//! The query API on port 3200, as Grafana's Tempo data source and tempo-cli speak it.
+//! The HTTP query API on port 3200, compatible with Grafana's Tempo data source and tempo-cli.
 //!
-//! Owns [`Api`]. A request goes one way: [`route`] → [`crate::access`] → [`params`] → a query for the [`Querier`]
+//! Owns [`Api`]. A request's path: [`route`] → [`crate::access`] → [`params`] → a query for the [`Querier`]
 //! behind a permit of the [`query_queue`] and a deadline → [`answer`] → bytes. gRPC requests on the same port go to
 //! [`streaming`].
 //!
-//! Invariants: errors are plain text that Grafana shows to its user; a dropped connection drops its query; an
-//! answer that is not complete says so.
+//! Invariants: errors are plain text that Grafana shows to its user; closing a connection cancels its query; an
+//! incomplete result is marked as partial.
 
 mod answer;
 mod compare;
@@ -14,7 +14,6 @@ mod compression;
 mod consistency;
 mod diff;
 mod explain;
-mod full;
 mod ingest;
 mod mcp;
 pub(crate) mod params;
@@ -29,6 +28,7 @@ mod scrape;
 mod span_metrics;
 mod status;
 pub(crate) mod streaming;
+mod trace_size;
 mod tracediff;
 mod ui;
 
@@ -72,13 +72,13 @@ use params::{Params, Shape};
 use queries::{TraceApi, field_v1, field_v2};
 use route::Route;
 
-/// Answers that hold more than this are encoded on a separate thread pool.
+/// Results larger than this are encoded on a separate thread pool.
 const ENCODE_INLINE_BYTES_MAX: usize = 256 << 10;
 
 /// A response depends on the caller's credential, so proxies must not cache it.
 const NO_STORE: HeaderValue = HeaderValue::from_static("private, no-store");
 
-/// Body of every answer on this port.
+/// Body of every response on this port.
 pub type ApiBody = UnsyncBoxBody<Bytes, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Whether the node accepts requests, as `/ready` reports it.
@@ -156,7 +156,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
     if is_grpc {
         return serve_grpc(api, request).await;
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let method = match *request.method() {
         Method::GET => "GET",
         Method::POST => "POST",
@@ -164,19 +164,22 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         _ => "other",
     };
     let (mut head, body) = request.into_parts();
-    if let Some(clean) = route::cleaned(head.uri.path(), &api.settings.query.path_prefix) {
+    if let Some(clean) = route::redirect_target(head.uri.path(), &api.settings.query.path_prefix) {
         return redirect(&head, clean);
     }
-    let path = route::behind_prefix(head.uri.path(), &api.settings.query.path_prefix);
+    let path = route::without_prefix(head.uri.path(), &api.settings.query.path_prefix);
     let route = route::route(path);
     let pattern = route.as_ref().map_or("other", Route::pattern);
     let result = match route {
-        None => Err(api
-            .misdirected(Purpose::of_request(path))
-            .unwrap_or_else(|| ApiError::new(Kind::NotFound, route::absence(path).unwrap_or("404 page not found")))),
+        None => Err(api.misdirected(Purpose::of_request(path)).unwrap_or_else(|| {
+            ApiError::new(
+                Kind::NotFound,
+                route::tempo_only_hint(path).unwrap_or("404 page not found"),
+            )
+        })),
         Some(route) if route.is_posted() && method != "POST" => Err(ApiError::new(Kind::WrongMethod, "use POST")),
         Some(_) if method == "other" => Err(ApiError::new(Kind::WrongMethod, "use GET")),
-        Some(route) => match api.enter("http", route.roles(), &mut head, &body.client()).await {
+        Some(route) => match api.authorize("http", route.roles(), &mut head, &body.client()).await {
             Err(refusal) => Err(refusal),
             Ok(()) if route.is_posted() || (route == Route::Compare && method == "POST") => {
                 api.answer_posted(route, &head, body).await
@@ -190,7 +193,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Err(refusal) => failure(&refusal),
     };
     response.headers_mut().extend(consistency::mark(&head.headers));
-    crate::net::observe_request(&api.metrics, pattern, method, &response, begun);
+    crate::net::observe_request(&api.metrics, pattern, method, &response, started);
     response
 }
 
@@ -224,7 +227,7 @@ async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Resu
         return Err(refusal);
     }
     streaming::request::method(head.uri.path())?;
-    api.enter("http", &[Role::Read], head, &body.client()).await?;
+    api.authorize("http", &[Role::Read], head, &body.client()).await?;
     let message = read_message(&head.headers, body).await?;
     streaming::request::check(head.uri.path(), &message)?;
     Ok(message)
@@ -232,7 +235,7 @@ async fn read_call(api: &Api, head: &mut request::Parts, body: Received) -> Resu
 
 impl Api {
     /// Authorizes a request before its body is read. Empty `roles` allow every caller; `port` is for the log.
-    async fn enter(
+    async fn authorize(
         &self,
         port: &'static str,
         roles: &[Role],
@@ -242,12 +245,14 @@ impl Api {
         if roles.is_empty() {
             return Ok(());
         }
-        let entered = self
+        let authorized = self
             .access
-            .enter(port, &self.tenancy, (roles, client), &mut head.headers);
-        let is_ambient = entered.await?;
-        if is_ambient && !mcp::origin::is_own_or_named(&head.uri, &head.headers, &self.settings.query.mcp_origins) {
-            return Err(mcp::foreign_page());
+            .authorize_request(port, &self.tenancy, (roles, client), &mut head.headers);
+        let is_ambient = authorized.await?;
+        if is_ambient
+            && !mcp::origin::is_same_or_allowed_origin(&head.uri, &head.headers, &self.settings.query.mcp_origins)
+        {
+            return Err(mcp::forbidden_origin());
         }
         Ok(())
     }
@@ -259,7 +264,7 @@ impl Api {
     }
 
     async fn answer(&self, route: Route, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-        let form = ResponseFormat::of(headers);
+        let format = ResponseFormat::of(headers);
         Ok(match route {
             Route::Echo => status::text("echo"),
             Route::BuildInfo => status::build_info(),
@@ -284,27 +289,27 @@ impl Api {
             Route::StatusEndpoints => status::endpoints(),
             Route::StatusOverrides(tenant) => status::overrides(&self.limits.load(), tenant.as_deref())?,
             Route::TraceV1(id) => {
-                let found = self.trace_by_id(TraceApi::First, &id, headers, query).await?;
-                answer::trace_v1(&found, form)?
+                let found = self.trace_by_id(TraceApi::V1, &id, headers, query).await?;
+                answer::trace_v1(&found, format)?
             }
             Route::TraceV2(id) => {
-                let found = self.trace_by_id(TraceApi::Second, &id, headers, query).await?;
-                answer::trace_v2(&found, form)?
+                let found = self.trace_by_id(TraceApi::V2, &id, headers, query).await?;
+                answer::trace_v2(&found, format)?
             }
-            Route::Search => self.search(headers, query, form).await?,
-            Route::MetricsRange => self.metrics(Shape::Range, headers, query, form).await?,
-            Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, form).await?,
+            Route::Search => self.search(headers, query, format).await?,
+            Route::MetricsRange => self.metrics(Shape::Range, headers, query, format).await?,
+            Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
             Route::TraceDiff | Route::Mcp | Route::RetentionTrial => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             Route::Tags => {
                 let (answer, scope) = self.tags(headers, query).await?;
-                answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, form)?
+                answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, format)?
             }
             Route::TagsV2 => {
                 let (answer, scope) = self.tags(headers, query).await?;
-                answer::tags_v2(&answer, !matches!(scope, params::TagScope::Only(_)), form)?
+                answer::tags_v2(&answer, !matches!(scope, params::TagScope::Only(_)), format)?
             }
             Route::TagValues(name) => self.values(field_v1(&name), headers, query, answer::values_v1).await?,
             Route::TagValuesV2(name) => self.values(field_v2(&name)?, headers, query, answer::values_v2).await?,
@@ -336,21 +341,23 @@ impl Api {
         &self,
         headers: &HeaderMap,
         query: Option<&str>,
-        form: ResponseFormat,
+        format: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
         let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
         let plan = params::parse_search(&pairs, &self.rules(&caller.limits))?.plan()?;
         let is_explained = wants_explanation(&pairs)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
         if is_explained {
-            return Ok(explain::search(&plan, &answer, begun.elapsed()));
+            return Ok(explain::search(&plan, &answer, started.elapsed()));
         }
-        let weight = answer.traces.iter().map(TraceMatch::held_bytes).sum();
+        let held_bytes = answer.traces.iter().map(TraceMatch::held_bytes).sum();
         let (ids, bytes_max) = (ids(&caller.limits), self.settings.query.response_bytes_max);
         let held = answer.held.clone();
-        self.encode_counted(weight, held, move || answer::search(&answer, ids, form, bytes_max))
-            .await
+        self.encode_counted(held_bytes, held, move || {
+            answer::search(&answer, ids, format, bytes_max)
+        })
+        .await
     }
 
     async fn metrics(
@@ -358,24 +365,24 @@ impl Api {
         shape: Shape,
         headers: &HeaderMap,
         query: Option<&str>,
-        form: ResponseFormat,
+        format: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
         let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
         let params = params::parse_metrics(&pairs, shape, &self.rules(&caller.limits))?;
         let plan = params.plan()?;
         let is_explained = wants_explanation(&pairs)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let series_max = params.series_max;
         let answer = self.run_metrics(&caller, Arc::clone(&plan), series_max, None).await?;
         if is_explained {
-            return Ok(explain::metrics(&plan, &answer, begun.elapsed()));
+            return Ok(explain::metrics(&plan, &answer, started.elapsed()));
         }
-        let weight = answer.series.iter().map(Series::held_bytes).sum();
+        let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
         let bytes_max = self.settings.query.response_bytes_max;
         let held = answer.held.clone();
-        self.encode_counted(weight, held, move || match shape {
-            Shape::Range => answer::series::range(&answer, series_max, form, bytes_max),
-            Shape::Instant => answer::series::instant(&answer, series_max, form, bytes_max),
+        self.encode_counted(held_bytes, held, move || match shape {
+            Shape::Range => answer::series::range(&answer, series_max, format, bytes_max),
+            Shape::Instant => answer::series::instant(&answer, series_max, format, bytes_max),
         })
         .await
     }
@@ -387,10 +394,10 @@ impl Api {
         query: Option<&str>,
         encode: fn(&ValuesAnswer, ResponseFormat) -> Result<EncodedAnswer, ApiError>,
     ) -> Result<EncodedAnswer, ApiError> {
-        let (caller, form) = (self.caller(headers)?, ResponseFormat::of(headers));
+        let (caller, format) = (self.caller(headers)?, ResponseFormat::of(headers));
         let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller.limits))?;
         let answer = self.run_values(&caller, field, params, None).await?;
-        self.run_encoder(answer.values.bytes(), move || encode(&answer, form))
+        self.run_encoder(answer.values.bytes(), move || encode(&answer, format))
             .await
     }
 
@@ -398,27 +405,27 @@ impl Api {
     /// an I/O thread would serve no other request.
     async fn run_encoder(
         &self,
-        weight: usize,
+        held_bytes: usize,
         encoder: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
     ) -> Result<EncodedAnswer, ApiError> {
-        if weight <= ENCODE_INLINE_BYTES_MAX {
+        if held_bytes <= ENCODE_INLINE_BYTES_MAX {
             encoder()
         } else {
             self.encoding_pool.run(encoder).await?
         }
     }
 
-    /// Encodes an answer whose memory is charged to its query: `weight` bytes once for the message and once for its
+    /// Encodes an answer whose memory is charged to its query: `held_bytes` bytes once for the message and once for its
     /// text, and then the encoded body until it is sent.
     async fn encode_counted(
         &self,
-        weight: usize,
+        held_bytes: usize,
         held: HeldMemory,
         encoder: impl FnOnce() -> Result<EncodedAnswer, ApiError> + Send + 'static,
     ) -> Result<EncodedAnswer, ApiError> {
-        let written = 2 * weight;
+        let written = 2 * held_bytes;
         held.grow(written)?;
-        let mut encoded = self.run_encoder(weight, encoder).await?;
+        let mut encoded = self.run_encoder(held_bytes, encoder).await?;
         held.shrink(written.saturating_sub(encoded.body.len()));
         encoded.held = held;
         Ok(encoded)
@@ -476,7 +483,7 @@ fn redirect(head: &request::Parts, mut path: String) -> Response<ApiBody> {
         return failure(&ApiError::new(Kind::NotFound, "404 page not found"));
     };
     let mut response = Response::new(full(Bytes::new()));
-    // After a 301 a posted query would be asked again without its body.
+    // After a 301, clients repeat a POST without its body.
     *response.status_mut() = match head.method {
         Method::GET | Method::HEAD => StatusCode::MOVED_PERMANENTLY,
         _ => StatusCode::PERMANENT_REDIRECT,

@@ -17,13 +17,13 @@ use tonic::Code;
 pub enum Kind {
     /// Fix the request.
     Rejected,
-    /// Fix the client: it does not keep to the rules of gRPC.
+    /// Fix the client: it violates the gRPC protocol.
     Protocol,
     /// Present a valid credential.
     Unauthenticated,
     /// Ask an administrator.
     Forbidden,
-    /// Look elsewhere; it is not here.
+    /// The resource does not exist.
     NotFound,
     /// Use another method.
     WrongMethod,
@@ -31,19 +31,19 @@ pub enum Kind {
     Misdirected,
     /// Send faster.
     TooSlow,
-    /// Send less at once; the same again cannot succeed.
+    /// Send a smaller request; a retry cannot succeed.
     TooLarge,
     /// Use another encoding or content type.
     UnknownEncoding,
-    /// Ask for less; the answer would be larger than allowed.
+    /// Narrow the query; the response would exceed a limit.
     AnswerTooLarge,
-    /// Come back later; nothing was accepted.
+    /// Back off and retry; nothing was accepted.
     Throttled,
     /// Retry; the request may or may not have taken effect.
     Unavailable,
-    /// Ask for less or retry; the time was up.
+    /// Narrow the query or retry; the deadline has passed.
     TimedOut,
-    /// The client went away.
+    /// The client disconnected.
     Cancelled,
     /// Report a bug.
     Internal,
@@ -54,7 +54,7 @@ pub enum Kind {
 #[error("{message}")]
 pub struct ApiError {
     pub kind: Kind,
-    /// For the client to read. Names the field or the limit, never quotes a body.
+    /// The message for the client. Names the field or the limit, and never quotes a body.
     pub message: Cow<'static, str>,
     /// The retry delay; one second by default for [`Kind::Throttled`] and [`Kind::Unavailable`].
     pub retry_after: Option<Duration>,
@@ -82,7 +82,7 @@ impl Kind {
         Self::Internal,
     ];
 
-    /// The kind of this label; how a refusal travels between nodes.
+    /// The inverse of [`Kind::label`]; nodes send errors to each other by label.
     pub fn from_label(label: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.label() == label)
     }
@@ -103,14 +103,14 @@ impl Kind {
             Self::Throttled => StatusCode::TOO_MANY_REQUESTS,
             Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
             Self::TimedOut => StatusCode::GATEWAY_TIMEOUT,
-            // 499, which nginx made up and Tempo uses; the client is gone, so only the metrics see it.
+            // 499, nginx's code, which Tempo uses too. The client has disconnected, so only the metrics record it.
             Self::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
 
-    /// HTTP status for OTLP exporters, which retry only on 429, 502, 503 or 504: a body that a bad connection has held
-    /// up must not be lost.
+    /// HTTP status for OTLP exporters, which retry only on 429, 502, 503 or 504: a body that was delayed by a bad
+    /// connection must not be lost.
     pub fn otlp_http_status(self) -> StatusCode {
         match self {
             Self::TooSlow => StatusCode::SERVICE_UNAVAILABLE,
@@ -131,7 +131,7 @@ impl Kind {
             Self::TooLarge | Self::AnswerTooLarge | Self::Throttled => Code::ResourceExhausted,
             Self::Unavailable => Code::Unavailable,
             Self::Cancelled => Code::Cancelled,
-            // As gRPC wants it, though the fault is not ours; metrics tell the two apart.
+            // gRPC prescribes INTERNAL for a client's protocol violation too; the metric labels distinguish the two.
             Self::Internal | Self::Protocol => Code::Internal,
         };
         code as i32
@@ -174,11 +174,11 @@ impl ApiError {
     /// The error for a reached limit: names the cause, the setting and the remedy.
     pub(crate) fn over_limit(
         kind: Kind,
-        what: impl Display,
+        cause: impl Display,
         (setting, limit): (impl Display, impl Display),
         remedy: &'static str,
     ) -> Self {
-        Self::new(kind, format!("{what}; {setting} is {limit}: {remedy}"))
+        Self::new(kind, format!("{cause}; {setting} is {limit}: {remedy}"))
     }
 
     pub fn throttled(message: impl Into<Cow<'static, str>>, retry_after: Duration) -> Self {
@@ -188,15 +188,15 @@ impl ApiError {
         }
     }
 
-    /// The message as the HTTP/1.1 reason phrase, an extension of the answer: Python's OTLP exporter prints that and
-    /// not the body. `None` where it cannot stand there.
+    /// The message as the HTTP/1.1 reason phrase, to be set as a response extension: Python's OTLP exporter prints the
+    /// phrase, not the body. `None` if the message is not printable ASCII.
     pub(crate) fn reason_phrase(&self) -> Option<ReasonPhrase> {
         let is_plain = |byte: u8| byte == b' ' || byte.is_ascii_graphic();
         let text = Some(self.message.as_bytes()).filter(|text| text.iter().copied().all(is_plain));
         ReasonPhrase::try_from(text?).ok()
     }
 
-    /// Adds the headers that stand beside the status of HTTP: when to come back, and with which credential.
+    /// Adds `Retry-After` and `WWW-Authenticate`.
     pub(crate) fn write_headers(&self, headers: &mut HeaderMap) {
         if let Some(seconds) = self.retry_after_seconds() {
             headers.insert(RETRY_AFTER, HeaderValue::from(seconds));

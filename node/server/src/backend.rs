@@ -1,7 +1,7 @@
 //! The interface between the listeners and the node: [`Ingest`] for writes, [`Querier`] for reads.
 //!
-//! `receiver` and `api` call these traits and `node` implements them, so neither side imports the other. Tests put
-//! fakes behind them.
+//! `receiver` and `api` call these traits and `node` implements them, so neither side imports the other. Tests
+//! substitute fakes.
 
 pub mod ingest;
 pub mod progress;

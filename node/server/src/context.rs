@@ -21,9 +21,9 @@ use crate::telemetry::notice::Notices;
 #[derive(Clone)]
 pub struct NodeContext {
     pub settings: Arc<NodeSettings>,
-    /// How the memory that the process may have is divided.
+    /// How the process's memory limit is divided.
     pub budgets: Budgets,
-    /// The sections of the settings that are read again while the node runs.
+    /// The hot-reloaded sections of the settings.
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
     /// The span metrics counters, which follow the `span_metrics` settings.

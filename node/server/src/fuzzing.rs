@@ -1,6 +1,7 @@
 //! Fuzz targets: one per parser of client input, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
 //!
-//! Each takes any bytes, must not panic, and checks a property of the parsed value. Bodies are `wire`'s.
+//! Each target takes arbitrary bytes, must not panic, and checks a property of the parsed value. The targets for
+//! request bodies are in `wire`.
 
 use std::sync::{Arc, LazyLock};
 
@@ -14,7 +15,7 @@ use model::{ManualClock, TenantId};
 use settings::{Limits, NodeSettings};
 use wire::inflate::Encoding;
 
-use crate::access::credential::shown;
+use crate::access::credential::presented_token;
 use crate::access::jwks::KeySet;
 use crate::access::jwt::UnverifiedJwt;
 use crate::access::tenant::{TENANT_HEADER, Tenancy};
@@ -36,7 +37,7 @@ use crate::process::cpu::CpuPool;
 
 const NOW: u64 = 1_700_000_000_000_000_000;
 
-/// A path and a query string, divided by the first `?`. A refusal must be a client error with a short message; an
+/// A path and a query string, separated by the first `?`. A refusal must be a client error with a short message; an
 /// accepted query must respect the limits.
 pub fn http_params(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
@@ -64,7 +65,7 @@ pub fn http_params(bytes: &[u8]) {
             assert!(search.spans_per_spanset <= limits.spans_per_spanset_max);
             assert!(search.window.start_unix_nanos < search.window.end_unix_nanos);
             if params.get("q").is_none() {
-                query::parse(&search.query).expect("tags become a query that means something");
+                query::parse(&search.query).expect("the query generated from tags parses");
             }
         }
         Err(refusal) => refused(refusal),
@@ -109,37 +110,44 @@ pub fn tenant_header(bytes: &[u8]) {
     }
     headers.append(TENANT_HEADER, value);
     let repeated = tenancy.of_write(&headers).map_err(|refusal| refusal.kind);
-    assert_eq!(repeated, writer, "said twice");
+    assert_eq!(repeated, writer, "a repeated header gives the same result");
     headers.append(TENANT_HEADER, HeaderValue::from_static("another"));
     assert!(repeated.is_ok_and(|tenant| tenant.as_str() == "another") || tenancy.of_write(&headers).is_err());
 }
 
-/// The value of `Authorization`. An accepted value must yield the digest of a token that is long enough, and the same
-/// value twice is one.
+/// The value of `Authorization`. A repeated value must give the same result, and a different second value must not
+/// replace the first.
 pub fn authorization_header(bytes: &[u8]) {
     let Ok(value) = HeaderValue::from_bytes(bytes) else {
         return;
     };
     let mut headers = HeaderMap::new();
     headers.append(AUTHORIZATION, value.clone());
-    let alone = shown(&headers, &[]);
+    let alone = presented_token(&headers, &[]);
     assert_ne!(alone, Ok(None), "there is a header");
     headers.append(AUTHORIZATION, value);
-    assert_eq!(shown(&headers, &[]), alone, "sent twice");
+    assert_eq!(
+        presented_token(&headers, &[]),
+        alone,
+        "a repeated header gives the same result"
+    );
     let other = HeaderValue::from_static("Bearer another-token-that-is-long-enough");
     headers.append(AUTHORIZATION, other);
-    let several = shown(&headers, &[]);
-    assert!(several.is_err() || several == alone, "different ones");
+    let several = presented_token(&headers, &[]);
+    assert!(
+        several.is_err() || several == alone,
+        "a second credential does not replace the first"
+    );
 }
 
-/// A JWT. The keys take the one that they have signed, and nothing else.
+/// A JWT. Only the one token that the corpus keys signed may verify.
 pub fn jwt(bytes: &[u8]) {
     const SIGNED: &str = include_str!("../fuzz/corpus/jwt/seed-0");
     static KEYS: LazyLock<KeySet> =
         LazyLock::new(|| KeySet::parse(include_bytes!("../fuzz/corpus/jwks/seed-0")).expect("three good keys"));
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let is_genuine = UnverifiedJwt::parse(text).is_ok_and(|token| token.is_genuine(&KEYS));
-    assert_eq!(is_genuine, text == SIGNED);
+    let has_valid_signature = UnverifiedJwt::parse(text).is_ok_and(|token| token.has_valid_signature(&KEYS));
+    assert_eq!(has_valid_signature, text == SIGNED);
 }
 
 /// An issuer's key set. A made-up signature must never verify.
@@ -148,8 +156,8 @@ pub fn jwks(bytes: &[u8]) {
         for algorithm in ["RS256", "PS512", "ES256", "ES384", "EdDSA"] {
             let header = URL_SAFE_NO_PAD.encode(format!("{{\"alg\":\"{algorithm}\"}}"));
             let token = format!("{header}.eyJleHAiOjF9.{}", "A".repeat(86));
-            let token = UnverifiedJwt::parse(&token).expect("a token in form");
-            assert!(!token.is_genuine(&keys));
+            let token = UnverifiedJwt::parse(&token).expect("a well-formed token");
+            assert!(!token.has_valid_signature(&keys));
         }
     }
 }
@@ -168,7 +176,8 @@ pub fn grpc_framing(bytes: &[u8]) {
     let Some((first, rest)) = bytes.split_first() else {
         return;
     };
-    let declared = Encoding::from_header(NAMES[usize::from(*first) % NAMES.len()]).expect("these are known");
+    let declared =
+        Encoding::from_header(NAMES[usize::from(*first) % NAMES.len()]).expect("these encodings are supported");
     let mut body = Bytes::copy_from_slice(rest);
     match framing::open(&mut body, declared) {
         Ok(encoding) => {
@@ -180,8 +189,8 @@ pub fn grpc_framing(bytes: &[u8]) {
     }
 }
 
-/// A message to `tempopb.StreamingQuerier`: the first byte chooses the method. An invalid message is the client's
-/// fault; searches are held to the rules of the query string that they stand for.
+/// A message to `tempopb.StreamingQuerier`: the first byte chooses the method. An invalid message must be a client
+/// error; an accepted search must respect the same limits as a query string.
 pub fn streaming_request(bytes: &[u8]) {
     const METHODS: [&str; 8] = [
         "Search",
@@ -262,13 +271,13 @@ static API: LazyLock<Api> = LazyLock::new(|| {
     Api::new(&context, Arc::new(NoBackend), Arc::default(), CpuPool::new(1))
 });
 
-/// A message to `/api/mcp`. It is answered with a message that is JSON, or not at all if it is a notification.
+/// A message to `/api/mcp`. The response must be a JSON-RPC message, or empty for a notification.
 pub fn mcp_message(bytes: &[u8]) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let answer = runtime
         .expect("a runtime without sockets")
         .block_on(API.mcp_bytes(bytes));
-    let answer = answer.expect("a fault is an answer");
+    let answer = answer.expect("an invalid message gets a JSON-RPC error");
     assert!(answer.len() < 256 << 10, "{} bytes", answer.len());
     if !answer.is_empty() {
         let answer: serde_json::Value = serde_json::from_slice(&answer).expect("JSON");

@@ -1,19 +1,19 @@
 //! The HTTP and gRPC transport of all client ports: sockets, TLS, connection limits, request bodies, backpressure
 //! ([`admission`]) and error responses. This file binds, accepts and drains connections.
 //!
-//! Owns [`Listener`] and [`serve`]. One accept loop per address; connections of all of them share one cap. Each
-//! connection is a task of the tracker that `serve` was given, so it is always awaited.
+//! Owns [`Listener`] and [`serve`]. There is one accept loop per address, and all addresses share one connection limit.
+//! Each connection is a task of the tracker that `serve` was given, so it is always awaited.
 //!
 //! Invariants:
-//! - a connection whose first request head has not arrived after the header timeout is closed (slow loris, half-open
-//!   peers, port scanners), and so is one whose later heads take longer than that from their first byte on ([`heads`]);
-//! - an idle connection of HTTP/1 is kept for [`IDLE_TIMEOUT`], one of HTTP/2 as long as it answers pings;
-//! - a refusal reaches a client that is still sending, and does not break the next request ([`lingering`]);
-//! - where there is TLS, plain text is told from it by the first byte, and served or refused ([`tls`]);
-//! - a client that has shown a certificate is asked to connect again after [`CERTIFICATE_AGE`], and when other
-//!   authorities are in effect, so that a certificate that has expired or is no longer trusted stops working;
+//! - a connection is closed if its first request head has not arrived within the header timeout (slowloris, half-open
+//!   peers, port scanners), or if a later head takes longer than that from its first byte ([`heads`]);
+//! - an idle HTTP/1 connection is kept for [`IDLE_TIMEOUT`], an idle HTTP/2 connection as long as it answers pings;
+//! - an error response reaches a client that is still sending, and does not break the next request ([`lingering`]);
+//! - on a TLS port, plaintext is detected by the first byte, and served or refused ([`tls`]);
+//! - a client that presented a certificate must reconnect after [`CERTIFICATE_AGE`] and when the trusted CAs change, so
+//!   that an expired or distrusted certificate stops working;
 //! - HTTP/2 resets are capped, so that a flood of opened and reset streams (CVE-2023-44487) closes the connection;
-//! - when the token is cancelled no new connection is taken, requests in flight end, idle connections close.
+//! - on shutdown no new connection is accepted, requests in flight complete, and idle connections close.
 
 pub mod admission;
 mod bind;
@@ -61,38 +61,38 @@ use tls::{Accepted, ClientTls};
 use crate::net::client_identity::Client;
 use crate::telemetry::metrics::{Metrics, RequestLabels};
 
-/// How long an HTTP/1 connection may be idle between requests. Longer than the minute that load balancers keep theirs,
-/// so that we do not close while a request is on its way.
+/// How long an HTTP/1 connection may be idle between requests. Longer than the one-minute idle timeout of load
+/// balancers, so that the server does not close a connection while a request is in transit.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// How long a client certificate is trusted after the handshake that verified it.
 const CERTIFICATE_AGE: Duration = Duration::from_secs(3_600);
 /// How long a client with a certificate may take to close after a graceful shutdown; longer than any request.
-const CLOSE_WITHIN: Duration = Duration::from_secs(600);
-/// Peers of HTTP/2 that do not answer a ping sent after this much silence are gone.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(600);
+/// An HTTP/2 peer is pinged after this much silence, and disconnected if it does not respond in time.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Headers of one request of HTTP/1, whose parser has room for so many. Its request line has hyper's limit, 65,534 bytes.
+/// Maximum number of headers in an HTTP/1 request. The request line has hyper's limit of 65,534 bytes.
 const HEADERS_MAX: usize = 128;
-/// Bytes of all headers of one request of HTTP/2 as RFC 9113 (6.5.2) counts them: names, values, and 32 for each.
+/// Maximum header size of an HTTP/2 request, as RFC 9113 (6.5.2) counts it: names, values, and 32 bytes per field.
 const HEADER_BYTES_MAX: usize = 64 << 10;
-/// The header limit given to h2. Beyond it h2 itself answers 431 and nothing else; up to it the response gives a reason.
+/// The header limit given to h2. Beyond it h2 sends a bare 431; up to it the response gives a reason.
 const HEADER_BYTES_READ_MAX: u32 = 2 * HEADER_BYTES_MAX as u32;
-/// Receive windows of HTTP/2: a batch of 300 spans fits in a stream's, eight such in a connection's.
+/// HTTP/2 receive windows: a batch of 300 spans fits in a stream's window, and eight batches in a connection's.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
-/// Larger than h2's 16 KiB so that a batch arrives in one or few frames, which saves copying it together.
+/// Larger than h2's 16 KiB so that a batch arrives in one or few frames, which saves copying them together.
 const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// Streams that a client may reset before they are accepted.
 const RESETS_MAX: usize = 64;
-/// After `accept` failed (no file descriptors left) it fails again at once; give connections time to close.
+/// After `accept` has failed for lack of file descriptors it fails again at once, so wait for connections to close.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-/// A bound socket and its real address. Copies share the socket: the port is open for as long as one of them is there.
+/// A bound socket and its actual address. Clones share the socket, and the port stays open while any clone exists.
 #[derive(Debug, Clone)]
 pub struct Listener {
     socket: Arc<TcpListener>,
     address: SocketAddr,
-    /// `None`: plain text alone.
+    /// `None`: plaintext only.
     tls: Option<Arc<ClientTls>>,
 }
 
@@ -111,7 +111,7 @@ impl Listener {
         Self { tls, ..self }
     }
 
-    /// The address with the port that was really taken.
+    /// The address with the port that was actually bound.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -147,9 +147,9 @@ impl ConnectionLimits {
     }
 }
 
-/// Accepts until `stop` is cancelled. Every port speaks HTTP/1.1 and HTTP/2 with prior knowledge, told apart by the
-/// first bytes: a client on the wrong port is answered in its own protocol. Connections go on afterwards as tasks of
-/// `tasks` until their requests are served.
+/// Accepts connections until `stop` is cancelled. Every port serves HTTP/1.1 and HTTP/2 with prior knowledge, detected
+/// by the first bytes, so a client on the wrong port gets a response in its own protocol. Open connections continue as
+/// tasks of `tasks` until their requests are served.
 pub async fn serve<S, F, B>(
     listener: Listener,
     limits: ConnectionLimits,
@@ -235,11 +235,11 @@ async fn connection<I, S, F, B>(
         let is_http2 = request.version() == Version::HTTP_2;
         let unread = UnreadBody::default();
         let request = request.map(|body| Received::new(body, Arc::clone(&requests), Arc::clone(&unread)));
-        let answer = refused.is_none().then(|| service(request));
+        let response = refused.is_none().then(|| service(request));
         let requests = Arc::clone(&requests);
         async move {
-            let mut answer = match answer {
-                Some(answer) => answer.await.map(EitherBody::Left),
+            let mut response = match response {
+                Some(response) => response.await.map(EitherBody::Left),
                 None => refused
                     .unwrap_or_default()
                     .map(|text| EitherBody::Right(Full::from(text))),
@@ -249,12 +249,12 @@ async fn connection<I, S, F, B>(
                 if drain_body(rest, is_http2).await {
                     requests.leave_unread(false);
                 } else if !is_http2 {
-                    answer
+                    response
                         .headers_mut()
                         .insert(CONNECTION, HeaderValue::from_static("close"));
                 }
             }
-            Ok::<_, Infallible>(answer.map(|body| ResponseBody { body, _request: open }))
+            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _request: open }))
         }
     });
     let stream = HeaderTimeoutSocket::new(socket, Arc::clone(&requests), header_timeout);
@@ -268,7 +268,7 @@ async fn connection<I, S, F, B>(
         if requests.heads() == 0 {
             return;
         }
-        let outlived = async {
+        let certificate_stale = async {
             match (certificate_age, &mut authorities) {
                 (Some(age), Some(authorities)) => drop(tokio::time::timeout(age, authorities.changed()).await),
                 _ => std::future::pending().await,
@@ -277,13 +277,13 @@ async fn connection<I, S, F, B>(
         tokio::select! {
             _ = served.as_mut() => return,
             () = stop.cancelled() => {}
-            () = outlived => {}
+            () = certificate_stale => {}
         }
     }
     served.as_mut().graceful_shutdown();
     match certificate_age {
-        // A client of HTTP/2 may begin requests until it answers the ping that follows GOAWAY.
-        Some(_) => drop(tokio::time::timeout(CLOSE_WITHIN, served).await),
+        // An HTTP/2 client may start requests until it acknowledges the ping that follows GOAWAY.
+        Some(_) => drop(tokio::time::timeout(CLOSE_TIMEOUT, served).await),
         None => drop(served.await),
     }
 }
@@ -326,13 +326,13 @@ pub(crate) fn text_response<B: From<Bytes>>(status: StatusCode, text: impl Into<
     response(status, "text/plain; charset=utf-8", text)
 }
 
-/// Records the duration of a request. A gRPC response is labelled as such, with the status in its head or else 0.
+/// Records the duration of a request. A gRPC response is labelled as such, with the status in its headers or else 0.
 pub(crate) fn observe_request<B>(
     metrics: &Metrics,
     route: &'static str,
     method: &'static str,
     response: &Response<B>,
-    begun: std::time::Instant,
+    started: std::time::Instant,
 ) {
     let grpc_status = || response.headers().get("grpc-status")?.to_str().ok()?.parse().ok();
     let (method, status_code) = match grpc::is_call(response.headers()) {
@@ -345,7 +345,7 @@ pub(crate) fn observe_request<B>(
         status_code,
     };
     let histogram = metrics.request_duration.get_or_create(&labels);
-    histogram.observe(begun.elapsed().as_secs_f64());
+    histogram.observe(started.elapsed().as_secs_f64());
 }
 
 #[cfg(test)]

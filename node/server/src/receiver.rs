@@ -1,11 +1,12 @@
-//! Receivers: from a request on the wire to [`Ingest::ingest`].
+//! Span receivers: the ingest path from a request on the wire to [`Ingest::ingest`].
 //!
-//! Owns [`Receiver`], the steps that both transports share: tenant, size limits, decompression, rate limit. The
-//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). Nothing here looks into
-//! spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same way.
+//! Owns [`Receiver`], the steps that both OTLP transports share: tenant, size limits, decompression, rate limit. The
+//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). This module does not
+//! inspect spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same
+//! path.
 //!
-//! Order of the checks: cheapest first, so that a refused request costs little. Credential and tenant, admission, size
-//! while it arrives, size while it inflates, rate.
+//! The cheapest checks run first, so that a refused request costs little: credential and tenant, admission, size as
+//! sent, decompressed size, rate.
 
 mod converted;
 pub(crate) mod cors;
@@ -44,8 +45,8 @@ use crate::net::otlp_response::BodyFormat;
 use crate::process::cpu::CpuPool;
 use crate::telemetry::metrics::Metrics;
 
-/// Bodies up to this size are inflated where they are; larger ones cost more than a trip to the CPU pool (about
-/// 0.5 ms of gzip on one core).
+/// Bodies up to this size (about 0.5 ms of gzip on one core) are inflated inline; larger bodies are worth the handoff
+/// to the CPU pool.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 
 const JSON: &str = "application/json";
@@ -77,7 +78,8 @@ impl std::fmt::Debug for Receiver {
 }
 
 impl Receiver {
-    /// The addresses in the settings are those that were bound: a client on the wrong port is told the right one.
+    /// The settings must hold the bound addresses, because the error for a client on the wrong port names the right
+    /// port.
     pub fn new(context: &NodeContext, ingest: Arc<dyn Ingest>) -> Self {
         let listen = &context.settings.listen;
         let inflate_limits = InflateLimits {
@@ -102,45 +104,45 @@ impl Receiver {
         }
     }
 
-    /// Bytes of the requests that are not answered yet.
+    /// Bytes held by requests in flight.
     pub fn in_flight_bytes(&self) -> u64 {
         self.in_flight.held()
     }
 
     /// The tenant that a request names, unless credentials are required. Lets a refusal before authorization appear on
     /// that tenant's page.
-    pub(crate) fn named(&self, headers: &HeaderMap) -> Option<TenantId> {
+    pub(crate) fn unverified_tenant(&self, headers: &HeaderMap) -> Option<TenantId> {
         if self.access.is_required() {
             return None;
         }
         self.tenancy.of_write(headers).ok()
     }
 
-    /// The tenant, if the sender may write for it.
+    /// Authorizes a write and returns its tenant.
     pub(crate) async fn tenant(
         &self,
         port: &'static str,
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<TenantId, ApiError> {
-        self.tenant_by(&self.cors, port, headers, client).await
+        self.tenant_with_cors(&self.cors, port, headers, client).await
     }
 
-    /// As [`Receiver::tenant`], for a port with allowed origins of its own.
-    async fn tenant_by(
+    /// As [`Receiver::tenant`], for a port with its own allowed origins.
+    async fn tenant_with_cors(
         &self,
         cors: &cors::Cors,
         port: &'static str,
         headers: &HeaderMap,
         client: &Client,
     ) -> Result<TenantId, ApiError> {
-        let asked = AccessRequest {
+        let request = AccessRequest {
             roles: &[Role::Write],
             port,
             client,
             headers,
         };
-        let (tenant, is_ambient) = self.access.writer(&self.tenancy, asked).await?;
+        let (tenant, is_ambient) = self.access.authorize_write(&self.tenancy, request).await?;
         if is_ambient {
             cors.check_named(headers)?;
         }
@@ -148,17 +150,17 @@ impl Receiver {
     }
 
     /// Decompresses, converts and stores an OTLP body. `permit` covers `body` and grows by its decompressed size.
-    pub(crate) async fn take(
+    pub(crate) async fn ingest_otlp(
         &self,
         transport: &'static str,
         tenant: TenantId,
         encoding: Encoding,
-        form: BodyFormat,
+        format: BodyFormat,
         body: Bytes,
         permit: &mut Permit,
     ) -> Result<IngestOutcome, ApiError> {
         let sent = body.len();
-        let (message, note) = self.message(encoding, form, body).await?;
+        let (message, note) = self.message(encoding, format, body).await?;
         permit
             .grow(message.len().saturating_sub(sent))
             .inspect_err(|refusal| self.count_shed(refusal))?;
@@ -166,7 +168,7 @@ impl Receiver {
     }
 
     /// Stores the spans of another protocol. `permit` grows by their size as OTLP.
-    pub(crate) async fn take_converted(
+    pub(crate) async fn ingest_converted(
         &self,
         transport: &'static str,
         tenant: TenantId,
@@ -232,15 +234,15 @@ impl Receiver {
     }
 
     /// Decompresses and converts the body to protobuf. Also returns warnings about its format for the sender.
-    async fn message(&self, encoding: Encoding, form: BodyFormat, body: Bytes) -> Result<(Bytes, String), ApiError> {
-        if encoding == Encoding::Identity && form == BodyFormat::Protobuf {
+    async fn message(&self, encoding: Encoding, format: BodyFormat, body: Bytes) -> Result<(Bytes, String), ApiError> {
+        if encoding == Encoding::Identity && format == BodyFormat::Protobuf {
             let message = inflate(encoding, body, &self.inflate_limits).map_err(refuse)?;
             return Ok((message, String::new()));
         }
         let limits = self.inflate_limits;
         let work = move |body: Bytes| -> Result<(Bytes, String), wire::Error> {
             let message = inflate(encoding, body, &limits)?;
-            match form {
+            match format {
                 BodyFormat::Protobuf => Ok((message, String::new())),
                 BodyFormat::Json => wire::json::export(&message).map(|request| (request.message.into(), request.note)),
             }

@@ -1,8 +1,8 @@
-//! A request with a known credential allocates nothing. A binary of its own, because it counts the allocations of the
-//! whole process.
+//! Tests that authorizing a known credential allocates nothing. A separate test binary, because it replaces the global
+//! allocator.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
-#![expect(unsafe_code, reason = "counting allocations takes an allocator")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+#![expect(unsafe_code, reason = "counting allocations needs a custom allocator")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -21,7 +21,7 @@ use settings::Role;
 struct Counting;
 
 thread_local! {
-    // Other threads of the test's harness allocate when they like.
+    // Counted per thread, because other threads of the test harness allocate at any time.
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -29,11 +29,11 @@ thread_local! {
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(ALLOCATIONS.get() + 1);
-        // SAFETY: the caller's contract is ours.
+        // SAFETY: the caller upholds the same contract for `System`.
         unsafe { System.alloc(layout) }
     }
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller's contract is ours.
+        // SAFETY: the caller upholds the same contract for `System`.
         unsafe { System.dealloc(pointer, layout) }
     }
 }
@@ -61,22 +61,26 @@ fn a_known_credential_costs_no_allocation() {
         "Bearer 0123456789abcdef0123456789abcdef",
         "Bearer%200123456789abcdef0123456789abcdef",
         "Basic eDowMTIzNDU2Nzg5YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZg==",
-        // Seen once, a JWT is as good as a token.
+        // A cached JWT costs as little as a static token.
         concat!("Bearer ", include_str!("../fuzz/corpus/jwt/seed-0")),
     ] {
         let mut headers = HeaderMap::new();
         headers.insert(AUTHORIZATION, credential.parse().unwrap());
         headers.insert("x-scope-orgid", "shop".parse().unwrap());
-        let asked = AccessRequest {
+        let request = AccessRequest {
             roles: &[Role::Write],
             port: "otlp-grpc",
             client: &Client::default(),
             headers: &headers,
         };
         // The first use is logged, and threads set up their thread-local state.
-        access.writer(&tenancy, asked).now_or_never().unwrap().unwrap();
+        access
+            .authorize_write(&tenancy, request)
+            .now_or_never()
+            .unwrap()
+            .unwrap();
         let before = ALLOCATIONS.get();
-        let writer = access.writer(&tenancy, asked).now_or_never().unwrap();
+        let writer = access.authorize_write(&tenancy, request).now_or_never().unwrap();
         assert_eq!(ALLOCATIONS.get() - before, 0, "{credential}");
         assert_eq!(writer.unwrap().0.as_str(), "shop");
     }

@@ -1,12 +1,12 @@
 //! Parses a request's credential: the token in its `Authorization` header, as bearer token or as password of basic
 //! auth.
 //!
-//! Pure, and without allocation: every request that needs a credential comes through here. Of a token only the digest leaves
-//! this module, except that [`jwt`] gives the whole of one that has the form of a JWT.
+//! Pure and allocation-free, because it runs for every request that needs a credential. Only a token's digest leaves
+//! this module, except that [`jwt`] returns the full text of a JWT.
 //!
-//! Some OpenTelemetry SDKs send the value of `OTEL_EXPORTER_OTLP_HEADERS` as it was written, so `Bearer%20TOKEN` is decoded
-//! first. Some versions of Grafana's data source repeat the header, and proxies join repeated ones by commas: equal values
-//! count as one. A token may have commas of its own.
+//! Some OpenTelemetry SDKs send the value of `OTEL_EXPORTER_OTLP_HEADERS` verbatim, so `Bearer%20TOKEN` is
+//! percent-decoded first. Some versions of Grafana's data source repeat the header, and proxies join repeated headers
+//! with commas: equal values count as one. A token may itself contain commas.
 
 use aws_lc_rs::digest;
 use base64::Engine as _;
@@ -26,11 +26,11 @@ pub(crate) const TOKEN_PREFIX: &str = "vvt_";
 pub(crate) struct PresentedToken {
     /// SHA-256.
     pub(super) digest: [u8; 32],
-    /// The token has our prefix, so it is random, and a part of its digest may be logged.
+    /// The token has Vivace's prefix, so it is random, and a part of its digest may be logged.
     pub(super) is_ours: bool,
-    /// Browsers send basic auth by themselves, also for pages of others.
+    /// The token was sent as basic auth, which browsers attach automatically, even to cross-site requests.
     pub(super) is_basic: bool,
-    /// The token has the form of a JWT, and came as bearer token.
+    /// The token has the form of a JWT and was sent as a bearer token.
     pub(super) is_jwt: bool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct PresentedToken {
 pub(crate) enum CredentialError {
     /// Several headers that differ.
     Several,
-    /// Another scheme, or no token that could be one of ours.
+    /// An unsupported scheme, or a token of invalid length or encoding.
     Malformed,
 }
 
@@ -49,15 +49,15 @@ enum Scheme {
     Basic,
 }
 
-/// The token of a request; `None` without a header. A header of `token_headers` goes before `Authorization`.
-pub(crate) fn shown(
+/// The token of a request; `None` without a credential header. `token_headers` take precedence over `Authorization`.
+pub(crate) fn presented_token(
     headers: &HeaderMap,
     token_headers: &[HeaderName],
 ) -> Result<Option<PresentedToken>, CredentialError> {
     find(headers, token_headers, digest_of)
 }
 
-/// The whole token, if it has the form of a JWT.
+/// The full token, if it has the form of a JWT.
 pub(super) fn jwt(headers: &HeaderMap, token_headers: &[HeaderName]) -> Option<String> {
     let token = find(headers, token_headers, |token, is_basic| {
         let token = std::str::from_utf8(token).map_err(|_| CredentialError::Malformed)?;
@@ -66,34 +66,35 @@ pub(super) fn jwt(headers: &HeaderMap, token_headers: &[HeaderName]) -> Option<S
     token.ok().flatten().flatten()
 }
 
-/// Finds the token and passes it to `take`, with whether it came as basic auth.
+/// Finds the token and passes it to `consume`, with whether it was sent as basic auth.
 fn find<T>(
     headers: &HeaderMap,
     token_headers: &[HeaderName],
-    take: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
+    consume: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
 ) -> Result<Option<T>, CredentialError> {
     for name in token_headers {
         // These headers are for JWTs, which have no commas.
-        if let Some(value) = single(headers.get_all(name).iter(), |_| true)? {
+        if let Some(value) = single_value(headers.get_all(name).iter(), |_| true)? {
             return match scheme(value) {
-                Some(_) => read(value, take).map(Some),
-                None if value.len() <= BYTES_MAX => take(value, false).map(Some),
+                Some(_) => read(value, consume).map(Some),
+                None if value.len() <= BYTES_MAX => consume(value, false).map(Some),
                 None => Err(CredentialError::Malformed),
             };
         }
     }
-    let value = single(headers.get_all(AUTHORIZATION).iter(), |next| scheme(next).is_some())?;
-    value.map(|value| read(value, take)).transpose()
+    let value = single_value(headers.get_all(AUTHORIZATION).iter(), |next| scheme(next).is_some())?;
+    value.map(|value| read(value, consume)).transpose()
 }
 
-/// The value of a header, which must be the same each time it is given. `begins` says whether another value begins behind a comma.
-fn single<'h>(
+/// The value of a header, which must be the same in every occurrence. `starts_value` decides whether the text after a
+/// comma is another value.
+fn single_value<'h>(
     lines: impl Iterator<Item = &'h HeaderValue>,
-    begins: impl Fn(&[u8]) -> bool,
+    starts_value: impl Fn(&[u8]) -> bool,
 ) -> Result<Option<&'h [u8]>, CredentialError> {
     let mut one: Option<&[u8]> = None;
     for line in lines {
-        for value in joined(line.as_bytes(), &begins) {
+        for value in split_joined(line.as_bytes(), &starts_value) {
             match one {
                 Some(one) if one != value => {
                     let is_known = scheme(one).is_some() && scheme(value).is_some();
@@ -110,29 +111,32 @@ fn single<'h>(
     Ok(one)
 }
 
-/// The values that a proxy has joined by commas.
-fn joined(line: &[u8], begins: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = &[u8]> {
+/// Splits the values that a proxy has joined with commas.
+fn split_joined(line: &[u8], starts_value: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(line);
     std::iter::from_fn(move || {
         let values = rest.take()?;
-        let is_end = |at: &usize| values[*at] == b',' && begins(values[*at + 1..].trim_ascii_start());
+        let is_end = |at: &usize| values[*at] == b',' && starts_value(values[*at + 1..].trim_ascii_start());
         let end = (0..values.len()).find(is_end);
         rest = end.map(|end| &values[end + 1..]);
         Some(values[..end.unwrap_or(values.len())].trim_ascii())
     })
 }
 
-fn read<T>(value: &[u8], take: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>) -> Result<T, CredentialError> {
+fn read<T>(
+    value: &[u8],
+    consume: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
+) -> Result<T, CredentialError> {
     if value.len() > BYTES_MAX {
         return Err(CredentialError::Malformed);
     }
     match scheme(value) {
-        Some((scheme, b' ', rest)) => token(scheme, rest, take),
+        Some((scheme, b' ', rest)) => token(scheme, rest, consume),
         Some(_) => {
-            let mut space = [0; BYTES_MAX];
-            let decoded = percent_decoded(value, &mut space).ok_or(CredentialError::Malformed)?;
+            let mut buffer = [0; BYTES_MAX];
+            let decoded = percent_decoded(value, &mut buffer).ok_or(CredentialError::Malformed)?;
             match scheme(decoded) {
-                Some((scheme, b' ', rest)) => token(scheme, rest, take),
+                Some((scheme, b' ', rest)) => token(scheme, rest, consume),
                 _ => Err(CredentialError::Malformed),
             }
         }
@@ -140,7 +144,7 @@ fn read<T>(value: &[u8], take: impl FnOnce(&[u8], bool) -> Result<T, CredentialE
     }
 }
 
-/// The scheme, the byte behind it (a space, or `%` if that is encoded), and the rest.
+/// The scheme, the byte after it (a space, or `%` if the space is percent-encoded), and the rest.
 fn scheme(value: &[u8]) -> Option<(Scheme, u8, &[u8])> {
     [(Scheme::Bearer, "bearer"), (Scheme::Basic, "basic")]
         .into_iter()
@@ -156,21 +160,21 @@ fn scheme(value: &[u8]) -> Option<(Scheme, u8, &[u8])> {
 fn token<T>(
     scheme: Scheme,
     value: &[u8],
-    take: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
+    consume: impl FnOnce(&[u8], bool) -> Result<T, CredentialError>,
 ) -> Result<T, CredentialError> {
     let value = value.trim_ascii();
     match scheme {
-        Scheme::Bearer => take(value, false),
+        Scheme::Bearer => consume(value, false),
         Scheme::Basic => {
-            let mut space = [0; BYTES_MAX];
-            let length = STANDARD_PAD_INDIFFERENT.decode_slice(value, &mut space);
-            let pair = &space[..length.map_err(|_| CredentialError::Malformed)?];
-            // The user's name may be anything.
+            let mut buffer = [0; BYTES_MAX];
+            let length = STANDARD_PAD_INDIFFERENT.decode_slice(value, &mut buffer);
+            let pair = &buffer[..length.map_err(|_| CredentialError::Malformed)?];
+            // The user name is ignored.
             let colon = pair
                 .iter()
                 .position(|byte| *byte == b':')
                 .ok_or(CredentialError::Malformed)?;
-            take(&pair[colon + 1..], true)
+            consume(&pair[colon + 1..], true)
         }
     }
 }
@@ -189,12 +193,12 @@ fn digest_of(token: &[u8], is_basic: bool) -> Result<PresentedToken, CredentialE
     })
 }
 
-/// Three parts of base64, of which the first is a JSON object.
+/// Whether the token has three dot-separated parts and starts like a base64-encoded JSON object.
 fn is_jwt(token: &[u8]) -> bool {
     token.starts_with(b"ey") && token.iter().filter(|byte| **byte == b'.').count() == 2
 }
 
-fn percent_decoded<'a>(value: &[u8], space: &'a mut [u8; BYTES_MAX]) -> Option<&'a [u8]> {
+fn percent_decoded<'a>(value: &[u8], buffer: &'a mut [u8; BYTES_MAX]) -> Option<&'a [u8]> {
     let (mut length, mut at) = (0, 0);
     while let Some(byte) = value.get(at) {
         let digit = |at: usize| value.get(at).and_then(|digit| char::from(*digit).to_digit(16));
@@ -202,11 +206,11 @@ fn percent_decoded<'a>(value: &[u8], space: &'a mut [u8; BYTES_MAX]) -> Option<&
             b'%' => (u8::try_from(digit(at + 1)? * 16 + digit(at + 2)?).ok()?, 3),
             byte => (*byte, 1),
         };
-        *space.get_mut(length)? = byte;
+        *buffer.get_mut(length)? = byte;
         length += 1;
         at += taken;
     }
-    space.get(..length)
+    buffer.get(..length)
 }
 
 #[cfg(test)]
@@ -221,12 +225,12 @@ mod tests {
 
     const TOKEN: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789abc";
 
-    fn of(values: &[&str]) -> Result<Option<PresentedToken>, CredentialError> {
+    fn parse(values: &[&str]) -> Result<Option<PresentedToken>, CredentialError> {
         let mut headers = HeaderMap::new();
         for value in values {
             headers.append(AUTHORIZATION, HeaderValue::from_str(value).unwrap());
         }
-        shown(&headers, &[])
+        presented_token(&headers, &[])
     }
 
     fn basic(pair: &str) -> String {
@@ -237,9 +241,9 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_as_bearer_or_as_password() {
+    fn a_token_is_accepted_as_bearer_token_or_basic_auth_password() {
         let of_basic = basic(&format!("anybody:{TOKEN}"));
-        let expected = of(&[&format!("Bearer {TOKEN}")]).unwrap().unwrap();
+        let expected = parse(&[&format!("Bearer {TOKEN}")]).unwrap().unwrap();
         assert!(expected.is_ours && !expected.is_basic);
         for value in [
             format!("bearer {TOKEN}"),
@@ -251,29 +255,29 @@ mod tests {
             format!("Basic {}", basic(&format!(":{TOKEN}"))),
             format!("Bearer {TOKEN}, Bearer {TOKEN}"),
         ] {
-            let shown = of(&[&value]).unwrap().unwrap();
-            assert_eq!(shown.digest, expected.digest, "{value}");
-            assert_eq!(shown.is_basic, value.to_lowercase().starts_with("basic"), "{value}");
+            let presented = parse(&[&value]).unwrap().unwrap();
+            assert_eq!(presented.digest, expected.digest, "{value}");
+            assert_eq!(presented.is_basic, value.to_lowercase().starts_with("basic"), "{value}");
         }
     }
 
     #[test]
     fn the_digest_is_sha256_of_the_token() {
-        let shown = of(&["Bearer 0123456789abcdef0123456789abcdef"]).unwrap().unwrap();
+        let presented = parse(&["Bearer 0123456789abcdef0123456789abcdef"]).unwrap().unwrap();
         // printf %s 0123456789abcdef0123456789abcdef | sha256sum
         let expected = "3eb1bd439947eb762998e566ccc2e099";
-        let digest = settings::TokenDigest(shown.digest).to_string();
-        assert!(digest.starts_with(expected) && !shown.is_ours, "{digest}");
+        let digest = settings::TokenDigest(presented.digest).to_string();
+        assert!(digest.starts_with(expected) && !presented.is_ours, "{digest}");
     }
 
     #[test]
-    fn equal_headers_count_once_and_different_ones_do_not_count() {
+    fn equal_headers_count_as_one_and_different_headers_are_rejected() {
         let (one, other) = (format!("Bearer {TOKEN}"), format!("Bearer {TOKEN}x"));
-        assert_eq!(of(&[&one, &one]), of(&[&one]));
-        assert_eq!(of(&[&one, &other]), Err(CredentialError::Several));
-        assert_eq!(of(&[&format!("{one}, {other}")]), Err(CredentialError::Several));
-        assert_eq!(of(&[&one, "Digest a, b"]), Err(CredentialError::Malformed));
-        assert_eq!(of(&[]), Ok(None));
+        assert_eq!(parse(&[&one, &one]), parse(&[&one]));
+        assert_eq!(parse(&[&one, &other]), Err(CredentialError::Several));
+        assert_eq!(parse(&[&format!("{one}, {other}")]), Err(CredentialError::Several));
+        assert_eq!(parse(&[&one, "Digest a, b"]), Err(CredentialError::Malformed));
+        assert_eq!(parse(&[]), Ok(None));
     }
 
     #[test]
@@ -283,21 +287,25 @@ mod tests {
                 format!("Bearer {token}"),
                 format!("Basic {}", basic(&format!("a:{token}"))),
             );
-            let expected = of(&[&basic]).unwrap().map(|shown| shown.digest);
+            let expected = parse(&[&basic]).unwrap().map(|presented| presented.digest);
             for value in [
                 bearer.clone(),
                 format!("{bearer}, {bearer}"),
                 format!("{bearer},{bearer}"),
             ] {
-                let shown = of(&[&value]);
-                assert_eq!(shown.unwrap().map(|shown| shown.digest), expected, "{value}");
+                let presented = parse(&[&value]);
+                assert_eq!(
+                    presented.unwrap().map(|presented| presented.digest),
+                    expected,
+                    "{value}"
+                );
             }
-            assert_eq!(of(&[&format!("{bearer}, {basic}")]), Err(CredentialError::Several));
+            assert_eq!(parse(&[&format!("{bearer}, {basic}")]), Err(CredentialError::Several));
         }
     }
 
     #[test]
-    fn a_jwt_comes_as_bearer_token_or_in_a_header_of_its_own() {
+    fn a_jwt_is_accepted_as_bearer_token_or_in_a_token_header() {
         const JWT: &str = "eyJhbGciOiJFUzI1NiJ9.eyJpc3MiOiJhIn0.c2lnbmF0dXJl";
         let own = [HeaderName::from_static("x-id-token")];
         for (lines, expected) in [
@@ -335,8 +343,10 @@ mod tests {
             for (name, value) in &lines {
                 headers.append(*name, HeaderValue::from_str(value).unwrap());
             }
-            let shown = shown(&headers, &own).map(|shown| shown.unwrap().is_jwt).map_err(drop);
-            assert_eq!(shown, expected, "{lines:?}");
+            let presented = presented_token(&headers, &own)
+                .map(|presented| presented.unwrap().is_jwt)
+                .map_err(drop);
+            assert_eq!(presented, expected, "{lines:?}");
             let whole = jwt(&headers, &own);
             assert_eq!(whole.as_deref(), (expected == Ok(true)).then_some(JWT), "{lines:?}");
         }
@@ -345,7 +355,7 @@ mod tests {
     #[test]
     fn invalid_authorization_headers_are_malformed() {
         let short = "x".repeat(TOKEN_BYTES_MIN - 1);
-        assert!(of(&[&format!("Bearer {short}x")]).is_ok());
+        assert!(parse(&[&format!("Bearer {short}x")]).is_ok());
         for value in [
             "",
             "Bearer",
@@ -362,20 +372,20 @@ mod tests {
             &format!("Digest username=\"{TOKEN}\", realm=\"x\""),
             &format!("Bearer {}", "x".repeat(BYTES_MAX)),
         ] {
-            assert_eq!(of(&[value]), Err(CredentialError::Malformed), "{value}");
+            assert_eq!(parse(&[value]), Err(CredentialError::Malformed), "{value}");
         }
         let longest = "x".repeat(BYTES_MAX - "Bearer ".len());
-        assert!(of(&[&format!("Bearer {longest}")]).is_ok());
+        assert!(parse(&[&format!("Bearer {longest}")]).is_ok());
     }
 
     proptest! {
         #[test]
-        fn every_token_is_the_same_however_it_is_sent(token in "[ -~&&[^% ]]{32,200}", user in "[a-z0-9]{0,20}") {
-            let expected = of(&[&format!("Bearer {token}")]).unwrap().unwrap().digest;
+        fn the_digest_is_independent_of_scheme_and_encoding(token in "[ -~&&[^% ]]{32,200}", user in "[a-z0-9]{0,20}") {
+            let expected = parse(&[&format!("Bearer {token}")]).unwrap().unwrap().digest;
             let encoded: String = token.bytes().map(|byte| format!("%{byte:02x}")).collect();
             let basic = basic(&format!("{user}:{token}"));
             for value in [format!("Bearer%20{encoded}"), format!("Basic {basic}")] {
-                prop_assert_eq!(of(&[&value]).unwrap().unwrap().digest, expected);
+                prop_assert_eq!(parse(&[&value]).unwrap().unwrap().digest, expected);
             }
         }
     }

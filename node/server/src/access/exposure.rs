@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use settings::{AccessMode, AccessSettings, NodeSettings};
 
-/// Ports that other machines reach, and a warning about the access that they give.
+/// Ports that other machines can reach, and a warning about the access that these ports allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exposure {
     addresses: String,
@@ -83,12 +83,15 @@ mod tests {
             ("", ", access: {mode: required}", None),
         ] {
             let settings = settings::parse(&format!("{{listen: {{{listen}}}{access}}}")).unwrap();
-            let said = Exposure::of(&settings, settings.access.as_ref()).map(|exposure| exposure.to_string());
+            let message = Exposure::of(&settings, settings.access.as_ref()).map(|exposure| exposure.to_string());
             match expected {
-                None => assert_eq!(said, None, "{listen} {access}"),
+                None => assert_eq!(message, None, "{listen} {access}"),
                 Some(expected) => {
-                    let said = said.unwrap();
-                    assert!(said.starts_with("0.0.0.0:3200: ") && said.contains(expected), "{said}");
+                    let message = message.unwrap();
+                    assert!(
+                        message.starts_with("0.0.0.0:3200: ") && message.contains(expected),
+                        "{message}"
+                    );
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The permissions of an identity that matches several grants: their union. Pure.
 //!
-//! Tokens of ours have one grant each. A JWT may fit more: a member of two teams reads the spans of both. Requests that
-//! name no tenant are those of the first grant.
+//! A static token has exactly one grant. A JWT may match several: a member of two teams reads the spans of both. A
+//! request that names no tenant gets the tenant of the first grant.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ const ROLES: [Role; 4] = [Role::Write, Role::Read, Role::Metrics, Role::Admin];
 
 #[derive(Debug)]
 pub(super) struct Identity {
-    /// As the JWT or the certificate has it, for logs.
+    /// The subject of the JWT or certificate, for logs.
     pub(super) subject: String,
-    /// For each of [`ROLES`], the tenants of all grants that have it.
+    /// For each of [`ROLES`], the union of all grants with that role.
     by_role: [Option<Arc<ActiveGrant>>; 4],
     first: Arc<ActiveGrant>,
     /// When the identity expires and must be verified again.
@@ -25,9 +25,9 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    /// `until`: when the proof ends.
+    /// `until` is the expiry of the credential.
     ///
-    /// Errors: there is no grant.
+    /// Errors: `grants` is empty.
     pub(super) fn new(
         subject: &str,
         mut grants: Vec<Arc<ActiveGrant>>,
@@ -35,26 +35,26 @@ impl Identity {
         now: Timestamp,
     ) -> Result<Self, Denial> {
         let Some(first) = grants.first().cloned() else {
-            return Err(Denial::Unfit(subject.to_owned()));
+            return Err(Denial::NoMatchingGrant(subject.to_owned()));
         };
-        grants.retain(|grant| !grant.has_ended(now));
+        grants.retain(|grant| !grant.has_expired(now));
         let ends = grants.iter().filter_map(|grant| grant.expires);
         Ok(Self {
             subject: subject.to_owned(),
             until: ends.fold(until, Timestamp::min),
             by_role: ROLES.map(|role| {
                 let with_role: Vec<_> = grants.iter().filter(|grant| grant.roles.contains(&role)).collect();
-                ActiveGrant::together(role, &with_role)
+                ActiveGrant::union(role, &with_role)
             }),
             first: grants.first().map_or(first, Arc::clone),
         })
     }
 
-    pub(super) fn holds(&self, now: Timestamp) -> bool {
+    pub(super) fn is_valid(&self, now: Timestamp) -> bool {
         now < self.until
     }
 
-    /// The grant to judge a request by that needs one of `roles`.
+    /// The grant that authorizes a request which needs one of `roles`.
     pub(super) fn grant(&self, roles: &[Role]) -> &Arc<ActiveGrant> {
         let with_role = roles.iter().find_map(|role| {
             let at = ROLES.iter().position(|known| known == role)?;

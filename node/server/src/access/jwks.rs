@@ -1,7 +1,7 @@
 //! The public keys of an issuer: a JSON Web Key Set (JWKS, RFC 7517). Pure.
 //!
-//! A key says for which algorithms it is. Keys of kinds that are not known here are passed over, since issuers publish those
-//! for others beside them.
+//! Each key determines the algorithms that it verifies. Keys of unsupported types are skipped, because issuers also
+//! publish keys for other consumers.
 
 use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine as _;
@@ -12,8 +12,8 @@ use serde_json::Value;
 /// Maximum size of a key set.
 pub(super) const BYTES_MAX: usize = 256 << 10;
 const KEYS_MAX: usize = 64;
-/// Keys that are tried for a token that does not name its own.
-const UNNAMED_MAX: usize = 4;
+/// Maximum number of keys that are tried for a token without a key id (`kid`).
+const CANDIDATES_MAX: usize = 4;
 const RSA: [Algorithm; 6] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -23,7 +23,7 @@ const RSA: [Algorithm; 6] = [
     Algorithm::PS512,
 ];
 
-/// How a token is signed (RFC 7518): always with a private key of which others know the public one.
+/// A signature algorithm (RFC 7518). All are asymmetric.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Algorithm {
     RS256,
@@ -37,7 +37,7 @@ pub(super) enum Algorithm {
     EdDSA,
 }
 
-/// A public key, as its algorithms take it.
+/// A public key in the form that signature verification needs.
 #[derive(Debug)]
 pub(super) enum PublicKey {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
@@ -57,9 +57,9 @@ struct Key {
     key: PublicKey,
 }
 
-/// A key as it is published.
+/// A JSON Web Key, as the issuer publishes it.
 #[derive(Deserialize)]
-struct Published {
+struct Jwk {
     kty: String,
     kid: Option<String>,
     #[serde(rename = "use")]
@@ -87,7 +87,7 @@ impl KeySet {
         if set.keys.len() > KEYS_MAX {
             return Err("the key set has more than 64 keys");
         }
-        let keys: Vec<_> = set.keys.into_iter().filter_map(Key::of).collect();
+        let keys: Vec<_> = set.keys.into_iter().filter_map(Key::parse).collect();
         if keys.is_empty() {
             return Err("the key set has no key for signatures by RSA, ECDSA (P-256, P-384) or Ed25519");
         }
@@ -95,24 +95,24 @@ impl KeySet {
     }
 
     /// The candidate keys for a signature; empty if the key is unknown.
-    pub(super) fn of(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &PublicKey> {
+    pub(super) fn candidates(&self, id: Option<&str>, algorithm: Algorithm) -> impl Iterator<Item = &PublicKey> {
         let fits = move |key: &&Key| {
             let is_named = id.is_none() || key.id.as_deref() == id;
             is_named && key.algorithms.contains(&algorithm)
         };
-        self.keys.iter().filter(fits).take(UNNAMED_MAX).map(|key| &key.key)
+        self.keys.iter().filter(fits).take(CANDIDATES_MAX).map(|key| &key.key)
     }
 
-    /// Whether a key has this name, whatever it is for.
-    pub(super) fn names(&self, id: &str) -> bool {
+    /// Whether any key has this id, regardless of its algorithms.
+    pub(super) fn contains_id(&self, id: &str) -> bool {
         self.keys.iter().any(|key| key.id.as_deref() == Some(id))
     }
 }
 
 impl Key {
-    /// `None`: it is not for signatures that are known here.
-    fn of(json: Value) -> Option<Self> {
-        let key: Published = serde_json::from_value(json).ok()?;
+    /// `None` if the key is malformed or not for a supported signature algorithm.
+    fn parse(json: Value) -> Option<Self> {
+        let key: Jwk = serde_json::from_value(json).ok()?;
         let verifies = |operations: &Vec<String>| operations.iter().any(|operation| operation == "verify");
         if key.usage.is_some_and(|usage| usage != "sig") || !key.key_ops.as_ref().is_none_or(verifies) {
             return None;
@@ -146,7 +146,7 @@ impl Key {
 impl PublicKey {
     /// `None` if a component is zero.
     fn rsa(n: &[u8], e: &[u8]) -> Option<Self> {
-        // Some issuers write a number with zeros before it.
+        // Some issuers encode numbers with leading zeros.
         let number = |bytes: &[u8]| {
             let begin = bytes.iter().position(|byte| *byte != 0)?;
             bytes.get(begin..).map(<[u8]>::to_vec)
@@ -162,7 +162,7 @@ impl PublicKey {
         (x.len() == length && y.len() == length).then_some(Self::Curve(point))
     }
 
-    /// Whether a signature of `message` was made with the private key to this one.
+    /// Whether `signature` is a valid signature of `message` for this key.
     pub(super) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
         let rsa = |parameters: &'static RsaParameters| match self {
             Self::Rsa(key) => key.verify(parameters, message, signature).is_ok(),
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_key_verifies_only_the_algorithms_that_it_declares() {
-        let algorithms = |changes: Value| Key::of(key(changes)).map(|key| key.algorithms);
+        let algorithms = |changes: Value| Key::parse(key(changes)).map(|key| key.algorithms);
         assert_eq!(algorithms(json!({})), Some(vec![Algorithm::RS256]));
         assert_eq!(algorithms(json!({"alg": "PS384"})), Some(vec![Algorithm::PS384]));
         assert_eq!(algorithms(json!({"alg": null})), Some(RSA.to_vec()));
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_has_a_key_that_can_be_used_and_not_too_many() {
+    fn a_key_set_needs_a_usable_key_and_is_limited_in_size() {
         let set =
             |keys: Vec<Value>| KeySet::parse(json!({"keys": keys}).to_string().as_bytes()).map(|set| set.keys.len());
         assert_eq!(set(vec![key(json!({})), key(json!({"use": "enc"}))]), Ok(1));

@@ -1,9 +1,9 @@
 //! JSON Web Tokens (JWT, RFC 7519): parsing, signature verification, and checks of audience and validity period. Pure.
 //!
 //! Invariants:
-//! - the key decides which algorithms it is for, not the token, and keys or addresses in a token are not looked at;
-//! - a claim of the wrong type is a fault of the token, never the same as none;
-//! - nothing that a token says counts before its signature is checked, except for finding the issuer and the key.
+//! - the key, not the token, determines the algorithms, and keys or URLs in a token are ignored;
+//! - a claim of the wrong type makes the token invalid and is never treated as absent;
+//! - no claim is trusted before the signature is verified, except to find the issuer and the key.
 
 use std::fmt;
 
@@ -16,15 +16,15 @@ use settings::{IssuerSettings, JwtProof};
 use super::jwks::{Algorithm, KeySet, PublicKey, algorithm};
 
 /// The tolerated clock skew.
-pub(super) const GRACE: SignedDuration = SignedDuration::from_secs(60);
+pub(super) const LEEWAY: SignedDuration = SignedDuration::from_secs(60);
 /// A token that becomes valid later than this from now cannot be explained by clock skew.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_mins(10);
 /// The longest accepted lifetime of a token.
-const LIFE_MAX: SignedDuration = SignedDuration::from_hours(24);
+const LIFETIME_MAX: SignedDuration = SignedDuration::from_hours(24);
 
 pub(crate) type Claims = Map<String, Value>;
 
-/// A token that was read and not checked.
+/// A token that is parsed but not verified.
 pub(crate) struct UnverifiedJwt<'t> {
     /// The signed part: header and payload.
     message: &'t str,
@@ -34,7 +34,7 @@ pub(crate) struct UnverifiedJwt<'t> {
     claims: Claims,
     /// `iat` and `nbf`.
     times: [Option<Timestamp>; 2],
-    ends: Timestamp,
+    expires: Timestamp,
 }
 
 impl fmt::Debug for UnverifiedJwt<'_> {
@@ -49,8 +49,8 @@ impl fmt::Debug for UnverifiedJwt<'_> {
 /// The result of verifying a token's signature.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Signature {
-    Genuine,
-    Wrong,
+    Valid,
+    Invalid,
     /// The token was signed with a key that is not in the set.
     UnknownKey,
 }
@@ -60,8 +60,8 @@ pub(super) enum Signature {
 pub(super) enum Fault {
     Audience,
     /// The token's lifetime exceeds the maximum.
-    Life,
-    Ended(Timestamp),
+    Lifetime,
+    Expired(Timestamp),
     /// The token becomes valid soon, which suggests clock skew.
     Early,
     /// The token becomes valid later than skew explains.
@@ -89,7 +89,7 @@ impl<'t> UnverifiedJwt<'t> {
             algorithm: algorithm.ok_or("JWT: its algorithm is not one with a public key")?,
             key_id,
             times: [time(&claims, "iat")?, time(&claims, "nbf")?],
-            ends: time(&claims, "exp")?.ok_or("JWT: it has no exp claim")?,
+            expires: time(&claims, "exp")?.ok_or("JWT: it has no exp claim")?,
             claims,
         })
     }
@@ -100,33 +100,33 @@ impl<'t> UnverifiedJwt<'t> {
     }
 
     /// The unverified start of the token's validity.
-    pub(super) fn begins(&self) -> Option<Timestamp> {
+    pub(super) fn not_before(&self) -> Option<Timestamp> {
         self.times.into_iter().flatten().max()
     }
 
-    pub(super) fn ends(&self) -> Timestamp {
-        self.ends
+    pub(super) fn expires(&self) -> Timestamp {
+        self.expires
     }
 
     pub(super) fn signature(&self, keys: &KeySet) -> Signature {
         let id = self.key_id.as_deref();
         let signature = URL_SAFE_NO_PAD.decode(self.signature).unwrap_or_default();
-        let made_with = |key: &PublicKey| key.verifies(self.algorithm, self.message.as_bytes(), &signature);
-        if keys.of(id, self.algorithm).any(made_with) {
-            Signature::Genuine
-        } else if id.is_some_and(|id| keys.names(id)) {
-            Signature::Wrong
+        let signed_with = |key: &PublicKey| key.verifies(self.algorithm, self.message.as_bytes(), &signature);
+        if keys.candidates(id, self.algorithm).any(signed_with) {
+            Signature::Valid
+        } else if id.is_some_and(|id| keys.contains_id(id)) {
+            Signature::Invalid
         } else {
             Signature::UnknownKey
         }
     }
 
     /// For the fuzzer.
-    pub(crate) fn is_genuine(&self, keys: &KeySet) -> bool {
-        self.signature(keys) == Signature::Genuine
+    pub(crate) fn has_valid_signature(&self, keys: &KeySet) -> bool {
+        self.signature(keys) == Signature::Valid
     }
 
-    /// Whether a genuine token is meant for us, now.
+    /// Checks the audience and the validity period of a token whose signature is verified.
     pub(super) fn check(&self, issuer: &IssuerSettings, now: Timestamp) -> Result<(), Fault> {
         let is_ours = |audience: &Value| {
             audience
@@ -141,18 +141,18 @@ impl<'t> UnverifiedJwt<'t> {
         if !is_for_us {
             return Err(Fault::Audience);
         }
-        if self.ends.duration_since(now) <= -GRACE {
-            return Err(Fault::Ended(self.ends));
+        if self.expires.duration_since(now) <= -LEEWAY {
+            return Err(Fault::Expired(self.expires));
         }
-        let ahead = self.begins().unwrap_or(now).duration_since(now);
+        let ahead = self.not_before().unwrap_or(now).duration_since(now);
         if ahead > AHEAD_MAX {
             return Err(Fault::Future);
         }
-        let made = self.times.into_iter().flatten().min().unwrap_or(now);
-        if self.ends.duration_since(made) > LIFE_MAX {
-            return Err(Fault::Life);
+        let issued = self.times.into_iter().flatten().min().unwrap_or(now);
+        if self.expires.duration_since(issued) > LIFETIME_MAX {
+            return Err(Fault::Lifetime);
         }
-        if ahead > GRACE {
+        if ahead > LEEWAY {
             return Err(Fault::Early);
         }
         Ok(())
@@ -164,11 +164,11 @@ impl<'t> UnverifiedJwt<'t> {
 }
 
 /// Whether a token of `issuer` has the claims that a grant requires.
-pub(super) fn fits(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
+pub(super) fn matches(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     let has_subject = proof.subject.as_ref().is_none_or(|wanted| {
         let subject = claims.get("sub").and_then(Value::as_str);
         subject.is_some_and(|subject| match wanted.strip_suffix('*') {
-            Some(beginning) => subject.starts_with(beginning),
+            Some(prefix) => subject.starts_with(prefix),
             None => subject == wanted,
         })
     });
@@ -176,7 +176,7 @@ pub(super) fn fits(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     proof.issuer == issuer && has_subject && proof.claims.iter().all(has_claim)
 }
 
-/// The texts of a claim, which is one or a list.
+/// The string values of a claim, which is a string or a list.
 pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = &'c str> {
     let (one, list) = match claim(claims, name) {
         Some(Value::Array(list)) => (None, list.as_slice()),
@@ -185,7 +185,7 @@ pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = 
     one.into_iter().chain(list).filter_map(Value::as_str)
 }
 
-/// A claim by its name, or by a path with dots. Names may have dots of their own: `kubernetes.io.namespace`.
+/// A claim by its name or dotted path. Names may themselves contain dots: `kubernetes.io.namespace`.
 fn claim<'c>(claims: &'c Claims, name: &str) -> Option<&'c Value> {
     claims.get(name).or_else(|| {
         name.match_indices('.')

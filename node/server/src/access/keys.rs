@@ -1,14 +1,14 @@
-//! Issuers' keys (OIDC discovery, JWKS): fetches them, keeps them, and waits for new ones.
+//! Issuers' keys (OIDC discovery, JWKS): fetching, caching and key rotation.
 //!
-//! Owns [`IssuerKeys`], and [`keep`], the one task that fetches. Keys come from a file, from an address, or from the address
-//! that the issuer's discovery document names.
+//! Owns [`IssuerKeys`], and [`keep`], the only task that fetches. Keys are read from a file, from a configured URL, or
+//! from the URL in the issuer's discovery document.
 //!
 //! Invariants:
-//! - only the hosts that the settings name are contacted: redirects are not followed, and a discovery document may only
-//!   name an address of its own host;
-//! - whatever tokens say, an issuer is asked at most every [`REFETCH_MIN`];
-//! - a failed fetch leaves the former keys, for [`KEYS_VALID_FOR`]. They lie in the data directory, so a restart changes nothing;
-//!   a file there that cannot be read counts as none.
+//! - only configured hosts are contacted: redirects are not followed, and a discovery document may only name a URL of
+//!   its own origin;
+//! - regardless of the tokens presented, an issuer is contacted at most once per [`REFETCH_MIN`];
+//! - after a failed fetch the previous keys stay valid for [`KEYS_VALID_FOR`]. They are cached in the data directory,
+//!   so they survive a restart; an unreadable cache file is ignored.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -28,24 +28,24 @@ use tokio_util::sync::CancellationToken;
 
 use super::Access;
 use super::jwks::{BYTES_MAX, KeySet};
-use super::jwt::GRACE;
+use super::jwt::LEEWAY;
 use crate::telemetry::request_error;
 
-/// How often an issuer's keys are fetched; a key file is polled every [`POLL`].
-const FETCH_EVERY: Duration = Duration::from_secs(600);
-const POLL: Duration = Duration::from_secs(10);
-/// The least time between two requests to an issuer.
+/// How often an issuer's keys are fetched; a key file is polled every [`POLL_INTERVAL`].
+const FETCH_INTERVAL: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum interval between two fetches from an issuer.
 const REFETCH_MIN: Duration = Duration::from_secs(30);
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// How long keys count after they were fetched.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long keys stay valid after they were fetched.
 const KEYS_VALID_FOR: SignedDuration = SignedDuration::from_hours(24);
-/// A file may be so much older than the keys of its issuer: its writer may be down. As long as a token may live, so
-/// none is refused for a key that the file has not got yet.
-const FILE_AGE: SignedDuration = SignedDuration::from_hours(24);
-/// Requests that wait for a key, and for how long.
+/// How far a key file may lag behind its issuer, since the process that writes it may be down. Equal to a token's
+/// maximum lifetime, so that no token is rejected for a key that is not in the file yet.
+const FILE_LAG_MAX: SignedDuration = SignedDuration::from_hours(24);
+/// Maximum number of requests that wait for a key, and how long each waits.
 const WAITING_MAX: usize = 64;
-const WAIT: Duration = Duration::from_secs(2);
+const KEY_TIMEOUT: Duration = Duration::from_secs(2);
 const NOTICE: &str = "issuers";
 const FOLDER: &str = "issuer-keys";
 const VERSION: u32 = 1;
@@ -55,7 +55,7 @@ pub(super) struct IssuerKeys {
     pub(super) name: String,
     pub(super) settings: IssuerSettings,
     known: ArcSwapOption<FetchedKeys>,
-    /// Where the last keys are cached; `None` where they come from a file.
+    /// The cache of the last fetched keys; `None` if the keys are read from `jwks_file`.
     cache_file: Option<PathBuf>,
     refresh: Mutex<RefreshState>,
     /// Notified when a fetch has ended.
@@ -85,14 +85,14 @@ pub(super) struct FetchedKeys {
 /// The state of key refreshes; times are monotonic.
 #[derive(Debug, Default)]
 struct RefreshState {
-    begun: Option<Duration>,
+    started_at: Option<Duration>,
     is_running: bool,
     is_wanted: bool,
     /// Why the last fetch has failed.
     problem: Option<String>,
 }
 
-/// Keys in the data directory.
+/// The format of the cache file in the data directory.
 #[derive(Serialize, Deserialize)]
 struct StoredKeys<'j> {
     version: u32,
@@ -134,49 +134,57 @@ impl IssuerKeys {
         is_current.then(|| inspect(known))
     }
 
-    /// Whether these keys are recent enough that an unknown key cannot be a new one, for a token that is valid from
-    /// `begins` and was presented at `now`.
-    pub(super) fn is_settled(&self, known: &FetchedKeys, begins: Option<Timestamp>, now: Timestamp) -> bool {
+    /// Whether these keys are too recent for a token's unknown key to be a newly rotated one. The token is valid from
+    /// `not_before` and was presented at `now`.
+    pub(super) fn rules_out_new_key(&self, known: &FetchedKeys, not_before: Option<Timestamp>, now: Timestamp) -> bool {
         let as_of = match self.cache_file {
             Some(_) => known.as_of,
             // The key may be in the file that could not be read.
             None if self.refresh.lock().problem.is_some() => return false,
-            None => now.saturating_sub(FILE_AGE).unwrap_or(Timestamp::MIN),
+            None => now.saturating_sub(FILE_LAG_MAX).unwrap_or(Timestamp::MIN),
         };
-        as_of >= now || begins.is_some_and(|begins| as_of.duration_since(begins) > GRACE)
+        as_of >= now || not_before.is_some_and(|not_before| as_of.duration_since(not_before) > LEEWAY)
     }
 
     /// Requests a new fetch of the keys and waits for it, within the limits on rate, waiters and time.
-    pub(super) async fn renewed(&self) {
-        let Ok(_place) = self.waiting.try_acquire() else { return };
+    pub(super) async fn refresh_and_wait(&self) {
+        let Ok(_permit) = self.waiting.try_acquire() else {
+            return;
+        };
         let mut fetched = self.fetched.subscribe();
         {
             let mut refresh = self.refresh.lock();
             refresh.is_wanted = true;
-            let is_soon = refresh.is_running || refresh.begun.is_none_or(|begun| self.since(begun) >= REFETCH_MIN);
+            let is_soon = refresh.is_running
+                || refresh
+                    .started_at
+                    .is_none_or(|started_at| self.since(started_at) >= REFETCH_MIN);
             if self.cache_file.is_none() || !is_soon {
                 return;
             }
         }
         self.wake.notify_one();
-        let _ = tokio::time::timeout(WAIT, fetched.changed()).await;
+        let _ = tokio::time::timeout(KEY_TIMEOUT, fetched.changed()).await;
     }
 
     fn since(&self, monotonic: Duration) -> Duration {
         self.clock.monotonic().saturating_sub(monotonic)
     }
 
-    /// Whether it is time to fetch, which the caller then does.
-    fn begin(&self) -> bool {
+    /// Whether a fetch is due. If so, marks it as running, and the caller must perform it.
+    fn try_start_fetch(&self) -> bool {
         let mut refresh = self.refresh.lock();
         let pause = match (&self.cache_file, refresh.is_wanted || refresh.problem.is_some()) {
-            (None, _) => POLL,
+            (None, _) => POLL_INTERVAL,
             (Some(_), true) => REFETCH_MIN,
-            (Some(_), false) => FETCH_EVERY,
+            (Some(_), false) => FETCH_INTERVAL,
         };
-        let is_due = !refresh.is_running && refresh.begun.is_none_or(|begun| self.since(begun) >= pause);
+        let is_due = !refresh.is_running
+            && refresh
+                .started_at
+                .is_none_or(|started_at| self.since(started_at) >= pause);
         if is_due {
-            refresh.begun = Some(self.clock.monotonic());
+            refresh.started_at = Some(self.clock.monotonic());
             (refresh.is_running, refresh.is_wanted) = (true, false);
         }
         is_due
@@ -187,23 +195,23 @@ impl IssuerKeys {
             self.read_jwks_file(now);
         } else {
             let json = download(&self.settings).await;
-            let outcome = json.and_then(|json| self.take(json, now));
+            let outcome = json.and_then(|json| self.install(json, now));
             if let (Ok(()), Some(file)) = (&outcome, &self.cache_file)
                 && let Err(error) = self.write(file).await
             {
                 tracing::warn!(target: "access", issuer = self.name, %error, "keys cannot be kept in the data directory");
             }
-            self.end(outcome);
+            self.finish_fetch(outcome);
         }
     }
 
     fn read_jwks_file(&self, now: Timestamp) {
         if let Some(file) = &self.settings.jwks_file {
-            self.end(read(file).and_then(|json| self.take(json, now)));
+            self.finish_fetch(read(file).and_then(|json| self.install(json, now)));
         }
     }
 
-    fn take(&self, json: Vec<u8>, now: Timestamp) -> Result<(), String> {
+    fn install(&self, json: Vec<u8>, now: Timestamp) -> Result<(), String> {
         let known = self.known.load();
         let same = known.as_ref().filter(|known| known.json == json);
         let keys = match same {
@@ -217,7 +225,7 @@ impl IssuerKeys {
         Ok(())
     }
 
-    fn end(&self, outcome: Result<(), String>) {
+    fn finish_fetch(&self, outcome: Result<(), String>) {
         let mut refresh = self.refresh.lock();
         refresh.is_running = false;
         let problem = outcome.err();
@@ -263,27 +271,27 @@ pub async fn keep(access: Arc<Access>, stop: CancellationToken) {
     let mut fetches = JoinSet::new();
     loop {
         for issuer in access.issuers() {
-            if issuer.begin() {
+            if issuer.try_start_fetch() {
                 let (access, now) = (Arc::clone(&access), access.now());
                 fetches.spawn(async move {
                     issuer.fetch(now).await;
-                    access.note_issuers();
+                    access.report_fetch_errors();
                     issuer.fetched.send_replace(());
                 });
             }
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = access.wake.notified() => access.note_issuers(),
+            () = access.wake.notified() => access.report_fetch_errors(),
             Some(_) = fetches.join_next() => {}
-            () = tokio::time::sleep(POLL) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
 impl Access {
     /// Reports at `/status` the issuers whose keys cannot be fetched.
-    fn note_issuers(&self) {
+    fn report_fetch_errors(&self) {
         let problems: Vec<_> = self.issuers().iter().filter_map(|issuer| issuer.problem()).collect();
         self.notices
             .set(NOTICE, (!problems.is_empty()).then(|| problems.join("; ")));
@@ -308,7 +316,7 @@ fn read(file: &Path) -> Result<Vec<u8>, String> {
     let failed = |error: std::io::Error| format!("cannot read {}: {error}", file.display());
     let mut text = Vec::new();
     let file = std::fs::File::open(file).map_err(failed)?;
-    // One byte more tells a file that is too large.
+    // Reading one extra byte detects a file that is too large.
     file.take(BYTES_MAX as u64 + 1).read_to_end(&mut text).map_err(failed)?;
     Ok(text)
 }
@@ -325,13 +333,13 @@ async fn download(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
             );
             let document = url(&document)?;
             let found = get(&http, document.clone()).await?;
-            get(&http, discovered(&found, &settings.issuer, &document)?).await
+            get(&http, jwks_url_of(&found, &settings.issuer, &document)?).await
         }
     }
 }
 
-/// Where a discovery document says that the keys are.
-fn discovered(json: &[u8], issuer: &str, document: &Url) -> Result<Url, String> {
+/// The JWKS URL in a discovery document.
+fn jwks_url_of(json: &[u8], issuer: &str, document: &Url) -> Result<Url, String> {
     #[derive(Deserialize)]
     struct Document {
         issuer: String,
@@ -359,17 +367,17 @@ fn quoted(text: &str) -> String {
 }
 
 async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
-    let mut answer = http.get(url).send().await.map_err(request_error)?;
-    if answer.status() != reqwest::StatusCode::OK {
-        let hint = if answer.status().is_redirection() {
+    let mut response = http.get(url).send().await.map_err(request_error)?;
+    if response.status() != reqwest::StatusCode::OK {
+        let hint = if response.status().is_redirection() {
             ": redirects are not followed"
         } else {
             ""
         };
-        return Err(format!("its answer was {}{hint}", answer.status().as_u16()));
+        return Err(format!("its answer was {}{hint}", response.status().as_u16()));
     }
     let mut body = Vec::new();
-    while let Some(chunk) = answer.chunk().await.map_err(request_error)? {
+    while let Some(chunk) = response.chunk().await.map_err(request_error)? {
         body.extend_from_slice(&chunk);
         if body.len() > BYTES_MAX {
             return Err("its answer has more than 256 KiB".to_owned());
@@ -383,8 +391,8 @@ fn client(ca_file: Option<&Path>) -> Result<Client, String> {
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .no_proxy()
-        .connect_timeout(CONNECT_WITHIN)
-        .timeout(ANSWER_WITHIN);
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT);
     if let Some(file) = ca_file {
         let authorities = reqwest::Certificate::from_pem_bundle(&read(file)?).map_err(request_error)?;
         builder = builder.tls_certs_only(authorities);

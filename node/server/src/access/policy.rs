@@ -1,7 +1,7 @@
 //! The access policy: grants indexed for lookup, and the authorization of requests. Pure.
 //!
-//! Secrets are never compared: the digest of the presented token is looked up in a map. A credential that is wrong does
-//! not fall back to the grant for requests without one.
+//! Secrets are never compared: the digest of the presented token is looked up in a map. An invalid credential does not
+//! fall back to the anonymous grant.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,31 +23,31 @@ use super::verifier::Verifier;
 use crate::net::client_identity::{Client, ClientCertificate};
 use crate::telemetry::metrics::Count;
 
-/// Certificates whose grants are remembered.
+/// Capacity of the cache of certificate identities.
 const CERTIFICATES_MAX: usize = 1_024;
-/// Tenants that a claim may name; further ones do not count.
+/// Maximum number of tenants in a claim; further tenants are ignored.
 const CLAIMED_TENANTS_MAX: usize = 256;
 
 /// A grant's usage statistics, kept when the policy changes.
 #[derive(Debug, Default)]
 pub(super) struct Usage {
-    /// Requests that it covered.
+    /// Requests that the grant allowed.
     pub(super) allowed: Count,
-    /// Unix seconds of the last one; 0 before the first.
+    /// Unix seconds of the last allowed request; 0 before the first.
     pub(super) last_used: AtomicU64,
 }
 
 /// The tenants of a grant.
 #[derive(Debug, Clone)]
 enum Tenants {
-    /// Without multitenancy there is one.
+    /// The only tenant, without multitenancy.
     Single(TenantId),
     Any,
     /// Sorted.
     Named(Box<[TenantId]>),
 }
 
-/// A tenant, and the same as `X-Scope-OrgID`.
+/// A tenant, and its name as a value of `X-Scope-OrgID`.
 type OnlyTenant = (TenantId, HeaderValue);
 
 /// A grant in force.
@@ -65,7 +65,7 @@ pub(crate) struct ActiveGrant {
     /// For combined grants: the tenants that the settings name for any of them, sorted. These do not count as new
     /// tenants.
     configured: Box<[TenantId]>,
-    /// The tenant of requests that name none; `None` where there are several to choose from.
+    /// The default tenant for requests that name none; `None` unless the grant has exactly one.
     only_tenant: Option<OnlyTenant>,
 }
 
@@ -78,13 +78,13 @@ pub(super) struct Policy {
     pub(super) grants: Vec<Arc<ActiveGrant>>,
     by_digest: HashMap<[u8; 32], Arc<ActiveGrant>>,
     anonymous: Option<Arc<ActiveGrant>>,
-    /// Grants for JWTs, with the claim that names the tenants, if one does.
+    /// Grants for JWTs, each with the optional claim that names its tenants.
     by_claims: Vec<(JwtProof, Option<String>, Arc<ActiveGrant>)>,
     pub(super) verifier: Verifier,
     by_certificate: Vec<(CertificateProof, Arc<ActiveGrant>)>,
-    /// By the digest of the certificate.
+    /// Cached identities, by the digest of the certificate.
     certificates: Cache<[u8; 32], Arc<Identity>>,
-    /// Headers that hold tokens beside `Authorization`.
+    /// Headers other than `Authorization` that carry tokens.
     pub(super) token_headers: Vec<HeaderName>,
 }
 
@@ -140,45 +140,48 @@ impl Policy {
     /// The grant for the presented token, or for its absence.
     pub(super) fn grant(
         &self,
-        shown: Result<Option<PresentedToken>, CredentialError>,
+        presented: Result<Option<PresentedToken>, CredentialError>,
     ) -> Result<&Arc<ActiveGrant>, Denial> {
-        match shown {
-            Ok(Some(shown)) => self.by_digest.get(&shown.digest).ok_or(Denial::Invalid(UNKNOWN)),
+        match presented {
+            Ok(Some(presented)) => self.by_digest.get(&presented.digest).ok_or(Denial::Invalid(UNKNOWN)),
             Ok(None) => self.anonymous.as_ref().ok_or(Denial::Missing),
             Err(CredentialError::Several) => Err(Denial::Several),
             Err(CredentialError::Malformed) => Err(Denial::Invalid(UNKNOWN)),
         }
     }
 
-    /// The certificate of a connection, if any grant is for one.
+    /// The connection's client certificate, if any grant is for certificates.
     pub(super) fn certificate<'c>(&self, client: &'c Client) -> Option<&'c ClientCertificate> {
         client.certificate.as_ref().filter(|_| !self.by_certificate.is_empty())
     }
 
     /// The identity and permissions of a client certificate.
-    pub(super) fn of_certificate(
+    pub(super) fn certificate_identity(
         &self,
         certificate: &ClientCertificate,
         now: Timestamp,
     ) -> Result<Arc<Identity>, Denial> {
         let known = self.certificates.get(&certificate.digest);
-        if let Some(identity) = known.filter(|identity| identity.holds(now)) {
+        if let Some(identity) = known.filter(|identity| identity.is_valid(now)) {
             return Ok(identity);
         }
-        let fitting = self.by_certificate.iter().filter(|(proof, _)| certificate.fits(proof));
-        let fitting = fitting.map(|(_, grant)| Arc::clone(grant)).collect();
-        let identity = Arc::new(Identity::new(certificate.name(), fitting, Timestamp::MAX, now)?);
+        let matching = self
+            .by_certificate
+            .iter()
+            .filter(|(proof, _)| certificate.matches(proof));
+        let matching = matching.map(|(_, grant)| Arc::clone(grant)).collect();
+        let identity = Arc::new(Identity::new(certificate.name(), matching, Timestamp::MAX, now)?);
         self.certificates.insert(certificate.digest, Arc::clone(&identity));
         Ok(identity)
     }
 
-    /// The grants that a genuine JWT fits.
-    pub(super) fn fitting(&self, issuer: &str, claims: &Claims) -> Vec<Arc<ActiveGrant>> {
-        let fitting = self
+    /// The grants that a verified JWT matches.
+    pub(super) fn matching_grants(&self, issuer: &str, claims: &Claims) -> Vec<Arc<ActiveGrant>> {
+        let matching = self
             .by_claims
             .iter()
-            .filter(|(proof, ..)| jwt::fits(proof, issuer, claims));
-        let with_tenants = fitting.filter_map(|(_, claim, grant)| match claim {
+            .filter(|(proof, ..)| jwt::matches(proof, issuer, claims));
+        let with_tenants = matching.filter_map(|(_, claim, grant)| match claim {
             None => Some(Arc::clone(grant)),
             Some(claim) => grant.claimed(jwt::texts(claims, claim)).map(Arc::new),
         });
@@ -220,9 +223,9 @@ impl ActiveGrant {
         })
     }
 
-    /// The union of several grants for one role; `None` without a grant. Requests that name no tenant are the first
-    /// grant's, so that matching a further grant never forces a change of clients.
-    pub(super) fn together(role: Role, grants: &[&Arc<Self>]) -> Option<Arc<Self>> {
+    /// The union of several grants for one role; `None` without a grant. The default tenant is the first grant's, so
+    /// that matching another grant never forces clients to change.
+    pub(super) fn union(role: Role, grants: &[&Arc<Self>]) -> Option<Arc<Self>> {
         let (first, others) = grants.split_first()?;
         if others.is_empty() {
             return Some(Arc::clone(first));
@@ -247,14 +250,14 @@ impl ActiveGrant {
         }))
     }
 
-    pub(super) fn has_ended(&self, now: Timestamp) -> bool {
+    pub(super) fn has_expired(&self, now: Timestamp) -> bool {
         self.expires.is_some_and(|end| end <= now)
     }
 
-    /// Whether it is in force now and has one of `roles`.
+    /// Checks that the grant has not expired and has one of `roles`.
     pub(super) fn check(&self, roles: &[Role], now: Timestamp) -> Result<(), Denial> {
         if let Some(end) = self.expires.filter(|end| *end <= now) {
-            return Err(Denial::Ended(end));
+            return Err(Denial::Expired(end));
         }
         match roles.first() {
             Some(role) if !roles.iter().any(|role| self.roles.contains(role)) => Err(Denial::Role(*role)),
@@ -263,7 +266,7 @@ impl ActiveGrant {
     }
 
     /// The tenant that a request writes for; `named` comes from its header.
-    pub(super) fn writer(&self, named: Option<&str>) -> Result<TenantId, Denial> {
+    pub(super) fn write_tenant(&self, named: Option<&str>) -> Result<TenantId, Denial> {
         match (&self.tenants, named) {
             (Tenants::Single(tenant), _) => Ok(tenant.clone()),
             (Tenants::Any, Some(name)) => Ok(crate::access::tenant::parse(name)?),
@@ -273,22 +276,22 @@ impl ActiveGrant {
             },
             (_, None) => match &self.only_tenant {
                 Some((tenant, _)) => Ok(tenant.clone()),
-                None => Err(Denial::Unnamed),
+                None => Err(Denial::NoTenant),
             },
         }
     }
 
-    /// Whether the settings do not name all of its tenants.
+    /// Whether the grant covers tenants that the settings do not name.
     pub(super) fn has_new_tenants(&self) -> bool {
         self.is_claimed || matches!(self.tenants, Tenants::Any)
     }
 
-    /// Whether the rules for new tenants apply to one of its tenants, because the settings do not name it.
+    /// Whether the rules for new tenants apply to `tenant`, because no grant in the settings names it.
     pub(super) fn is_new(&self, tenant: &TenantId) -> bool {
         self.has_new_tenants() && self.configured.binary_search(tenant).is_err()
     }
 
-    /// Whether all `tenants` that a query names are the grant's.
+    /// Checks that the grant covers all `tenants` of a query.
     pub(super) fn check_readable(&self, tenants: &[TenantId]) -> Result<(), Denial> {
         match &self.tenants {
             Tenants::Single(_) | Tenants::Any => Ok(()),
@@ -298,12 +301,12 @@ impl ActiveGrant {
     }
 
     /// The header for a query that names no tenant. `None`: without multitenancy the header is ignored.
-    pub(super) fn reader(&self) -> Result<Option<HeaderValue>, Denial> {
+    pub(super) fn default_tenant_header(&self) -> Result<Option<HeaderValue>, Denial> {
         match (&self.tenants, &self.only_tenant) {
             (Tenants::Single(_), _) => Ok(None),
             (_, Some((_, header))) => Ok(Some(header.clone())),
             (Tenants::Named(none), _) if none.is_empty() => Err(Denial::Tenant),
-            _ => Err(Denial::Unnamed),
+            _ => Err(Denial::NoTenant),
         }
     }
 

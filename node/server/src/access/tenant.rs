@@ -19,7 +19,7 @@ pub const TENANT_HEADER: &str = "x-scope-orgid";
 /// Tenants that one federated read may name.
 const FEDERATED_MAX: usize = 64;
 
-/// Tells tenants apart and knows which exist.
+/// Resolves the tenants of requests and tracks which tenants exist.
 #[derive(Debug)]
 pub struct Tenancy {
     multitenancy: bool,
@@ -27,8 +27,8 @@ pub struct Tenancy {
     auto_max: usize,
     /// Tenants that the settings name; they are always admitted.
     configured: RwLock<HashSet<TenantId>>,
-    /// Tenants that were created by their first write. At most `auto_max`.
-    seen: RwLock<HashSet<TenantId>>,
+    /// Tenants that were auto-created by their first write. At most `auto_max`.
+    created: RwLock<HashSet<TenantId>>,
 }
 
 impl Tenancy {
@@ -42,7 +42,7 @@ impl Tenancy {
             auto: settings.tenancy.tenants_auto,
             auto_max: usize::try_from(settings.tenancy.tenants_auto_max).unwrap_or(usize::MAX),
             configured: RwLock::new(configured(&settings.limits)),
-            seen: RwLock::default(),
+            created: RwLock::default(),
         }
     }
 
@@ -54,7 +54,7 @@ impl Tenancy {
     /// Registers the tenants that already have data, so that they count against the cap and stay admitted after a
     /// restart.
     pub fn know(&self, tenants: impl IntoIterator<Item = TenantId>) {
-        self.seen.write().extend(tenants);
+        self.created.write().extend(tenants);
     }
 
     /// The one tenant a write is for.
@@ -73,7 +73,7 @@ impl Tenancy {
         Ok(header_value(headers)?.filter(|name| !name.is_empty()))
     }
 
-    /// The tenants a read is for, sorted and without doubles; never empty.
+    /// The tenants of a read, sorted and deduplicated; never empty.
     pub fn of_read(&self, headers: &HeaderMap) -> Result<Arc<[TenantId]>, ApiError> {
         if !self.multitenancy {
             return Ok(Arc::from([TenantId::single()]));
@@ -96,15 +96,15 @@ impl Tenancy {
 
     /// Admits a write of a tenant that is configured, already known, or may be created.
     pub fn admit(&self, tenant: &TenantId) -> Result<(), ApiError> {
-        if !self.multitenancy || self.configured.read().contains(tenant) || self.seen.read().contains(tenant) {
+        if !self.multitenancy || self.configured.read().contains(tenant) || self.created.read().contains(tenant) {
             return Ok(());
         }
         if !self.auto {
             let message = format!("limits.tenants does not name tenant {tenant}, and tenancy.tenants_auto is false");
             return Err(ApiError::new(Kind::Forbidden, message));
         }
-        let mut seen = self.seen.write();
-        if seen.len() >= self.auto_max && !seen.contains(tenant) {
+        let mut created = self.created.write();
+        if created.len() >= self.auto_max && !created.contains(tenant) {
             let message = format!(
                 "limits.tenants does not name tenant {tenant}, and the maximum of automatically created tenants is \
                  reached; tenancy.tenants_auto_max is {}",
@@ -112,7 +112,7 @@ impl Tenancy {
             );
             return Err(ApiError::new(Kind::Forbidden, message));
         }
-        seen.insert(tenant.clone());
+        created.insert(tenant.clone());
         Ok(())
     }
 }
@@ -125,7 +125,7 @@ fn configured(limits: &LimitSettings) -> HashSet<TenantId> {
         .collect()
 }
 
-/// The header's value. Given several times, also in one line with commas between, it must be the same each time: some
+/// The header's value. If the header is repeated, or holds comma-separated values, all values must be equal: some
 /// versions of Grafana's data source repeat it.
 fn header_value(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
     let mut name = None;
@@ -148,12 +148,12 @@ fn header(headers: &HeaderMap) -> Result<&str, ApiError> {
     header_value(headers)?.ok_or_else(|| refuse(InvalidTenant::Empty))
 }
 
-/// One tenant by its name.
+/// Parses one tenant name.
 pub(crate) fn parse(name: &str) -> Result<TenantId, ApiError> {
     TenantId::new(name).map_err(refuse)
 }
 
-/// All faults of the header are 401, as a missing one is: the text tells them apart.
+/// Every invalid header gets 401, like a missing header; only the message differs.
 fn refuse(error: InvalidTenant) -> ApiError {
     ApiError::new(Kind::Unauthenticated, error.to_string())
 }

@@ -15,17 +15,17 @@ const SHOP: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789sho";
 const BOTH: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789two";
 const GATE: &str = "0123456789abcdefghijABCDEFGHIJ0123456789abcdefg";
 const NOW: u64 = 1_700_000_000_000_000_000;
-/// Good for an hour from `NOW` on, and the keys of its issuer.
+/// A JWT that is valid for an hour from `NOW`, and the keys of its issuer.
 const JWT: &str = include_str!("../../fuzz/corpus/jwt/seed-0");
 const JWKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fuzz/corpus/jwks/seed-0");
 
 fn digest(token: &str) -> String {
     let mut headers = HeaderMap::new();
     headers.insert(AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
-    TokenDigest(credential::shown(&headers, &[]).unwrap().unwrap().digest).to_string()
+    TokenDigest(credential::presented_token(&headers, &[]).unwrap().unwrap().digest).to_string()
 }
 
-/// Settings with three tokens: `SHOP` writes for one tenant, `BOTH` reads two, `GATE` may do all for everybody.
+/// Settings with three tokens: `SHOP` writes for one tenant, `BOTH` reads two, `GATE` has all roles for all tenants.
 fn settings(mode: &str, more: &str) -> NodeSettings {
     let [shop, both, gate] = [SHOP, BOTH, GATE].map(digest);
     settings::parse(&format!(
@@ -71,40 +71,41 @@ impl Node {
 
     fn write(&self, token: &str, tenant: &str) -> Result<String, (Kind, String)> {
         let headers = headers(token, tenant);
-        let asked = AccessRequest {
+        let request = AccessRequest {
             roles: &[Role::Write],
             port: "otlp-http",
             client: &Client::default(),
             headers: &headers,
         };
-        let writer = now(self.access.writer(&self.tenancy, asked));
-        writer.map(|(tenant, _)| tenant.to_string()).map_err(told)
+        let writer = now(self.access.authorize_write(&self.tenancy, request));
+        writer.map(|(tenant, _)| tenant.to_string()).map_err(kind_and_message)
     }
 
-    /// The tenants that a query then reads.
+    /// The tenants that an authorized query reads.
     fn read(&self, token: &str, tenant: &str) -> Result<Vec<String>, (Kind, String)> {
         let mut headers = headers(token, tenant);
         now(self
             .access
-            .enter("http", &self.tenancy, (&[Role::Read], &Client::default()), &mut headers))
+            .authorize_request("http", &self.tenancy, (&[Role::Read], &Client::default()), &mut headers))
         .and_then(|_| self.tenancy.of_read(&headers))
         .map(|tenants| tenants.iter().map(ToString::to_string).collect())
-        .map_err(told)
+        .map_err(kind_and_message)
     }
 
-    fn see(&self, role: Role, token: &str) -> Result<(), Kind> {
+    fn check_role(&self, role: Role, token: &str) -> Result<(), Kind> {
         let mut headers = headers(token, "");
-        let entered = now(self
-            .access
-            .enter("http", &self.tenancy, (&[role], &Client::default()), &mut headers));
-        entered.map(drop).map_err(|refusal| refusal.kind)
+        let authorized =
+            now(self
+                .access
+                .authorize_request("http", &self.tenancy, (&[role], &Client::default()), &mut headers));
+        authorized.map(drop).map_err(|refusal| refusal.kind)
     }
 
     fn is_authenticated(&self, token: &str) -> bool {
         now(self.access.is_authenticated(&headers(token, "")))
     }
 
-    fn counted(&self, grant: &str, outcome: &str) -> u64 {
+    fn request_count(&self, grant: &str, outcome: &str) -> u64 {
         let text = self.metrics.encode();
         let start = format!("vivace_access_requests_total{{grant=\"{grant}\",outcome=\"{outcome}\"}} ");
         let line = text.lines().find_map(|line| line.strip_prefix(&start));
@@ -112,9 +113,9 @@ impl Node {
     }
 }
 
-/// Tokens are looked up without waiting for anything.
-fn now<T>(judged: impl Future<Output = T>) -> T {
-    judged.now_or_never().expect("nothing to wait for")
+/// Polls `future` once, because a token lookup must not wait.
+fn now<T>(future: impl Future<Output = T>) -> T {
+    future.now_or_never().expect("authorization does not wait")
 }
 
 fn headers(token: &str, tenant: &str) -> HeaderMap {
@@ -128,7 +129,7 @@ fn headers(token: &str, tenant: &str) -> HeaderMap {
     headers
 }
 
-fn told(refusal: ApiError) -> (Kind, String) {
+fn kind_and_message(refusal: ApiError) -> (Kind, String) {
     (refusal.kind, refusal.message.into_owned())
 }
 
@@ -144,7 +145,7 @@ fn a_token_writes_for_its_tenants() {
     let may_not = |what: &str| Err((Kind::Forbidden, format!("credential may not {what}")));
     assert_eq!(node.write(BOTH, "shop"), may_not("write"));
     assert_eq!(node.read(SHOP, "shop"), may_not("read").map(|_: String| Vec::new()));
-    // For all tenants, by the rules for those that nobody has configured.
+    // A grant for all tenants is subject to the rules for unconfigured tenants.
     assert_eq!(node.write(GATE, "known"), Ok("known".to_owned()));
     assert_eq!(node.write(GATE, "nobody").unwrap_err().0, Kind::Forbidden);
     assert_eq!(node.write(GATE, "a/b").unwrap_err().0, Kind::Unauthenticated);
@@ -152,7 +153,7 @@ fn a_token_writes_for_its_tenants() {
 }
 
 #[test]
-fn a_query_names_tenants_of_its_token_or_has_the_only_one() {
+fn a_query_reads_only_granted_tenants_and_defaults_to_the_only_one() {
     let node = Node::new(&settings(
         "required",
         ", {name: strangers, anonymous: true, tenants: [demo], roles: [read]}",
@@ -169,7 +170,7 @@ fn a_query_names_tenants_of_its_token_or_has_the_only_one() {
     );
     assert_eq!(node.read("", ""), Ok(vec!["demo".to_owned()]));
     assert_eq!(node.read("", "shop").unwrap_err().0, Kind::Forbidden);
-    // A credential that is wrong is not the same as none.
+    // An invalid credential does not fall back to the anonymous grant.
     assert_eq!(
         node.read("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "").unwrap_err().0,
         Kind::Unauthenticated
@@ -178,18 +179,18 @@ fn a_query_names_tenants_of_its_token_or_has_the_only_one() {
 }
 
 #[test]
-fn pages_of_the_node_have_roles_of_their_own() {
+fn metrics_and_admin_pages_need_their_own_roles() {
     let node = Node::new(&settings("required", ""));
     for role in [Role::Metrics, Role::Admin] {
-        assert_eq!(node.see(role, GATE), Ok(()));
-        assert_eq!(node.see(role, BOTH), Err(Kind::Forbidden));
-        assert_eq!(node.see(role, ""), Err(Kind::Unauthenticated));
+        assert_eq!(node.check_role(role, GATE), Ok(()));
+        assert_eq!(node.check_role(role, BOTH), Err(Kind::Forbidden));
+        assert_eq!(node.check_role(role, ""), Err(Kind::Unauthenticated));
     }
     assert!(node.is_authenticated(SHOP) && !node.is_authenticated(""));
 }
 
 #[test]
-fn a_grant_ends() {
+fn a_grant_expires() {
     let node = Node::new(&settings("required", ""));
     assert!(node.write(SHOP, "shop").is_ok());
     node.clock.advance(Duration::from_secs(86_400));
@@ -202,7 +203,7 @@ fn a_grant_ends() {
 }
 
 #[test]
-fn a_grant_ends_by_the_clock_of_the_cluster() {
+fn a_grant_expires_by_the_cluster_clock() {
     let node = Node::new(&settings("required", ""));
     node.clock.advance(Duration::from_secs(86_400));
     assert!(node.write(SHOP, "shop").is_err());
@@ -236,17 +237,13 @@ fn observe_mode_serves_all_requests_and_counts_denials() {
     assert_eq!(
         node.write("", "").unwrap_err().0,
         Kind::Unauthenticated,
-        "as before: no org id"
+        "as without access control: no org id"
     );
-    assert_eq!(
-        node.write(SHOP, ""),
-        Ok("shop".to_owned()),
-        "as later, when it is required"
-    );
-    assert_eq!(node.counted("gate", "allowed"), 1);
-    assert_eq!(node.counted("shop-app", "would_refuse"), 1);
-    assert_eq!(node.counted("", "would_refuse"), 3);
-    assert_eq!(node.counted("", "refused"), 0);
+    assert_eq!(node.write(SHOP, ""), Ok("shop".to_owned()), "as in mode `required`");
+    assert_eq!(node.request_count("gate", "allowed"), 1);
+    assert_eq!(node.request_count("shop-app", "would_refuse"), 1);
+    assert_eq!(node.request_count("", "would_refuse"), 3);
+    assert_eq!(node.request_count("", "refused"), 0);
 }
 
 #[test]
@@ -273,7 +270,7 @@ fn a_reload_opens_access_only_for_an_explicit_mode_open() {
     single.access = Some(AccessSettings::default());
     assert!(
         node.access.configure(&single).is_err(),
-        "tenants are another matter now"
+        "a change of multitenancy needs a restart"
     );
 
     assert_eq!(node.access.configure(&settings("open", "")), Ok(true));
@@ -297,12 +294,12 @@ fn a_removed_grant_is_unknown_and_the_others_keep_their_counts() {
         node.write("xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", "").unwrap_err()
     );
     assert!(node.write(GATE, "known").is_ok());
-    assert_eq!(node.counted("gate", "allowed"), 2);
+    assert_eq!(node.request_count("gate", "allowed"), 2);
     assert!(!node.metrics.encode().contains("shop-app"));
 }
 
 #[test]
-fn a_cached_jwt_is_judged_by_the_current_policy() {
+fn a_cached_jwt_is_checked_against_the_current_policy() {
     let mut settings = for_jwt("{name: a, jwt: {issuer: sso}, tenants: [shop], roles: [write]}");
     let node = Node::new(&settings);
     for _ in 0..2 {
@@ -321,14 +318,14 @@ fn a_cached_jwt_expires() {
     for _ in 0..2 {
         assert_eq!(node.write(JWT, ""), Ok("shop".to_owned()));
     }
-    // The token's hour, and a minute of grace.
+    // The token's lifetime of an hour, and a minute of leeway.
     node.clock.advance(Duration::from_secs(3_660));
     let ended = "credential ended at 2023-11-14T23:13:20Z".to_owned();
     assert_eq!(node.write(JWT, ""), Err((Kind::Unauthenticated, ended)));
 }
 
 #[test]
-fn the_page_shows_the_policy_and_no_secret() {
+fn the_status_page_shows_the_policy_and_no_secret() {
     let settings = settings("required", "");
     let node = Node::new(&settings);
     node.write(SHOP, "").unwrap();
@@ -344,16 +341,16 @@ fn the_page_shows_the_policy_and_no_secret() {
 }
 
 #[test]
-fn refusals_say_which_credential_would_do() {
+fn denials_carry_authentication_challenges() {
     let node = Node::new(&settings("required", ""));
     let challenges = |headers: HeaderMap| {
-        let asked = AccessRequest {
+        let request = AccessRequest {
             roles: &[Role::Read],
             port: "http",
             client: &Client::default(),
             headers: &headers,
         };
-        now(node.access.writer(&node.tenancy, asked)).unwrap_err()
+        now(node.access.authorize_write(&node.tenancy, request)).unwrap_err()
     };
     let missing = challenges(headers("", ""));
     assert_eq!(
@@ -364,13 +361,13 @@ fn refusals_say_which_credential_would_do() {
     for (name, value, expected) in [
         ("sec-fetch-mode", "cors", 1),
         ("sec-fetch-mode", "navigate", 2),
-        // The header that our page sends.
+        // The header that the web UI sends.
         ("x-requested-with", "fetch", 1),
     ] {
-        let mut asked = headers("", "");
-        asked.insert(name, HeaderValue::from_static(value));
+        let mut request = headers("", "");
+        request.insert(name, HeaderValue::from_static(value));
         assert_eq!(
-            challenges(asked).challenges,
+            challenges(request).challenges,
             &missing.challenges[..expected],
             "{name}: {value}"
         );
@@ -391,7 +388,7 @@ fn refusals_say_which_credential_would_do() {
 }
 
 #[test]
-fn a_claim_names_tenants_that_exist_or_may() {
+fn tenants_are_taken_from_a_claim() {
     let node = Node::new(
         &settings::parse(
             "{tenancy: {multitenancy_enabled: true}, access: {
@@ -404,7 +401,7 @@ fn a_claim_names_tenants_that_exist_or_may() {
     );
     let policy = node.access.policy.load_full().unwrap();
     let tenants = |claims: serde_json::Value| {
-        let grants = policy.fitting("sso", claims.as_object().unwrap());
+        let grants = policy.matching_grants("sso", claims.as_object().unwrap());
         let now = node.access.now();
         let identity = Identity::new("", grants, Timestamp::MAX, now).ok()?;
         let grant = Arc::clone(identity.grant(&[Role::Read]));
@@ -419,7 +416,7 @@ fn a_claim_names_tenants_that_exist_or_may() {
         (json!({"teams": ["a/b"]}), None),
         (json!({"teams": []}), None),
         (json!({}), None),
-        // A star in a token is a name like any other.
+        // In a claim, `*` is an ordinary tenant name, not a wildcard.
         (json!({"teams": ["*", "bank"]}), Some("* bank")),
         (json!({"teams": ["shop"], "sub": "root"}), Some("*")),
         (json!({"sub": "root"}), Some("*")),
@@ -464,11 +461,12 @@ fn a_scraper_reads_metrics_from_spans_of_its_tenants() {
     let read = |token: &str, tenant: &str| {
         let mut headers = headers(token, tenant);
         let roles = [Role::Read, Role::Metrics];
-        let entered = now(node
-            .access
-            .enter("http", &node.tenancy, (&roles, &Client::default()), &mut headers));
-        entered
-            .map_err(told)
+        let authorized =
+            now(node
+                .access
+                .authorize_request("http", &node.tenancy, (&roles, &Client::default()), &mut headers));
+        authorized
+            .map_err(kind_and_message)
             .map(|_| headers[TENANT_HEADER].to_str().unwrap().to_owned())
     };
     assert_eq!(read(scraper, ""), Ok("shop".to_owned()));

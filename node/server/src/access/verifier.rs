@@ -13,12 +13,12 @@ use quick_cache::sync::Cache;
 use super::denial::Denial;
 use super::identity::Identity;
 use super::jwks::KeySet;
-use super::jwt::{Claims, Fault, GRACE, Signature, UnverifiedJwt};
+use super::jwt::{Claims, Fault, LEEWAY, Signature, UnverifiedJwt};
 use super::keys::IssuerKeys;
 use super::policy::ActiveGrant;
 
-/// Tokens that are remembered.
-const REMEMBERED_MAX: usize = 4_096;
+/// Capacity of the cache of verified tokens.
+const CACHED_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -38,20 +38,21 @@ impl Verifier {
     pub(super) fn new(issuers: Vec<Arc<IssuerKeys>>) -> Self {
         Self {
             issuers,
-            verified: Cache::new(REMEMBERED_MAX),
+            verified: Cache::new(CACHED_MAX),
         }
     }
 
     /// The cached identity for this token, if still valid.
-    pub(super) fn remembered(&self, digest: &[u8; 32], now: Timestamp) -> Option<Arc<Identity>> {
+    pub(super) fn cached(&self, digest: &[u8; 32], now: Timestamp) -> Option<Arc<Identity>> {
         let verified = self.verified.get(digest)?;
         let has_same_keys = verified
             .issuer
             .with_keys(now, |known| Arc::ptr_eq(&known.keys, &verified.keys));
-        (has_same_keys == Some(true) && verified.identity.holds(now)).then(|| Arc::clone(&verified.identity))
+        (has_same_keys == Some(true) && verified.identity.is_valid(now)).then(|| Arc::clone(&verified.identity))
     }
 
-    /// Checks a token. `grants` finds those that it fits, by the issuer's name and the claims.
+    /// Verifies a JWT and caches its identity. `grants` returns the matching grants for an issuer's name and the
+    /// claims.
     pub(super) async fn verify(
         &self,
         token: &str,
@@ -66,12 +67,12 @@ impl Verifier {
         let keys = verify_signature(&token, issuer, now).await?;
         token.check(&issuer.settings, now).map_err(|fault| match fault {
             Fault::Audience => Denial::Invalid("JWT: it is for another audience"),
-            Fault::Life => Denial::Invalid("JWT: its lifetime exceeds a day"),
+            Fault::Lifetime => Denial::Invalid("JWT: its lifetime exceeds a day"),
             Fault::Future => Denial::Invalid("JWT: it is not valid yet"),
-            Fault::Early => Denial::Unjudged("JWT: it becomes valid shortly, which suggests clock skew"),
-            Fault::Ended(end) => Denial::Ended(end),
+            Fault::Early => Denial::Unverifiable("JWT: it becomes valid shortly, which suggests clock skew"),
+            Fault::Expired(end) => Denial::Expired(end),
         })?;
-        let until = token.ends().saturating_add(GRACE).unwrap_or(Timestamp::MAX);
+        let until = token.expires().saturating_add(LEEWAY).unwrap_or(Timestamp::MAX);
         let claims = token.into_claims();
         let subject = claims
             .get("sub")
@@ -96,22 +97,22 @@ async fn verify_signature(
     now: Timestamp,
 ) -> Result<Arc<KeySet>, Denial> {
     for is_last in [false, true] {
-        let judged = issuer.with_keys(now, |known| {
+        let outcome = issuer.with_keys(now, |known| {
             let signature = token.signature(&known.keys);
-            let is_settled = issuer.is_settled(known, token.begins(), now);
-            (signature, is_settled, Arc::clone(&known.keys))
+            let rules_out_new_key = issuer.rules_out_new_key(known, token.not_before(), now);
+            (signature, rules_out_new_key, Arc::clone(&known.keys))
         });
-        match judged {
-            Some((Signature::Genuine, _, keys)) => return Ok(keys),
-            Some((Signature::Wrong, ..)) => return Err(Denial::Invalid("JWT: its signature is wrong")),
+        match outcome {
+            Some((Signature::Valid, _, keys)) => return Ok(keys),
+            Some((Signature::Invalid, ..)) => return Err(Denial::Invalid("JWT: its signature is wrong")),
             Some((Signature::UnknownKey, true, _)) => {
                 return Err(Denial::Invalid(
                     "JWT: its issuer does not publish the key that has signed it",
                 ));
             }
             _ if is_last => {}
-            _ => issuer.renewed().await,
+            _ => issuer.refresh_and_wait().await,
         }
     }
-    Err(Denial::Unjudged("JWT: the key that has signed it is not known yet"))
+    Err(Denial::Unverifiable("JWT: the key that has signed it is not known yet"))
 }

@@ -1,8 +1,8 @@
-//! Response encoding: converts answers into Tempo's messages (tempopb), and those into JSON or protobuf.
+//! Response encoding: converts query results into Tempo's messages (tempopb), and these messages into JSON or protobuf.
 //!
-//! Invariant: a JSON body has only fields that Tempo's had in 2025, because Grafana's data source and tempo-cli refuse
-//! the whole answer for one that they do not know; a client gets all fields with [`FIELDS_HEADER`], and protobuf always
-//! has them. Other information goes into headers.
+//! Invariant: a JSON body has only the fields that Tempo's had in 2025, because Grafana's data source and tempo-cli
+//! reject a response with an unknown field. A client gets all fields with [`FIELDS_HEADER`], and protobuf always has
+//! them. Other information is sent in headers.
 
 pub(crate) mod columns;
 pub(crate) mod llm;
@@ -28,59 +28,59 @@ use wire::tempopb::{
     self, MetadataMetrics, PartialStatus, SearchMetrics, TraceByIdMetrics, TraceSearchMetadata, table,
 };
 
-use super::full;
 use super::params::cursor_text;
 use super::queries::FoundTrace;
+use super::trace_size;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{HeldMemory, ScanStats, SearchAnswer, TagsAnswer, ValuesAnswer};
 
-/// Says why an answer is not complete, in the answers whose bodies have no place for it.
+/// The reason why a result is partial, for responses whose body has no field for it.
 pub(crate) const PARTIAL_HEADER: HeaderName = HeaderName::from_static("x-vivace-partial");
 /// Where the next page of a search begins: the value of the parameter `cursor`.
 pub(crate) const CURSOR_HEADER: HeaderName = HeaderName::from_static("x-vivace-cursor");
-/// With the value `all` a request is answered in JSON as in protobuf: with the newest fields too, such as `backendReads`, and
-/// every value in its own type.
+/// With the value `all`, a JSON response has the same content as protobuf: the newest fields, such as `backendReads`,
+/// and every value in its own type.
 pub(crate) const FIELDS_HEADER: HeaderName = HeaderName::from_static("x-vivace-fields");
-/// Bytes of the header's value.
+/// Maximum length of the value of [`PARTIAL_HEADER`].
 const PARTIAL_BYTES_MAX: usize = 1024;
-/// Tempo's name for a root that has not arrived.
+/// Tempo's placeholder for a root span that has not arrived.
 const NO_ROOT: &str = "<root span not yet received>";
 
-/// How the client wants its answer.
+/// The response format that the client requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResponseFormat {
     /// For the strictest clients: without the newest fields, and one type for all values of an attribute.
     Json,
-    /// With all fields, values as they are.
-    JsonWhole,
+    /// JSON with all fields, and every value in its own type.
+    JsonAllFields,
     Protobuf,
-    /// For language models, where there is such a form; JSON elsewhere.
+    /// The compact format for language models, on routes that have one; JSON elsewhere.
     Llm,
 }
 
 impl ResponseFormat {
-    /// A substring test, as Tempo does it.
+    /// Matches `Accept` by substring, as Tempo does.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let accepts = |form: &str| {
+        let accepts = |format: &str| {
             let accept = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-            accept.into_iter().any(|accept| accept.contains(form))
+            accept.into_iter().any(|accept| accept.contains(format))
         };
         if accepts("application/protobuf") {
             Self::Protobuf
         } else if accepts("application/vnd.grafana.llm") {
             Self::Llm
         } else if headers.get(FIELDS_HEADER).is_some_and(|value| value == "all") {
-            Self::JsonWhole
+            Self::JsonAllFields
         } else {
             Self::Json
         }
     }
 }
 
-/// A response before it is bounded and compressed.
+/// A response before the size limit and compression are applied.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedAnswer {
-    /// 200 by default. Errors are [`ApiError`]s, not answers.
+    /// 200 by default. Errors are returned as [`ApiError`] instead.
     pub(crate) status: StatusCode,
     pub(crate) body: Vec<u8>,
     pub(crate) headers: HeaderMap,
@@ -105,35 +105,37 @@ impl EncodedAnswer {
 fn encode_body(
     table: &'static schema::Message,
     message: Vec<u8>,
-    form: ResponseFormat,
+    format: ResponseFormat,
     missing: &[String],
 ) -> Result<EncodedAnswer, ApiError> {
-    let (body, content_type) = match form {
+    let (body, content_type) = match format {
         ResponseFormat::Protobuf => (message, PROTOBUF),
-        ResponseFormat::Json | ResponseFormat::JsonWhole | ResponseFormat::Llm => (json(table, &message, form)?, JSON),
+        ResponseFormat::Json | ResponseFormat::JsonAllFields | ResponseFormat::Llm => {
+            (json(table, &message, format)?, JSON)
+        }
     };
     Ok(with_headers(body, content_type, missing))
 }
 
-fn json(table: &'static schema::Message, message: &[u8], form: ResponseFormat) -> Result<Vec<u8>, ApiError> {
-    let instead: &[_] = match form {
-        ResponseFormat::JsonWhole => &[],
+fn json(table: &'static schema::Message, message: &[u8], format: ResponseFormat) -> Result<Vec<u8>, ApiError> {
+    let replacements: &[_] = match format {
+        ResponseFormat::JsonAllFields => &[],
         _ => &table::BEFORE_BACKEND_READS,
     };
     let mut out = Vec::with_capacity(message.len() * 2);
-    wire::json::write_as(instead, table, message, Dialect::Tempo, &mut out)
+    wire::json::write_as(replacements, table, message, Dialect::Tempo, &mut out)
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot write the answer: {error}")))?;
     Ok(out)
 }
 
-/// The error for an answer above `query.response_bytes_max`.
+/// The error for a response above `query.response_bytes_max`.
 pub(crate) fn too_large(bytes_max: ByteSize) -> ApiError {
     let message = format!("answer exceeds query.response_bytes_max: {bytes_max}; ask for less");
     ApiError::new(Kind::AnswerTooLarge, message)
 }
 
-/// Refuses an oversized answer before encoding it: its JSON is never shorter than its protobuf.
-fn within(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, ApiError> {
+/// Encodes a message as protobuf, but first rejects an oversized one: its JSON is never shorter than its protobuf.
+fn encode_bounded(message: impl prost::Message, bytes_max: ByteSize) -> Result<Vec<u8>, ApiError> {
     if message.encoded_len() as u64 > bytes_max.bytes() {
         return Err(too_large(bytes_max));
     }
@@ -165,11 +167,14 @@ fn partial_header(missing: &[String]) -> HeaderValue {
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static("incomplete"))
 }
 
-/// `tempopb.Trace` alone, with `batches` on top in JSON.
-pub(super) fn trace_v1(found: &FoundTrace, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+/// A bare `tempopb.Trace`; in JSON its top-level field is `batches`.
+pub(super) fn trace_v1(found: &FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
     let answer = &found.answer;
     if answer.is_cut {
-        return Err(ApiError::new(Kind::AnswerTooLarge, full::too_large(found.bytes_max)));
+        return Err(ApiError::new(
+            Kind::AnswerTooLarge,
+            trace_size::too_large(found.bytes_max),
+        ));
     }
     if answer.trace.is_empty() {
         // Tempo's 404 has no body; the header still names the data that could not be read.
@@ -179,15 +184,15 @@ pub(super) fn trace_v1(found: &FoundTrace, form: ResponseFormat) -> Result<Encod
             ..EncodedAnswer::default()
         });
     }
-    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.to_vec(), form, &answer.stats.missing)?;
+    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.to_vec(), format, &answer.stats.missing)?;
     encoded.held = answer.held.clone();
     Ok(encoded)
 }
 
 /// `tempopb.TraceByIDResponse`. The trace is spliced in as bytes: it is never decoded.
-pub(super) fn trace_v2(found: &FoundTrace, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+pub(super) fn trace_v2(found: &FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
     let answer = &found.answer;
-    if form == ResponseFormat::Llm {
+    if format == ResponseFormat::Llm {
         return Ok(with_headers(llm::trace(answer)?, LLM, &answer.stats.missing));
     }
     let mut message = Vec::with_capacity(answer.trace.len() + 64);
@@ -201,7 +206,7 @@ pub(super) fn trace_v2(found: &FoundTrace, form: ResponseFormat) -> Result<Encod
     model::proto::write_bytes(&mut message, 2, &metrics.encode_to_vec());
     let mut reasons = answer.stats.missing.clone();
     if answer.is_cut {
-        reasons.push(full::too_large(found.bytes_max));
+        reasons.push(trace_size::too_large(found.bytes_max));
     }
     if answer.is_picked {
         reasons.push("only the spans that q asks for are returned".to_owned());
@@ -211,7 +216,7 @@ pub(super) fn trace_v2(found: &FoundTrace, form: ResponseFormat) -> Result<Encod
         model::proto::write_varint_field(&mut message, 3, PartialStatus::Partial as u64);
         model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
     }
-    let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, form, &answer.stats.missing)?;
+    let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, format, &answer.stats.missing)?;
     encoded.held = answer.held.clone();
     Ok(encoded)
 }
@@ -228,20 +233,20 @@ pub(crate) enum Ids {
 pub(crate) fn search(
     answer: &SearchAnswer,
     ids: Ids,
-    form: ResponseFormat,
+    format: ResponseFormat,
     bytes_max: ByteSize,
 ) -> Result<EncodedAnswer, ApiError> {
     let mut message = search_message(answer, ids);
-    if matches!(form, ResponseFormat::Json | ResponseFormat::Llm) {
+    if matches!(format, ResponseFormat::Json | ResponseFormat::Llm) {
         columns::unify_types(&mut message.traces);
     }
-    let message = within(message, bytes_max)?;
-    let mut encoded = encode_body(&table::SEARCH_RESPONSE, message, form, &answer.stats.missing)?;
+    let message = encode_bounded(message, bytes_max)?;
+    let mut encoded = encode_body(&table::SEARCH_RESPONSE, message, format, &answer.stats.missing)?;
     encoded.headers.extend(cursor(answer));
     Ok(encoded)
 }
 
-/// Where the next page begins, if there may be one.
+/// The header with the cursor of the next page, if there may be one.
 pub(super) fn cursor(answer: &SearchAnswer) -> HeaderMap {
     let value = answer
         .next
@@ -275,7 +280,7 @@ pub(crate) fn search_metrics(stats: &ScanStats) -> SearchMetrics {
     }
 }
 
-/// Tempo's open-ended map; its keys where we have the number.
+/// Tempo's open-ended map of statistics, with those of its keys that Vivace measures.
 fn additional_metrics(stats: &ScanStats) -> BTreeMap<String, i64> {
     [
         ("rowGroupsInspected", stats.row_groups),
@@ -355,7 +360,7 @@ fn attributes(pairs: &[(String, Static)]) -> Vec<KeyValue> {
         .collect()
 }
 
-/// An absent value becomes the text `nil`, so that a client has something to show.
+/// An absent value becomes the string `nil`, so that a client has something to show.
 pub(crate) fn any_value(value: &Static) -> AnyValue {
     let value = match value {
         Static::Int(int) => Value::IntValue(*int),
@@ -371,19 +376,24 @@ pub(crate) fn any_value(value: &Static) -> AnyValue {
     AnyValue { value: Some(value) }
 }
 
-/// Intrinsics as the v2 tags answer lists them.
+/// The intrinsics that the v2 tags response lists.
 pub(crate) fn intrinsic_tags() -> Vec<String> {
     INTRINSIC_TAGS.map(str::to_owned).to_vec()
 }
 
-/// All names of all scopes in one list, each once.
+/// The tag names of all scopes in one deduplicated list.
 pub(crate) fn tags_v1(
     answer: &TagsAnswer,
     with_intrinsics: bool,
-    form: ResponseFormat,
+    format: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
     let message = tags_v1_message(answer, with_intrinsics).encode_to_vec();
-    encode_body(&table::SEARCH_TAGS_RESPONSE, message, form, &cut(answer))
+    encode_body(
+        &table::SEARCH_TAGS_RESPONSE,
+        message,
+        format,
+        &partial_tags_reasons(answer),
+    )
 }
 
 pub(crate) fn tags_v1_message(answer: &TagsAnswer, with_intrinsics: bool) -> tempopb::SearchTagsResponse {
@@ -406,10 +416,15 @@ pub(crate) fn tags_v1_message(answer: &TagsAnswer, with_intrinsics: bool) -> tem
 pub(crate) fn tags_v2(
     answer: &TagsAnswer,
     with_intrinsics: bool,
-    form: ResponseFormat,
+    format: ResponseFormat,
 ) -> Result<EncodedAnswer, ApiError> {
     let message = tags_v2_message(answer, with_intrinsics).encode_to_vec();
-    encode_body(&table::SEARCH_TAGS_V2_RESPONSE, message, form, &cut(answer))
+    encode_body(
+        &table::SEARCH_TAGS_V2_RESPONSE,
+        message,
+        format,
+        &partial_tags_reasons(answer),
+    )
 }
 
 pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tempopb::SearchTagsV2Response {
@@ -436,20 +451,20 @@ pub(crate) fn tags_v2_message(answer: &TagsAnswer, with_intrinsics: bool) -> tem
 }
 
 /// The reasons why a list of names is incomplete.
-pub(super) fn cut(answer: &TagsAnswer) -> Vec<String> {
+pub(super) fn partial_tags_reasons(answer: &TagsAnswer) -> Vec<String> {
     let more = answer.is_cut.then(|| "there are more names than fit".to_owned());
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
 
-pub(crate) fn values_v1(answer: &ValuesAnswer, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let (body, content_type) = match form {
+pub(crate) fn values_v1(answer: &ValuesAnswer, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+    let (body, content_type) = match format {
         ResponseFormat::Protobuf => (values_v1_message(answer).encode_to_vec(), PROTOBUF),
-        ResponseFormat::Json | ResponseFormat::JsonWhole | ResponseFormat::Llm => {
+        ResponseFormat::Json | ResponseFormat::JsonAllFields | ResponseFormat::Llm => {
             let texts = distinct_texts(answer);
-            (values_json(answer, texts, wire::json::quote, form)?, JSON)
+            (values_json(answer, texts, wire::json::quote, format)?, JSON)
         }
     };
-    Ok(with_headers(body, content_type, &cut_values(answer)))
+    Ok(with_headers(body, content_type, &partial_values_reasons(answer)))
 }
 
 pub(crate) fn values_v1_message(answer: &ValuesAnswer) -> tempopb::SearchTagValuesResponse {
@@ -459,7 +474,7 @@ pub(crate) fn values_v1_message(answer: &ValuesAnswer) -> tempopb::SearchTagValu
     }
 }
 
-/// The texts of values of all types, ascending, each once.
+/// The values of all types as text, sorted and deduplicated.
 fn distinct_texts(answer: &ValuesAnswer) -> Vec<&[u8]> {
     let mut texts: Vec<&[u8]> = answer.values.iter().map(|(_, text)| text).collect();
     texts.sort();
@@ -467,15 +482,15 @@ fn distinct_texts(answer: &ValuesAnswer) -> Vec<&[u8]> {
     texts
 }
 
-pub(crate) fn values_v2(answer: &ValuesAnswer, form: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let (body, content_type) = match form {
+pub(crate) fn values_v2(answer: &ValuesAnswer, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+    let (body, content_type) = match format {
         ResponseFormat::Protobuf => (values_v2_message(answer).encode_to_vec(), PROTOBUF),
-        ResponseFormat::Json | ResponseFormat::JsonWhole => {
-            (values_json(answer, answer.values.iter(), typed_value, form)?, JSON)
+        ResponseFormat::Json | ResponseFormat::JsonAllFields => {
+            (values_json(answer, answer.values.iter(), typed_value, format)?, JSON)
         }
         ResponseFormat::Llm => (llm::values(&values_v2_message(answer)), LLM),
     };
-    Ok(with_headers(body, content_type, &cut_values(answer)))
+    Ok(with_headers(body, content_type, &partial_values_reasons(answer)))
 }
 
 pub(crate) fn values_v2_message(answer: &ValuesAnswer) -> tempopb::SearchTagValuesV2Response {
@@ -505,13 +520,13 @@ fn typed_value((kind, text): (&str, &[u8]), out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
-/// The JSON of either message of values, without the message: there may be tens of thousands of them, and copies of their
-/// texts would be most of what an answer costs.
+/// Writes the JSON of a v1 or v2 tag values response without building the protobuf message: there may be tens of
+/// thousands of values, and copying them would dominate the cost of the response.
 fn values_json<V>(
     answer: &ValuesAnswer,
     values: impl IntoIterator<Item = V>,
     write: impl Fn(V, &mut Vec<u8>),
-    form: ResponseFormat,
+    format: ResponseFormat,
 ) -> Result<Vec<u8>, ApiError> {
     // The JSON around each text has 29 bytes, or a few more.
     let length = answer.values.iter().map(|(_, text)| text.len() + 32).sum::<usize>();
@@ -529,13 +544,13 @@ fn values_json<V>(
         tag_values: Vec::new(),
         metrics: Some(metadata_metrics(&answer.stats)),
     };
-    let rest = json(&table::SEARCH_TAG_VALUES_V2_RESPONSE, &rest.encode_to_vec(), form)?;
+    let rest = json(&table::SEARCH_TAG_VALUES_V2_RESPONSE, &rest.encode_to_vec(), format)?;
     out.extend_from_slice(rest.get(1..).unwrap_or_default());
     Ok(out)
 }
 
 /// The reasons why a list of values is incomplete.
-pub(super) fn cut_values(answer: &ValuesAnswer) -> Vec<String> {
+pub(super) fn partial_values_reasons(answer: &ValuesAnswer) -> Vec<String> {
     let more = answer.is_cut.then(|| "there are more values than fit".to_owned());
     answer.stats.missing.iter().cloned().chain(more).collect()
 }
@@ -573,7 +588,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_written_without_a_message_are_those_of_the_message() {
+    fn directly_written_json_equals_the_json_of_the_message() {
         let values = [
             Static::str("é"),
             Static::str("plain"),

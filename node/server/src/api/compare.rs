@@ -1,7 +1,7 @@
-//! `/api/compare`: the verdict on a rollout, or what is different in a selection of traces.
+//! `/api/compare`: the verdict on a rollout (canary analysis), or how a selection of traces differs from the others.
 //!
-//! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated errors.
-//! Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
+//! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated
+//! errors. Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
 
 use ::http::{HeaderMap, HeaderValue, StatusCode};
 
@@ -13,7 +13,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{CompareQuery, budget_limits};
 
 impl Api {
-    /// `body`: empty, or that of a webhook of Flagger.
+    /// `body` is empty, or the payload of a Flagger webhook.
     pub(super) async fn compare(
         &self,
         headers: &HeaderMap,

@@ -1,7 +1,7 @@
 //! Zipkin's and Jaeger's query APIs, on their own ports and on the query port below `/zipkin` and `/jaeger`.
 //!
-//! A request is authorised like one to Tempo's API, turned into a plan by the `compat` crate, and run by [`executor`]. An
-//! incomplete answer has the header `X-Vivace-Partial`.
+//! A request is authorized like a request to Tempo's API, turned into a plan by the `compat` crate, and run by
+//! [`executor`]. A partial response has the header `X-Vivace-Partial`.
 
 mod executor;
 
@@ -57,7 +57,7 @@ impl System {
     }
 }
 
-/// Serves one request. Boxed, so that the future of every request to the query port does not grow by this one.
+/// Serves one request. The future is boxed, so that it does not enlarge the future of every request to the query port.
 pub(crate) fn serve<'a>(
     api: &'a Api,
     system: System,
@@ -65,7 +65,7 @@ pub(crate) fn serve<'a>(
     request: Request<Received>,
 ) -> BoxFuture<'a, Response<ApiBody>> {
     Box::pin(async move {
-        let begun = Instant::now();
+        let started = Instant::now();
         let (mut head, body) = request.into_parts();
         let is_call = system == System::Jaeger && grpc::is_call(&head.headers);
         let mut missing = Vec::new();
@@ -86,13 +86,13 @@ pub(crate) fn serve<'a>(
         response.headers_mut().extend(answer::partial(&missing));
         response.headers_mut().extend(consistency::mark(&head.headers));
         let method = if head.method == Method::POST { "POST" } else { "GET" };
-        crate::net::observe_request(&api.metrics, system.prefix(), method, &response, begun);
+        crate::net::observe_request(&api.metrics, system.prefix(), method, &response, started);
         response
     })
 }
 
 async fn plan_call(api: &Api, port: &'static str, head: &mut request::Parts, body: Received) -> Result<Plan, ApiError> {
-    api.enter(port, &[Role::Read], head, &body.client()).await?;
+    api.authorize(port, &[Role::Read], head, &body.client()).await?;
     let message = read_message(&head.headers, body).await?;
     Ok(jaeger_grpc::plan(head.uri.path(), &message, api.clock.unix_nanos())?)
 }
@@ -120,14 +120,14 @@ async fn plan_request(
         now_unix_nanos: api.clock.unix_nanos(),
     };
     let segments = request.segments();
-    // Probes have no credential.
+    // Health probes send no credential.
     if let (System::Zipkin, ["health" | "info"]) = (system, &segments[..]) {
         status::ready(&api.readiness)?;
         return Ok(Plan::Ready(
             json!({"status": "UP", "zipkin": {"status": "UP"}}).to_string().into(),
         ));
     }
-    api.enter(port, &[Role::Read], head, &body.client()).await?;
+    api.authorize(port, &[Role::Read], head, &body.client()).await?;
     let is_get = matches!(head.method, Method::GET | Method::HEAD);
     Ok(match (system, &segments[..]) {
         (System::Jaeger, ["api", "transform"]) if head.method == Method::POST => {

@@ -60,7 +60,7 @@ fn compress(body: &[u8], mut send: impl FnMut(Vec<u8>) -> bool) {
     send(encoder.finish().unwrap_or_default());
 }
 
-/// Whether these headers accept it.
+/// Whether `Accept-Encoding` allows gzip.
 pub(super) fn wants_gzip(headers: &HeaderMap) -> bool {
     let values = headers
         .get_all(ACCEPT_ENCODING)

@@ -1,9 +1,9 @@
 //! Read consistency levels: the header `X-Vivace-Consistency`, or metadata of that name over gRPC.
 //!
-//! `strict`, the default: everything acknowledged before the query, confirmed by majorities. `recent`: the cluster's
-//! map and catalog as this node knew them a moment ago, which saves a round to their leader. `stale`: the nearest
-//! replica's data, unconfirmed. An answer that may be less than strict because it was asked for says so in the same
-//! header; one that lacks more than that is partial as always.
+//! `strict`, the default, reads everything acknowledged before the query, confirmed by majorities. `recent` uses this
+//! node's latest view of the shard map and catalog, which saves a round trip to their leader. `stale` reads the nearest
+//! replica's data, unconfirmed. A response at a level weaker than `strict` names that level in the same header. A
+//! result that misses data for another reason is marked as partial, as usual.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -13,7 +13,7 @@ use crate::backend::querier::Consistency;
 
 const HEADER: HeaderName = HeaderName::from_static("x-vivace-consistency");
 
-const WORDS: [(&str, Consistency); 3] = [
+const LEVELS: [(&str, Consistency); 3] = [
     ("strict", Consistency::Strict),
     ("recent", Consistency::Recent),
     ("stale", Consistency::Stale),
@@ -25,7 +25,7 @@ pub(super) fn of(headers: &HeaderMap) -> Result<Consistency, ApiError> {
     let Some(value) = values.next() else {
         return Ok(Consistency::default());
     };
-    let known = WORDS.iter().find(|(word, _)| value.as_bytes() == word.as_bytes());
+    let known = LEVELS.iter().find(|(name, _)| value.as_bytes() == name.as_bytes());
     match (known, values.next()) {
         (Some((_, consistency)), None) => Ok(*consistency),
         _ => Err(refuse(
@@ -36,7 +36,7 @@ pub(super) fn of(headers: &HeaderMap) -> Result<Consistency, ApiError> {
 
 /// The response header for the requested level; `None` for strict.
 pub(super) fn mark(headers: &HeaderMap) -> Option<(HeaderName, HeaderValue)> {
-    let asked = of(headers).ok().filter(|asked| *asked != Consistency::Strict)?;
-    let (word, _) = WORDS.iter().find(|(_, consistency)| *consistency == asked)?;
-    Some((HEADER, HeaderValue::from_static(word)))
+    let requested = of(headers).ok().filter(|requested| *requested != Consistency::Strict)?;
+    let (name, _) = LEVELS.iter().find(|(_, consistency)| *consistency == requested)?;
+    Some((HEADER, HeaderValue::from_static(name)))
 }

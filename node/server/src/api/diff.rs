@@ -1,4 +1,4 @@
-//! Two traces side by side: reads the query, fetches both, and hands them to [`crate::api::tracediff`].
+//! The trace diff endpoint: parses the request, fetches both traces, and passes them to [`crate::api::tracediff`].
 
 use ::http::HeaderMap;
 use model::TraceId;
@@ -68,7 +68,7 @@ impl Api {
             refuse("invalid format: trace-patch-v0, trace-summary-v0-native or trace-summary-v0-composed")
         })?;
         let (base, compared) = (query.base.checked("base")?, query.compare.checked("compare")?);
-        let fetch = |(id, params)| self.whole_trace(&caller, id, params);
+        let fetch = |(id, params)| self.complete_trace(&caller, id, params);
         let (base, compared) = futures::try_join!(fetch(base), fetch(compared))?;
         // Both are held at once, so they share one trace's size limit.
         let bytes_max = caller.limits.trace_bytes_max.bytes();
@@ -89,8 +89,13 @@ impl Api {
         Ok(EncodedAnswer::json(body))
     }
 
-    /// A trace of which nothing is missing.
-    async fn whole_trace(&self, caller: &Caller, id: TraceId, params: TraceParams) -> Result<bytes::Bytes, ApiError> {
+    /// Fetches a trace, and fails unless it is complete.
+    async fn complete_trace(
+        &self,
+        caller: &Caller,
+        id: TraceId,
+        params: TraceParams,
+    ) -> Result<bytes::Bytes, ApiError> {
         let found = self.run_trace(caller, id, params).await?;
         // Checked before reporting the trace as absent: it may be in the unread data.
         if !found.stats.missing.is_empty() {

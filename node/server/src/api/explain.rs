@@ -1,7 +1,7 @@
-//! Why a query is slow: its plan, and its execution statistics.
+//! EXPLAIN for queries: the plan and the execution statistics, which show why a query is slow.
 //!
-//! `explain=true` on a search or metrics query runs it and answers with this page instead of the results; the bodies of
-//! those answers have no place for more.
+//! `explain=true` on a search or metrics query runs it and returns this page instead of the results, because Tempo's
+//! response bodies have no field for it.
 
 use std::fmt::Write as _;
 use std::time::Duration;

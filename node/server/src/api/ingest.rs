@@ -1,6 +1,6 @@
-//! `/api/status/ingest`: whether spans arrive, for the tenant that asks, and why some do not.
+//! `/api/status/ingest`: whether the caller's tenant receives spans, and why some are refused.
 //!
-//! Covers only this node, which the answer names: each node knows only the requests that it received.
+//! Covers only this node, which the response names: each node knows only the requests that it received.
 
 use ::http::HeaderMap;
 use serde_json::{Value, json};
@@ -14,13 +14,13 @@ use crate::telemetry::ingest_stats::{Reason, TenantIngest};
 impl Api {
     pub(super) fn ingest_status(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
-        let arrived = self.metrics.ingest_stats.of(&tenants);
+        let stats = self.metrics.ingest_stats.of(&tenants);
         let listen = &self.settings.listen;
         let optional = self.settings.optional_ports().into_iter();
         let optional = optional.filter_map(|(port, address)| Some((port.transport()?, address)));
         let otlp = [("otlp_grpc", listen.otlp_grpc), ("otlp_http", listen.otlp_http)];
         let receivers = otlp.into_iter().chain(optional).map(|(transport, address)| {
-            let spans = arrived.spans.get(transport).copied().unwrap_or(0);
+            let spans = stats.spans.get(transport).copied().unwrap_or(0);
             json!({"transport": transport, "address": address.to_string(), "spans": spans})
         });
         // Notices are about the node and may name buckets and other tenants; administrators find them at `/status`.
@@ -32,12 +32,12 @@ impl Api {
             "now_unix_ms": self.clock.unix_nanos() / 1_000_000,
             "receivers": Vec::from_iter(receivers),
             "received": {
-                "requests": arrived.requests,
-                "spans": arrived.spans.values().sum::<u64>(),
-                "bytes": arrived.bytes,
-                "last_unix_ms": arrived.last_unix_ms,
+                "requests": stats.requests,
+                "spans": stats.spans.values().sum::<u64>(),
+                "bytes": stats.bytes,
+                "last_unix_ms": stats.last_unix_ms,
             },
-            "refused": refused(&arrived),
+            "refused": refused(&stats),
             "notices": notices.as_ref().map(|notices| notices.lines().collect::<Vec<_>>()),
         });
         if let Some(until) = tenants
@@ -52,8 +52,8 @@ impl Api {
 }
 
 /// The refusals, most recent first.
-fn refused(arrived: &TenantIngest) -> Vec<Value> {
-    let mut refused: Vec<_> = arrived.refused.iter().collect();
+fn refused(stats: &TenantIngest) -> Vec<Value> {
+    let mut refused: Vec<_> = stats.refused.iter().collect();
     refused.sort_by_key(|(_, refused)| std::cmp::Reverse(refused.last_unix_ms));
     let encoded = refused.into_iter().map(|(reason, refused)| {
         let (unit, reason) = match reason {

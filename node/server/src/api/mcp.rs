@@ -1,10 +1,11 @@
 //! The Model Context Protocol (MCP) server: the query API as tools for agents. Off unless `query.mcp_enabled`.
 //!
-//! Streamable HTTP without streams: each POST is one JSON-RPC message and each answer one JSON body, which the protocol
-//! allows; nothing is remembered between them, so there are no sessions. Tools are in [`tools`].
+//! The transport is Streamable HTTP without streams, which the protocol allows: each POST is one JSON-RPC message and
+//! each response one JSON body. The server is stateless, so there are no sessions. Tools are in [`tools`].
 //!
-//! Invariants: a tool that fails is an answer that says why (`isError`), so that the caller can correct its call; only
-//! protocol violations are protocol errors. A web page speaks to it only if its [`origin`] may.
+//! Invariants: a failed tool call returns a result with the reason (`isError`), so that the caller can correct its
+//! call; only protocol violations are protocol errors. A web page may call the server only if its [`origin`] is
+//! allowed.
 
 pub(super) mod origin;
 mod tools;
@@ -14,10 +15,10 @@ use serde_json::{Value, json};
 
 use super::Api;
 use super::answer::EncodedAnswer;
-use super::params::shown;
+use super::params::excerpt;
 use crate::api_error::{ApiError, Kind};
 
-/// The versions of the protocol that are spoken, newest first.
+/// The supported protocol versions, newest first.
 const VERSIONS: [&str; 3] = ["2025-06-18", "2025-03-26", "2024-11-05"];
 
 const PARSE_ERROR: i32 = -32_700;
@@ -33,22 +34,22 @@ struct Failure(i32, String);
 const PAGES: [(&str, &str, &str); 6] = [
     (
         "docs://traceql/basic",
-        "How TraceQL chooses spans: attributes, intrinsics, values, operators",
+        "How TraceQL selects spans: attributes, intrinsics, values, operators",
         include_str!("mcp/traceql/basic.md"),
     ),
     (
         "docs://traceql/aggregates",
-        "Asking about all spans found in a trace: count, avg, by",
+        "Aggregates over the matching spans of a trace: count, avg, by",
         include_str!("mcp/traceql/aggregates.md"),
     ),
     (
         "docs://traceql/structural",
-        "How spans stand to each other: parents, children, descendants",
+        "Structural operators: parents, children, descendants",
         include_str!("mcp/traceql/structural.md"),
     ),
     (
         "docs://traceql/metrics",
-        "Numbers over time: rates, quantiles, comparisons",
+        "Metrics queries: rates, quantiles, comparisons",
         include_str!("mcp/traceql/metrics.md"),
     ),
     (
@@ -74,15 +75,15 @@ of queries), memory (budgets), log.";
 impl Api {
     /// Refuses a browser's request from an origin that is not allowed.
     pub(super) fn check_mcp_origin(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), ApiError> {
-        // With MCP disabled, every origin gets the same answer.
+        // With MCP disabled, every origin gets the same response.
         let query = &self.settings.query;
         if !query.mcp_enabled || origin::is_allowed_origin(uri, headers, &query.mcp_origins) {
             return Ok(());
         }
-        Err(foreign_page())
+        Err(forbidden_origin())
     }
 
-    /// Answers one message.
+    /// Handles one JSON-RPC message.
     pub(super) async fn mcp(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
         if !self.settings.query.mcp_enabled {
             return Err(ApiError::new(Kind::NotFound, "404 page not found"));
@@ -96,7 +97,7 @@ impl Api {
             return Ok(reply(id.unwrap_or(Value::Null), Err(failure)));
         };
         let Some(id) = id else {
-            // A notification wants no answer.
+            // A notification gets no JSON-RPC response.
             return Ok(EncodedAnswer {
                 status: StatusCode::ACCEPTED,
                 ..EncodedAnswer::default()
@@ -112,12 +113,12 @@ impl Api {
             "resources/templates/list" => Ok(json!({"resourceTemplates": []})),
             "resources/read" => read_resource(params),
             "prompts/list" => Ok(json!({"prompts": []})),
-            other => Err(Failure(METHOD_NOT_FOUND, format!("no method {}", shown(other)))),
+            other => Err(Failure(METHOD_NOT_FOUND, format!("no method {}", excerpt(other)))),
         };
         Ok(reply(id, result))
     }
 
-    /// A message and its answer, for the fuzzer.
+    /// Handles one message and returns the response body, for the fuzzer.
     pub(crate) async fn mcp_bytes(&self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
         Ok(self.mcp(&HeaderMap::new(), message).await?.body)
     }
@@ -125,7 +126,7 @@ impl Api {
     async fn call_tool(&self, headers: &HeaderMap, params: &Value) -> Result<Value, Failure> {
         let name = params["name"].as_str().unwrap_or_default();
         let arguments = tools::Arguments::of(name, &params["arguments"])
-            .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", shown(name))))?;
+            .ok_or_else(|| Failure(INVALID_PARAMS, format!("no tool {}", excerpt(name))))?;
         let (text, is_error) = match self.run_tool(headers, arguments).await {
             Ok(text) => (text, false),
             Err(refusal) => (refusal.message.into_owned(), true),
@@ -135,7 +136,7 @@ impl Api {
 }
 
 /// The error for a page of a foreign origin.
-pub(super) fn foreign_page() -> ApiError {
+pub(super) fn forbidden_origin() -> ApiError {
     let message = "this origin is not allowed: name it in query.mcp_origins";
     ApiError::new(Kind::Forbidden, message)
 }
@@ -151,10 +152,10 @@ fn reply(id: Value, result: Result<Value, Failure>) -> EncodedAnswer {
 }
 
 fn initialize(params: &Value) -> Value {
-    let asked = params["protocolVersion"].as_str().unwrap_or_default();
+    let requested = params["protocolVersion"].as_str().unwrap_or_default();
     let version = VERSIONS
         .into_iter()
-        .find(|version| *version == asked)
+        .find(|version| *version == requested)
         .unwrap_or(VERSIONS[0]);
     json!({
         "protocolVersion": version,
@@ -186,11 +187,11 @@ fn mime_type(uri: &str) -> &'static str {
 
 fn read_resource(params: &Value) -> Result<Value, Failure> {
     let uri = params["uri"].as_str().unwrap_or_default();
-    let text = page(uri).ok_or_else(|| Failure(RESOURCE_NOT_FOUND, format!("no resource {}", shown(uri))))?;
+    let text = page(uri).ok_or_else(|| Failure(RESOURCE_NOT_FOUND, format!("no resource {}", excerpt(uri))))?;
     Ok(json!({"contents": [{"uri": uri, "mimeType": mime_type(uri), "text": text}]}))
 }
 
-/// The page at an address.
+/// The text of the documentation resource with this URI.
 fn page(uri: &str) -> Option<&'static str> {
     PAGES.iter().find(|(known, ..)| *known == uri).map(|(.., text)| *text)
 }

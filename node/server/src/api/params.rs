@@ -1,12 +1,12 @@
-//! Query strings into queries: pure, and as Tempo reads them.
+//! Parses query strings into validated queries, compatibly with Tempo. Pure.
 //!
-//! Owns [`Params`] (the decoded pairs) and one `parse_*` per endpoint. Every fault is a 400 that names the parameter.
+//! Owns [`Params`] (the decoded pairs) and one `parse_*` per endpoint. Every error is a 400 that names the parameter.
 //!
-//! Where we differ from Tempo, on purpose:
-//! - there is no cutoff at the end: a span is found as soon as it is acknowledged;
-//! - a search for more traces than may be asked for is answered with as many as may;
-//! - a search without `start` and `end` looks at live spans and at the last [`QuerySettings::recent_window`];
-//! - a parameter given twice, a broken percent escape or a NUL are refused instead of guessed at.
+//! Deliberate differences from Tempo:
+//! - the end of the window has no cutoff: a span is found as soon as it is acknowledged;
+//! - a search `limit` above the maximum is clamped to the maximum;
+//! - a search without `start` and `end` covers live spans and the last [`QuerySettings::recent_window`];
+//! - a repeated parameter, an invalid percent escape or a NUL is rejected.
 
 mod compare;
 mod metrics;
@@ -34,26 +34,26 @@ pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
 const NANOS: u64 = 1_000_000_000;
 /// The maximum number of parameters in one request.
 const PARAMS_MAX: usize = 64;
-/// Largest `limit` of tags and values answers; 0 means this.
+/// The `limit` of a tags or tag values request that gives none, or 0.
 pub(crate) const NAMES_UNLIMITED: usize = usize::MAX;
 
 /// The pairs of a query string, decoded.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Params {
     pairs: Vec<(String, String)>,
-    /// Tags of a gRPC request, which come as a map and not as the parameter `tags`.
+    /// The tags of a gRPC request, which arrive as a map rather than as the parameter `tags`.
     tags: Option<Vec<(String, String)>>,
 }
 
-/// A checked search, before its query is planned.
+/// A validated search, before its query is planned.
 #[derive(Debug, PartialEq)]
 pub(crate) struct SearchParams {
-    /// TraceQL, from `q` or made from `tags`.
+    /// TraceQL, from `q` or generated from `tags`.
     pub(crate) query: String,
     pub(crate) window: TimeRange,
     pub(crate) limit: u32,
     pub(crate) spans_per_spanset: u32,
-    /// Where the page before this one ended.
+    /// Where the previous page ended.
     pub(crate) after: Option<Place>,
 }
 
@@ -70,17 +70,17 @@ impl SearchParams {
     }
 }
 
-/// A checked trace lookup.
+/// A validated trace lookup.
 #[derive(Debug, PartialEq)]
 pub(crate) struct TraceParams {
     pub(crate) window: Option<TimeRange>,
     pub(crate) sources: TraceSources,
-    /// Which spans of the trace; only the second API picks.
+    /// The filter on the spans of the trace; only the v2 API has one.
     pub(crate) pick: Option<query::SpanPick>,
 }
 
 impl TraceParams {
-    /// The whole trace, wherever it is.
+    /// A lookup of the complete trace, in all sources and without a time window.
     pub(crate) fn anywhere() -> Self {
         Self {
             window: None,
@@ -98,7 +98,7 @@ pub(crate) enum TagScope {
     Only(model::Scope),
 }
 
-/// A checked tags request.
+/// A validated tags request.
 #[derive(Debug, PartialEq)]
 pub(crate) struct TagsParams {
     pub(crate) scope: TagScope,
@@ -107,7 +107,7 @@ pub(crate) struct TagsParams {
     pub(crate) names_max: usize,
 }
 
-/// A checked tag values request.
+/// A validated tag values request.
 #[derive(Debug, PartialEq)]
 pub(crate) struct ValuesParams {
     pub(crate) query: String,
@@ -138,12 +138,13 @@ impl Params {
         for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = decode(name).ok_or_else(|| refuse("invalid URL escape in a parameter name"))?;
-            let value = decode(value).ok_or_else(|| refuse(format!("invalid {}: invalid URL escape", shown(&name))))?;
+            let value =
+                decode(value).ok_or_else(|| refuse(format!("invalid {}: invalid URL escape", excerpt(&name))))?;
             if name.contains('\0') || value.contains('\0') {
-                return Err(refuse(format!("invalid {}: NUL character", shown(&name))));
+                return Err(refuse(format!("invalid {}: NUL character", excerpt(&name))));
             }
             if pairs.iter().any(|(known, _)| *known == name) {
-                return Err(refuse(format!("invalid {}: given twice", shown(&name))));
+                return Err(refuse(format!("invalid {}: given twice", excerpt(&name))));
             }
             if pairs.len() == PARAMS_MAX {
                 return Err(refuse(format!("more than {PARAMS_MAX} parameters")));
@@ -153,7 +154,7 @@ impl Params {
         Ok(Self { pairs, tags: None })
     }
 
-    /// Pairs that were never a query string: gRPC requests are checked by the same rules.
+    /// Builds parameters from pairs, so that gRPC requests are validated by the same rules as query strings.
     pub(crate) fn from_pairs(pairs: Vec<(&'static str, String)>) -> Self {
         Self {
             pairs: pairs
@@ -172,7 +173,7 @@ impl Params {
         }
     }
 
-    /// The value, unless absent or empty, which Tempo takes for absent.
+    /// The value of a parameter. As in Tempo, an empty value counts as absent.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.pairs
             .iter()
@@ -184,12 +185,12 @@ impl Params {
     fn number<T: std::str::FromStr>(&self, name: &'static str) -> Result<Option<T>, ApiError> {
         let parse = |text: &str| {
             text.parse()
-                .map_err(|_| refuse(format!("invalid {name}: {:?} is not a number that fits", shown(text))))
+                .map_err(|_| refuse(format!("invalid {name}: {:?} is not a number that fits", excerpt(text))))
         };
         self.get(name).map(parse).transpose()
     }
 
-    /// A count for which zero, like absence, asks for the default.
+    /// A count for which zero, like absence, selects the default.
     fn positive(&self, name: &'static str) -> Result<Option<u32>, ApiError> {
         Ok(self.number::<u32>(name)?.filter(|count| *count > 0))
     }
@@ -200,15 +201,15 @@ impl Params {
             nanos.ok_or_else(|| {
                 refuse(format!(
                     "invalid {name}: {:?} is not a duration such as 100ms or 1h30m",
-                    shown(text)
+                    excerpt(text)
                 ))
             })
         };
         self.get(name).map(parse).transpose()
     }
 
-    /// How Tempo's frontend tells its queriers which blocks are theirs: a UUID. Our nodes share the work by themselves, and
-    /// the whole trace is an answer to a part of it, so it is checked and of no effect.
+    /// Validates and ignores a block bound: a UUID by which Tempo's frontend assigns blocks to its queriers. Vivace's
+    /// nodes distribute the work themselves, and the complete trace is a valid response for any range of blocks.
     fn block_bound(&self, name: &'static str) -> Result<(), ApiError> {
         let is_uuid = |text: &str| {
             let digits = text.bytes().filter(u8::is_ascii_hexdigit).count();
@@ -216,7 +217,7 @@ impl Params {
             digits == 32 && (text.len() == 32 || (text.len() == 36 && dashes.eq([8, 13, 18, 23])))
         };
         match self.get(name) {
-            Some(text) if !is_uuid(text) => Err(refuse(format!("invalid {name}: {:?} is not a UUID", shown(text)))),
+            Some(text) if !is_uuid(text) => Err(refuse(format!("invalid {name}: {:?} is not a UUID", excerpt(text)))),
             _ => Ok(()),
         }
     }
@@ -234,7 +235,7 @@ impl Params {
             (Some(start), Some(end), _) => (start, end),
             _ => return Err(refuse("please provide both http parameters start and end")),
         };
-        // Zero for both is how some clients say "no window".
+        // Some clients send zero for both to mean "no window".
         if start_unix_nanos == 0 && end_unix_nanos == 0 {
             return Ok(None);
         }
@@ -250,9 +251,9 @@ impl Params {
         }))
     }
 
-    /// `start` and `end` as they came.
+    /// `start` and `end` as received, for error messages.
     fn received_window(&self) -> String {
-        let text = |name| shown(self.get(name).unwrap_or_default());
+        let text = |name| excerpt(self.get(name).unwrap_or_default());
         format!("start={} end={}", text("start"), text("end"))
     }
 
@@ -284,16 +285,16 @@ fn duration_text(nanos: u64) -> String {
 }
 
 /// Truncates client input for an error message.
-pub(super) fn shown(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     text.chars().take(64).collect()
 }
 
-/// Undoes percent escapes and `+`. `None` for broken escapes and what is not UTF-8.
+/// Decodes percent escapes and `+`. `None` for an invalid escape or invalid UTF-8.
 pub(crate) fn decode(text: &str) -> Option<String> {
     percent_decode(&text.replace('+', " "))
 }
 
-/// Undoes percent escapes alone, as in a path.
+/// Decodes only percent escapes, as in a path.
 pub(crate) fn percent_decode(text: &str) -> Option<String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
@@ -314,7 +315,7 @@ pub(crate) fn parse_trace(params: &Params, now_unix_nanos: u64) -> Result<TraceP
         "all" | "external" => TraceSources::All,
         "ingesters" | "recent" => TraceSources::Recent,
         "blocks" => TraceSources::Blocks,
-        other => return Err(refuse(format!("invalid value for mode {}", shown(other)))),
+        other => return Err(refuse(format!("invalid value for mode {}", excerpt(other)))),
     };
     for name in ["blockStart", "blockEnd"] {
         params.block_bound(name)?;
@@ -330,14 +331,14 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
     let durations = durations(params)?;
     let query = match (params.get("q"), params.get("tags")) {
         (Some(_), Some(_)) => return Err(refuse("invalid request: can't specify tags and q in the same query")),
-        // As in Tempo, a query says itself how long its traces are: durations beside it are checked and of no effect.
+        // As in Tempo, `minDuration` and `maxDuration` are validated but ignored next to `q`.
         (Some(query), None) => query.to_owned(),
         (None, tags) => legacy_query(params, tags, durations)?,
     };
     check_length(&query, rules)?;
     let limit = match params.number::<u32>("limit")? {
         Some(0) => return Err(refuse("invalid limit: must be a positive number")),
-        // Clamped, so that "as many as there are" can be asked for with a large number.
+        // Clamped, so that a client can request all results with a large number.
         Some(limit) => limit.min(rules.limits.search_limit_max),
         None => rules.query.search_limit.min(rules.limits.search_limit_max),
     };
@@ -374,7 +375,7 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
     })
 }
 
-/// The place of the last trace of a page, as the header of its answer writes it: sort key in nanoseconds, trace id.
+/// The pagination cursor for the last trace of a page: its sort key in nanoseconds and its trace id.
 pub(crate) fn cursor_text(place: Place) -> String {
     format!("{}-{}", place.key(), place.trace_id())
 }
@@ -387,12 +388,12 @@ fn parse_cursor(text: &str) -> Result<Place, ApiError> {
     place.ok_or_else(|| {
         refuse(format!(
             "invalid cursor: {:?} did not come from a header of a search answer",
-            shown(text)
+            excerpt(text)
         ))
     })
 }
 
-/// From the recent window on; open at the end, because clocks of senders run ahead.
+/// The default window: from `recent_window` ago, with an open end, because senders' clocks may run ahead.
 fn recent(rules: &Rules<'_>) -> TimeRange {
     TimeRange {
         start_unix_nanos: rules.now_unix_nanos.saturating_sub(nanos(rules.query.recent_window)),
@@ -417,7 +418,7 @@ pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParam
         "intrinsic" => TagScope::Intrinsic,
         word => match query::field::scope_from_word(word) {
             Some(scope) => TagScope::Only(scope),
-            None => return Err(refuse(format!("invalid scope: {}", shown(word)))),
+            None => return Err(refuse(format!("invalid scope: {}", excerpt(word)))),
         },
     };
     let common = parse_values(params, rules)?;
@@ -433,7 +434,7 @@ pub(crate) fn parse_values(params: &Params, rules: &Rules<'_>) -> Result<ValuesP
     let query = params.get("q").unwrap_or_default().to_owned();
     check_length(&query, rules)?;
     let window = params.window(rules.now_unix_nanos)?;
-    // Grafana and tempo-cli send it; we have nothing that goes stale, so it is checked and then of no effect.
+    // Grafana and tempo-cli send this parameter. It has no meaning in Vivace, so it is validated and ignored.
     params.number::<u32>("maxStaleValues")?;
     let values_max = params
         .positive("limit")?
@@ -445,7 +446,7 @@ pub(crate) fn parse_values(params: &Params, rules: &Rules<'_>) -> Result<ValuesP
     })
 }
 
-/// Names that are parameters and can therefore not be tags of a search without `q` and `tags`.
+/// Parameter names that are never treated as tags in a search without `q` and `tags`.
 const RESERVED: [&str; 11] = [
     "tags",
     "q",
@@ -474,7 +475,8 @@ fn durations(params: &Params) -> Result<(Option<u64>, Option<u64>), ApiError> {
     Ok((min, max))
 }
 
-/// A search by `tags=k=v k2=v2` and durations as TraceQL: each tag in any span of the trace, as a case-insensitive part.
+/// Translates a search by `tags=k=v k2=v2` and durations into TraceQL. Each tag may match any span of the trace, as a
+/// case-insensitive substring.
 fn legacy_query(
     params: &Params,
     tags: Option<&str>,
@@ -484,7 +486,7 @@ fn legacy_query(
     let pairs = match (tags, &params.tags) {
         (Some(tags), _) => logfmt(tags)?,
         (None, Some(tags)) => tags.clone(),
-        // The first Grafana versions sent each tag as a parameter of its own, and no range.
+        // Early Grafana versions sent each tag as a separate parameter, and no time range.
         (None, None) if is_given("start") || is_given("end") => Vec::new(),
         (None, None) => params
             .pairs
@@ -533,7 +535,7 @@ fn quoted(text: &str) -> String {
     name(text).replace('\n', "\\n")
 }
 
-/// `key=value key2="quoted value" key3`; a key alone has an empty value.
+/// Parses `key=value key2="quoted value" key3`; a bare key has an empty value.
 fn logfmt(text: &str) -> Result<Vec<(String, String)>, ApiError> {
     let mut pairs: Vec<(String, String)> = Vec::new();
     let mut rest = text.trim_start();
@@ -577,7 +579,7 @@ fn logfmt(text: &str) -> Result<Vec<(String, String)>, ApiError> {
             }
         };
         if pairs.iter().any(|(known, _)| known == key) {
-            return Err(refuse(format!("invalid tags: tag {} has been set twice", shown(key))));
+            return Err(refuse(format!("invalid tags: tag {} has been set twice", excerpt(key))));
         }
         pairs.push((key.to_owned(), value));
         rest = after.trim_start();
@@ -585,7 +587,7 @@ fn logfmt(text: &str) -> Result<Vec<(String, String)>, ApiError> {
     Ok(pairs)
 }
 
-/// Reads a value in quotes and gives what follows; `None` when it does not end.
+/// Parses a quoted value and returns it with the remaining text; `None` if it is unterminated.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let mut value = String::new();
     let mut chars = text.char_indices().skip(1);

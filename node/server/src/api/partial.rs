@@ -1,4 +1,4 @@
-//! Partial metrics answers for clients that do not show the status PARTIAL, such as Grafana's Tempo data source.
+//! Adapts partial metrics results for clients that do not show the status PARTIAL, such as Grafana's Tempo data source.
 
 use ::http::{HeaderMap, HeaderValue, header};
 use query::metrics::Series;
@@ -8,10 +8,10 @@ use super::answer::series::completeness;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::MetricsAnswer;
 
-/// The reader of a metrics answer.
+/// The kind of client that reads a metrics result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
-    /// Reads the status.
+    /// Reads the status PARTIAL itself.
     Program,
     /// Shows only series, so the reason becomes the name of a series without samples.
     Dashboard,

@@ -1,7 +1,7 @@
 //! The purpose of each port, and the error for a request to the wrong one.
 //!
-//! Exporters are set to `http://host:4317` or speak gRPC to 4318 every day. The error names the right port. Encoding it
-//! in a form that the sender displays is up to the port's handler ([`crate::receiver`], [`crate::api`]).
+//! Exporters are often misconfigured to send HTTP to port 4317 or gRPC to 4318, so the error names the right port. The
+//! port's handler ([`crate::receiver`], [`crate::api`]) encodes it in a form that the sender displays.
 
 use settings::listen::ListenSettings;
 
@@ -16,7 +16,7 @@ pub(crate) enum Purpose {
     Queries,
 }
 
-/// The ports of this node for clients, as they were bound.
+/// This node's client ports, as they were bound.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ports {
     otlp_grpc: u16,
@@ -47,9 +47,9 @@ impl Purpose {
         if ["/v1/traces", "/v1/metrics", "/v1/logs"].contains(&path) {
             return Some(Self::OtlpHttp);
         }
-        // A proxy may have left something before it.
+        // A proxy may have left a prefix in the path.
         let path = path.find("/api/").map_or(path, |at| &path[at..]);
-        // The page's address is also where an exporter sends that was given no path.
+        // The web UI's path is excluded, because an exporter that was configured without a path also sends to it.
         let route = route::route(path).filter(|route| *route != Route::Page);
         route.map(|_| Self::Queries)
     }
@@ -86,7 +86,7 @@ impl Ports {
 
 #[cfg(test)]
 mod tests {
-    //! Paths in, purposes out.
+    //! Tests the classification of requests by path.
 
     use super::*;
 

@@ -3,9 +3,8 @@
 //! ```text
 //! Trace ─► tree ─► groups of leaves ─► groups of their parents, level by level ─► Trace
 //! ```
-//! Pure: a trace in, a trace out. Grouping and summaries follow the Collector's span pruning processor, as Tempo's
-//! answers do. Here the same trace is always folded to the same bytes: groups stand in the order of their first spans,
-//! and a summary's id comes from the ids of its spans.
+//! Pure. Grouping and summaries follow the Collector's span pruning processor, as Tempo's responses do. The output is
+//! deterministic: groups are ordered by their first spans, and a summary's id is derived from the ids of its spans.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -22,11 +21,11 @@ use wire::tempopb::trace::v1::Span;
 #[cfg(test)]
 mod tests;
 
-/// Patterns of attributes that one request may name.
+/// Maximum number of attribute patterns in one request.
 pub(crate) const PATTERNS_MAX: usize = 16;
-/// Fewer leaves than this are not folded unless the request says otherwise.
+/// The default minimum number of leaves in a folded group.
 const SPANS_MIN: usize = 5;
-/// Levels of parents above the leaves.
+/// The default number of ancestor levels that are folded above the leaves.
 const PARENT_LEVELS: u32 = 1;
 /// A single parent is not folded.
 const PARENTS_MIN: usize = 2;
@@ -35,11 +34,11 @@ const PREFIX: &str = "aggregation.";
 /// Upper bounds of the latency histogram, in milliseconds.
 const BUCKETS_MILLIS: [u32; 11] = [5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000];
 
-/// Which spans count as alike, and how far up folding goes.
+/// Which spans count as similar, and how many ancestor levels are folded.
 #[derive(Clone, Debug)]
 pub(crate) struct Pruning {
-    /// Attributes whose values must be the same. None: attributes do not matter.
-    alike: GlobSet,
+    /// The attributes whose values must be equal within a group. If empty, attributes are ignored.
+    group_by_attributes: GlobSet,
     spans_min: usize,
     /// `None`: up to the root.
     parent_levels: Option<u32>,
@@ -48,7 +47,7 @@ pub(crate) struct Pruning {
 /// Whether and where a trace was pruned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pruned {
-    /// Nothing in it is alike often enough.
+    /// The trace has no large enough group of similar spans.
     Unchanged,
     /// The sender pruned the trace. Folding summaries again would falsify their numbers.
     BySender,
@@ -56,7 +55,7 @@ pub(crate) enum Pruned {
 }
 
 impl Pruned {
-    /// The note for the answer, if any.
+    /// The note for the response, if any.
     pub(crate) fn reason(self) -> Option<&'static str> {
         match self {
             Self::Unchanged => None,
@@ -67,9 +66,9 @@ impl Pruned {
 }
 
 impl Pruning {
-    /// `group_by` names patterns of attributes, separated by commas.
+    /// `group_by` is a comma-separated list of attribute patterns.
     ///
-    /// Errors: which of the three is wrong, and how.
+    /// Errors: a message that names the invalid parameter.
     pub(crate) fn new(
         group_by: Option<&str>,
         spans_min: Option<i64>,
@@ -77,16 +76,16 @@ impl Pruning {
     ) -> Result<Self, String> {
         let patterns = group_by.unwrap_or_default().split(',').map(str::trim);
         let invalid = |error: globset::Error| format!("invalid span_pruning_group_by: {}", error.kind());
-        let mut alike = GlobSetBuilder::new();
+        let mut group_by_attributes = GlobSetBuilder::new();
         for (count, pattern) in patterns.filter(|pattern| !pattern.is_empty()).enumerate() {
             if count == PATTERNS_MAX {
                 return Err(format!(
                     "invalid span_pruning_group_by: more than {PATTERNS_MAX} patterns"
                 ));
             }
-            alike.add(Glob::new(pattern).map_err(invalid)?);
+            group_by_attributes.add(Glob::new(pattern).map_err(invalid)?);
         }
-        let alike = alike.build().map_err(invalid)?;
+        let group_by_attributes = group_by_attributes.build().map_err(invalid)?;
         let spans_min = match spans_min {
             None => SPANS_MIN,
             Some(count @ 2..) => usize::try_from(count).unwrap_or(usize::MAX),
@@ -99,7 +98,7 @@ impl Pruning {
             Some(_) => return Err("invalid span_pruning_max_parent_depth: must be -1 or more".to_owned()),
         };
         Ok(Self {
-            alike,
+            group_by_attributes,
             spans_min,
             parent_levels,
         })
@@ -129,12 +128,12 @@ impl Pruning {
         let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty());
         let leaves = group_by_key(leaves, |at| {
             let parent = tree.parent[at].map(|parent| spans[parent].name.as_str());
-            (parent, shape(spans[at]), self.values(spans[at]))
+            (parent, group_key(spans[at]), self.values(spans[at]))
         });
         let mut level: Vec<usize> = Vec::new();
         add_groups(leaves, self.spans_min, spans, &mut groups, &mut group_of, &mut level);
         let mut levels = 0;
-        while !level.is_empty() && self.parent_levels.is_none_or(|most| levels < most) {
+        while !level.is_empty() && self.parent_levels.is_none_or(|maximum| levels < maximum) {
             levels += 1;
             let mut seen = HashSet::new();
             let mut parents: Vec<usize> = level.iter().filter_map(|at| tree.parent[*at]).collect();
@@ -146,7 +145,7 @@ impl Pruning {
                     && below.iter().all(|child| group_of[*child].is_some())
             });
             parents.sort_unstable();
-            let parents = group_by_key(parents.into_iter(), |at| shape(spans[at]));
+            let parents = group_by_key(parents.into_iter(), |at| group_key(spans[at]));
             level.clear();
             add_groups(parents, PARENTS_MIN, spans, &mut groups, &mut group_of, &mut level);
         }
@@ -169,11 +168,11 @@ impl Pruning {
         groups
     }
 
-    /// Attributes whose values matter, in order of their names.
+    /// The span's group-by attributes, sorted by name.
     fn values<'a>(&self, span: &'a Span) -> Vec<(&'a str, Vec<u8>)> {
         let mut values: Vec<(&str, Vec<u8>)> = Vec::new();
         for pair in &span.attributes {
-            if self.alike.is_match(&pair.key) {
+            if self.group_by_attributes.is_match(&pair.key) {
                 let value = pair.value.as_ref().map(AnyValue::encode_to_vec);
                 values.push((&pair.key, value.unwrap_or_default()));
             }
@@ -183,10 +182,10 @@ impl Pruning {
     }
 }
 
-/// Spans that become one.
+/// Spans that are folded into one summary.
 #[derive(Debug)]
 struct Group {
-    /// Numbers of the spans in the trace, ascending.
+    /// Indexes of the spans in the trace, ascending.
     spans: Vec<usize>,
     /// The longest span, which is the template for the summary.
     longest: usize,
@@ -234,28 +233,29 @@ fn is_summary(span: &Span) -> bool {
     })
 }
 
-/// The fields that spans of a group have in common. Sampled with another threshold, a span stands for another number of
-/// spans.
-fn shape(span: &Span) -> (&str, i32, i32, &str) {
+/// The fields that the spans of a group share. They include the trace state, because a span sampled with another
+/// threshold represents a different number of spans.
+fn group_key(span: &Span) -> (&str, i32, i32, &str) {
     let status = span.status.as_ref().map_or(0, |status| status.code);
     (&span.name, span.kind, status, &span.trace_state)
 }
 
 /// Groups with the same key, in the order of their first members.
 fn group_by_key<K: Eq + Hash>(members: impl Iterator<Item = usize>, key: impl Fn(usize) -> K) -> Vec<Vec<usize>> {
-    let mut place: HashMap<K, usize> = HashMap::new();
+    let mut index: HashMap<K, usize> = HashMap::new();
     let mut groups: Vec<Vec<usize>> = Vec::new();
     for at in members {
-        let place = *place.entry(key(at)).or_insert_with(|| {
+        let index = *index.entry(key(at)).or_insert_with(|| {
             groups.push(Vec::new());
             groups.len() - 1
         });
-        groups[place].push(at);
+        groups[index].push(at);
     }
     groups
 }
 
-/// Makes groups of the candidates with enough members; their spans form the level from which the next one is found.
+/// Adds a group for each candidate with enough members, and collects their spans in `level`, whose parents are grouped
+/// next.
 fn add_groups(
     candidates: Vec<Vec<usize>>,
     members_min: usize,
@@ -286,7 +286,7 @@ fn duration(span: &Span) -> i64 {
     nanos.clamp(i128::from(i64::MIN), i128::from(i64::MAX)) as i64
 }
 
-/// An id that no span of the trace has and that is the same whenever the same spans are folded.
+/// A span id that is unique in the trace and deterministic for the group's spans.
 fn new_id(group: &Group, spans: &[&Span], ids: &mut HashSet<Vec<u8>>) -> Vec<u8> {
     let mut hasher = XxHash64::with_seed(0);
     for at in &group.spans {
@@ -348,13 +348,13 @@ fn summary(group: &Group, spans: &[&Span]) -> Span {
     };
     let bounds = BUCKETS_MILLIS.map(|millis| Value::DoubleValue(f64::from(millis) / 1_000.0));
     let counts = BUCKETS_MILLIS.into_iter().map(within).chain([Value::IntValue(count)]);
-    let least = durations.iter().copied().min().unwrap_or_default();
-    let most = durations.iter().copied().max().unwrap_or_default();
+    let shortest = durations.iter().copied().min().unwrap_or_default();
+    let longest = durations.iter().copied().max().unwrap_or_default();
     let added = [
         ("is_summary", Value::BoolValue(true)),
         ("span_count", Value::IntValue(count)),
-        ("duration_min_ns", Value::IntValue(least)),
-        ("duration_max_ns", Value::IntValue(most)),
+        ("duration_min_ns", Value::IntValue(shortest)),
+        ("duration_max_ns", Value::IntValue(longest)),
         ("duration_total_ns", Value::IntValue(total)),
         ("duration_avg_ns", Value::IntValue(total / count.max(1))),
         ("histogram_bucket_bounds_s", list(bounds)),

@@ -1,4 +1,4 @@
-//! From parameters to a query, and from its answer back: tenants, plans, queueing and deadlines.
+//! Runs parsed queries on the querier: resolves tenants and limits, waits in the query queue, and enforces timeouts.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use super::Api;
 use super::answer::{fixed_values, service};
 use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
 use super::partial::Audience;
-use super::{consistency, full};
+use super::{consistency, trace_size};
 use crate::api::pruning::{Pruned, Pruning};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
@@ -24,18 +24,18 @@ use crate::backend::querier::{
     TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
 };
 
-/// Which of Tempo's trace APIs.
+/// The version of Tempo's trace-by-id API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TraceApi {
-    First,
-    Second,
+    V1,
+    V2,
 }
 
 /// A trace, with the size limit and pruning applied to it.
 #[derive(Debug)]
 pub(super) struct FoundTrace {
     pub(super) answer: TraceAnswer,
-    /// The size beyond which it was cut.
+    /// The size limit at which the trace is truncated.
     pub(super) bytes_max: u64,
     pub(super) pruned: Pruned,
 }
@@ -99,7 +99,7 @@ impl Api {
         let pairs = Params::parse(query)?;
         let mut params = params::parse_trace(&pairs, self.clock.unix_nanos())?;
         let mut pruning = None;
-        if api == TraceApi::Second {
+        if api == TraceApi::V2 {
             params.pick = params::parse_pick(&pairs, &self.rules(&caller.limits))?;
             pruning = params::parse_pruning(&pairs)?;
         }
@@ -109,7 +109,7 @@ impl Api {
             answer
                 .stats
                 .missing
-                .extend(full::reached(trace_id, &answer.trace, &caller.limits));
+                .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits));
         }
         let found = FoundTrace {
             answer,
@@ -167,7 +167,7 @@ impl Api {
         &self,
         caller: &Caller,
         plan: Arc<SearchPlan>,
-        watching: OnProgress<SearchAnswer>,
+        on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let query = SearchQuery {
             tenants: caller.tenants.clone(),
@@ -175,7 +175,7 @@ impl Api {
             limits: budget_limits(&caller.limits),
             plan,
         };
-        self.run_queued(caller, Timeout::Search, self.querier.search(query, watching))
+        self.run_queued(caller, Timeout::Search, self.querier.search(query, on_progress))
             .await
     }
 
@@ -184,7 +184,7 @@ impl Api {
         caller: &Caller,
         plan: Arc<MetricsPlan>,
         series_max: u32,
-        watching: OnProgress<MetricsAnswer>,
+        on_progress: OnProgress<MetricsAnswer>,
     ) -> Result<MetricsAnswer, ApiError> {
         let mut limits = budget_limits(&caller.limits);
         limits.series_max = series_max as usize;
@@ -195,7 +195,7 @@ impl Api {
             plan,
         };
         let answer = self
-            .run_queued(caller, Timeout::Metrics, self.querier.metrics(query, watching))
+            .run_queued(caller, Timeout::Metrics, self.querier.metrics(query, on_progress))
             .await?;
         caller.audience.adapt(answer, series_max)
     }
@@ -215,7 +215,7 @@ impl Api {
         &self,
         caller: &Caller,
         params: TagsParams,
-        watching: OnProgress<TagsAnswer>,
+        on_progress: OnProgress<TagsAnswer>,
     ) -> Result<TagsAnswer, ApiError> {
         let scope = match params.scope {
             // Intrinsics are fixed, so no data is read.
@@ -233,7 +233,7 @@ impl Api {
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(caller, Timeout::Search, self.querier.tags(query, watching))
+        self.run_queued(caller, Timeout::Search, self.querier.tags(query, on_progress))
             .await
     }
 
@@ -242,7 +242,7 @@ impl Api {
         caller: &Caller,
         field: Field,
         params: ValuesParams,
-        watching: OnProgress<ValuesAnswer>,
+        on_progress: OnProgress<ValuesAnswer>,
     ) -> Result<ValuesAnswer, ApiError> {
         if let Name::Intrinsic(which, _) = field.name
             && let Some(mut values) = fixed_values(which)
@@ -264,11 +264,11 @@ impl Api {
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(caller, Timeout::Search, self.querier.tag_values(query, watching))
+        self.run_queued(caller, Timeout::Search, self.querier.tag_values(query, on_progress))
             .await
     }
 
-    /// Waits for a permit and then for the answer. `timeout` covers both, or the tenant's `query_time_max` if that is shorter.
+    /// Waits for a permit and then for the result. `timeout`, or the tenant's `query_time_max` if shorter, covers both.
     pub(super) async fn run_queued<T>(
         &self,
         caller: &Caller,
@@ -288,8 +288,8 @@ impl Api {
             (name, time) = ("query_time_max", caller.limits.query_time_max.duration());
         }
         let served = async {
-            let (at_once, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
-            let _permit = self.queue.enter(tenant, at_once, queued).await?;
+            let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
+            let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
             work.await
         };
         tokio::time::timeout(time, served)
@@ -306,7 +306,7 @@ impl Api {
     }
 }
 
-/// The first API names attributes without a scope, and a few intrinsics by names of their own.
+/// Parses a tag name of the v1 API, which has unscoped attributes and its own names for a few intrinsics.
 pub(super) fn field_v1(name: &str) -> Field {
     let intrinsic = match name {
         "root.name" => Some("rootName"),
@@ -322,8 +322,8 @@ pub(super) fn field_v1(name: &str) -> Field {
     }
 }
 
-/// A name as TraceQL has it; or, as clients put together from the answer about tags, a scope and a key that TraceQL would
-/// want in quotes.
+/// Parses a tag name of the v2 API: a TraceQL field, or a scope and an unquoted key that TraceQL would need in quotes,
+/// as clients assemble it from a tags response.
 pub(super) fn field_v2(name: &str) -> Result<Field, ApiError> {
     query::parse_field(name).or_else(|error| {
         if let Some((word, key)) = name.split_once('.')
@@ -331,7 +331,7 @@ pub(super) fn field_v2(name: &str) -> Result<Field, ApiError> {
         {
             return Ok(Field::attribute(scope_from_word(word), key));
         }
-        let name = params::shown(name);
+        let name = params::excerpt(name);
         Err(refuse(format!(
             "tag name is not valid intrinsic or scoped attribute: {name}: {error}"
         )))

@@ -1,8 +1,8 @@
 //! The query concurrency limit and fair queue, per tenant and per node.
 //!
-//! Owns [`QueryQueue`]. A permit goes to the waiting tenant that has the fewest queries running, and among those to the
-//! one that got a permit longest ago; within a tenant to the earliest waiter. So one tenant's queue never stands before
-//! another's, at its own limit or at the node's. A query that finds its tenant's queue full is told to retry later.
+//! Owns [`QueryQueue`]. A permit is granted to the waiting tenant with the fewest running queries, with ties going to
+//! the least recently served; within a tenant the order is FIFO. So one tenant's backlog never blocks another tenant,
+//! whether at its own limit or at the node's. A query that finds its tenant's queue full gets a retryable error.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct TenantQueue {
     served_at: u64,
 }
 
-/// A permit; given back on drop.
+/// A permit to run one query; released on drop.
 #[derive(Debug)]
 pub(crate) struct QueryPermit {
     owner: QueryQueue,
@@ -81,8 +81,8 @@ impl State {
         if self.running >= self.concurrent_max {
             return None;
         }
-        let may = |queue: &TenantQueue| !queue.waiting.is_empty() && queue.running < queue.concurrent_max;
-        let next = self.queues.iter().filter(|(_, queue)| may(queue));
+        let is_eligible = |queue: &TenantQueue| !queue.waiting.is_empty() && queue.running < queue.concurrent_max;
+        let next = self.queues.iter().filter(|(_, queue)| is_eligible(queue));
         next.min_by_key(|(_, queue)| (queue.running, queue.served_at))
             .map(|(tenant, _)| tenant.clone())
     }
@@ -112,15 +112,20 @@ impl QueryQueue {
     }
 
     /// Waits for a permit of this tenant.
-    pub(crate) async fn enter(&self, tenant: &TenantId, concurrent: u32, queued: u32) -> Result<QueryPermit, ApiError> {
+    pub(crate) async fn acquire(
+        &self,
+        tenant: &TenantId,
+        concurrent: u32,
+        queued: u32,
+    ) -> Result<QueryPermit, ApiError> {
         let (mut granted, id) = {
             let mut state = self.state.lock();
             state.clock += 1;
             let id = state.clock;
-            let has_room = state.running < state.concurrent_max;
+            let has_capacity = state.running < state.concurrent_max;
             let queue = state.queues.entry(tenant.clone()).or_default();
             queue.concurrent_max = concurrent as usize;
-            let waits = !has_room || queue.running >= queue.concurrent_max;
+            let waits = !has_capacity || queue.running >= queue.concurrent_max;
             if waits && queue.waiting.len() >= queued as usize {
                 state.remove_if_idle(tenant);
                 return Err(ApiError::over_limit(
@@ -186,27 +191,27 @@ mod tests {
     async fn running_and_queued_queries_of_a_tenant_are_limited() {
         let queue = QueryQueue::new(100);
         let tenant = TenantId::single();
-        let first = queue.enter(&tenant, 2, 1).await.unwrap();
-        let _second = queue.enter(&tenant, 2, 1).await.unwrap();
-        let mut third = Box::pin(queue.enter(&tenant, 2, 1));
+        let first = queue.acquire(&tenant, 2, 1).await.unwrap();
+        let _second = queue.acquire(&tenant, 2, 1).await.unwrap();
+        let mut third = Box::pin(queue.acquire(&tenant, 2, 1));
         assert!((&mut third).now_or_never().is_none(), "waits");
-        let fourth = queue.enter(&tenant, 2, 1).await.unwrap_err();
+        let fourth = queue.acquire(&tenant, 2, 1).await.unwrap_err();
         let words = "too many outstanding requests of this tenant; queries_queued_max is 1: send it again";
         assert_eq!((fourth.kind, &*fourth.message), (Kind::Throttled, words));
         drop(first);
         let third = third.await.unwrap();
         let other = TenantId::new("other").unwrap();
-        assert!(queue.enter(&other, 2, 1).await.is_ok(), "tenants do not share");
+        assert!(queue.acquire(&other, 2, 1).await.is_ok(), "tenants do not share");
         drop(third);
     }
 
     #[tokio::test]
-    async fn one_who_goes_away_gives_up_the_place() {
+    async fn a_cancelled_query_releases_its_place_in_the_queue() {
         let queue = QueryQueue::new(100);
         let tenant = TenantId::single();
-        let _first = queue.enter(&tenant, 1, 1).await.unwrap();
+        let _first = queue.acquire(&tenant, 1, 1).await.unwrap();
         for _ in 0..10 {
-            let mut waiting = Box::pin(queue.enter(&tenant, 1, 1));
+            let mut waiting = Box::pin(queue.acquire(&tenant, 1, 1));
             assert!(
                 (&mut waiting).now_or_never().is_none(),
                 "waits instead of being refused"
@@ -218,27 +223,27 @@ mod tests {
     async fn running_queries_of_the_node_are_limited() {
         let queue = QueryQueue::new(1);
         let (one, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
-        let first = queue.enter(&one, 5, 5).await.unwrap();
-        let mut second = Box::pin(queue.enter(&other, 5, 5));
+        let first = queue.acquire(&one, 5, 5).await.unwrap();
+        let mut second = Box::pin(queue.acquire(&other, 5, 5));
         assert!((&mut second).now_or_never().is_none());
         drop(first);
         assert!(second.await.is_ok());
     }
 
     #[tokio::test]
-    async fn a_storm_of_one_tenant_does_not_stand_before_another() {
+    async fn a_backlog_of_one_tenant_does_not_block_another() {
         let queue = QueryQueue::new(2);
-        let (storm, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
-        let first = queue.enter(&storm, 20, 100).await.unwrap();
-        let _second = queue.enter(&storm, 20, 100).await.unwrap();
-        let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(queue.enter(&storm, 20, 100))).collect();
+        let (noisy, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
+        let first = queue.acquire(&noisy, 20, 100).await.unwrap();
+        let _second = queue.acquire(&noisy, 20, 100).await.unwrap();
+        let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(queue.acquire(&noisy, 20, 100))).collect();
         for one in &mut waiting {
             assert!(one.now_or_never().is_none());
         }
-        let mut late = Box::pin(queue.enter(&other, 20, 100));
+        let mut late = Box::pin(queue.acquire(&other, 20, 100));
         assert!((&mut late).now_or_never().is_none());
         drop(first);
-        // The first permit that comes free is the other tenant's, although fifty were there before.
+        // The first released permit is granted to the other tenant, although fifty queries were queued earlier.
         let late = late.await.unwrap();
         assert!(waiting.iter_mut().all(|one| one.now_or_never().is_none()));
         drop(late);
@@ -249,12 +254,12 @@ mod tests {
     async fn a_permit_granted_to_a_cancelled_query_is_released() {
         let queue = QueryQueue::new(1);
         let tenant = TenantId::single();
-        let first = queue.enter(&tenant, 5, 5).await.unwrap();
-        let mut gone = Box::pin(queue.enter(&tenant, 5, 5));
-        assert!((&mut gone).now_or_never().is_none());
+        let first = queue.acquire(&tenant, 5, 5).await.unwrap();
+        let mut cancelled = Box::pin(queue.acquire(&tenant, 5, 5));
+        assert!((&mut cancelled).now_or_never().is_none());
         drop(first);
-        drop(gone);
-        assert!(queue.enter(&tenant, 5, 5).now_or_never().is_some());
+        drop(cancelled);
+        assert!(queue.acquire(&tenant, 5, 5).now_or_never().is_some());
     }
 
     #[tokio::test]
@@ -262,8 +267,8 @@ mod tests {
         let queue = QueryQueue::new(10);
         for number in 0..100 {
             let tenant = TenantId::new(&format!("t{number}")).unwrap();
-            let permit = queue.enter(&tenant, 1, 0).await.unwrap();
-            assert!(queue.enter(&tenant, 1, 0).await.is_err());
+            let permit = queue.acquire(&tenant, 1, 0).await.unwrap();
+            assert!(queue.acquire(&tenant, 1, 0).await.is_err());
             drop(permit);
         }
         assert!(queue.state.lock().queues.is_empty());

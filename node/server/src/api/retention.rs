@@ -1,4 +1,4 @@
-//! `POST /api/retention/try`: rules of `keep` and `erase` in, a table of their effect on the newest blocks out.
+//! `POST /api/retention/try`: a dry run of `keep` and `erase` rules, which reports their effect on the newest blocks.
 
 use ::http::HeaderMap;
 use settings::NodeSettings;
@@ -19,7 +19,7 @@ impl Api {
         };
         let rules: RetentionRules =
             serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
-        // Checked as settings, so that rules which pass here are taken there.
+        // Validated as settings, so that rules which pass here are also accepted in the settings.
         let mut settings = NodeSettings::default();
         let limits = &mut settings.limits.defaults;
         (limits.keep, limits.keep_percent, limits.erase) =

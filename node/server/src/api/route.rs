@@ -1,4 +1,5 @@
-//! Paths into routes, by hand: tag names may hold slashes, percent signs and anything else, encoded once or twice.
+//! HTTP routing of the query API. Handwritten, because tag names may contain slashes, percent signs and any other
+//! character, encoded once or twice.
 
 use settings::Role;
 
@@ -7,9 +8,9 @@ use super::params::percent_decode;
 /// An endpoint of the API. The strings are decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// The document for browsers.
+    /// The HTML document of the web UI.
     Page,
-    /// A file of it: revision and name.
+    /// A static file of the web UI: revision and name.
     PageFile(String, String),
     Echo,
     BuildInfo,
@@ -82,10 +83,10 @@ static ROUTES: [Route; 34] = [
     Route::StatusErasure,
 ];
 
-/// The route of a path as it came in the request line. `None`: nothing is there.
+/// The route of a raw request path; `None` if there is no such route.
 pub(crate) fn route(path: &str) -> Option<Route> {
     let path = path.strip_suffix('/').filter(|path| !path.is_empty()).unwrap_or(path);
-    // A pattern with braces has parameters, and does not stand for itself.
+    // A pattern with braces has parameters, so it never matches literally.
     let is_fixed_path = |route: &&Route| route.pattern() == path && !path.contains('{');
     if let Some(route) = ROUTES.iter().find(is_fixed_path) {
         return Some(route.clone());
@@ -108,16 +109,16 @@ pub(crate) fn route(path: &str) -> Option<Route> {
 }
 
 /// The path without the prefix that a proxy has left on it (`query.path_prefix`).
-pub(crate) fn behind_prefix<'p>(path: &'p str, prefix: &str) -> &'p str {
-    let is_behind = |rest: &&str| *rest == "/" || rest.starts_with("/api/") || rest.starts_with("/ui/");
-    let rest = path.strip_prefix(prefix).filter(is_behind);
+pub(crate) fn without_prefix<'p>(path: &'p str, prefix: &str) -> &'p str {
+    let is_prefixed = |rest: &&str| *rest == "/" || rest.starts_with("/api/") || rest.starts_with("/ui/");
+    let rest = path.strip_prefix(prefix).filter(is_prefixed);
     rest.unwrap_or(path)
 }
 
-/// The path with repeated slashes collapsed, if that is a route and differs from `path`: a data source whose URL
-/// ends in `/` asks for `//api/search`. The name of a tag stays as it is. The prefix alone leads to the page for browsers, whose
-/// files are relative to it.
-pub(crate) fn cleaned(path: &str, prefix: &str) -> Option<String> {
+/// The redirect target for a path with repeated slashes, if collapsing them gives a route: a data source whose URL ends
+/// in `/` requests `//api/search`. Slashes in a tag name are kept. The bare prefix redirects to `PREFIX/`, because the
+/// web UI's files are relative to that path.
+pub(crate) fn redirect_target(path: &str, prefix: &str) -> Option<String> {
     const TAG: &str = "/search/tag/";
     if !prefix.is_empty() && path == prefix {
         return Some(format!("{prefix}/"));
@@ -126,18 +127,18 @@ pub(crate) fn cleaned(path: &str, prefix: &str) -> Option<String> {
         return None;
     }
     let (fixed, name) = path.find(TAG).map_or((path, ""), |at| path.split_at(at + TAG.len()));
-    let mut clean = String::with_capacity(path.len());
+    let mut target = String::with_capacity(path.len());
     for c in fixed.chars() {
-        if c != '/' || !clean.ends_with('/') {
-            clean.push(c);
+        if c != '/' || !target.ends_with('/') {
+            target.push(c);
         }
     }
-    clean.push_str(name);
-    (clean != path && route(behind_prefix(&clean, prefix)).is_some()).then_some(clean)
+    target.push_str(name);
+    (target != path && route(without_prefix(&target, prefix)).is_some()).then_some(target)
 }
 
-/// Why a page that Tempo has is not here, and where to look instead. `None`: Tempo does not have it either.
-pub(crate) fn absence(path: &str) -> Option<&'static str> {
+/// For a path that only Tempo has: why Vivace lacks it, and what to use instead. `None` for other paths.
+pub(crate) fn tempo_only_hint(path: &str) -> Option<&'static str> {
     let path = path.strip_suffix('/').unwrap_or(path);
     Some(match path {
         "/status/usage-stats" => "Vivace reports no usage, so there are no usage stats",
@@ -158,7 +159,7 @@ pub(crate) fn absence(path: &str) -> Option<&'static str> {
 }
 
 impl Route {
-    /// Whether the query is in the body, which then must be posted.
+    /// Whether the route takes its query in the body, and therefore needs POST.
     pub(crate) fn is_posted(&self) -> bool {
         matches!(self, Self::TraceDiff | Self::Mcp | Self::RetentionTrial)
     }
@@ -241,7 +242,7 @@ impl Route {
         }
     }
 
-    /// Every pattern there is, for the page that lists them.
+    /// The patterns of all routes, for the page that lists them.
     pub(crate) fn patterns() -> Vec<&'static str> {
         ROUTES.iter().map(Self::pattern).collect()
     }
@@ -261,7 +262,7 @@ fn tag_name(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    //! Paths in, routes out.
+    //! Tests the mapping of paths to routes.
 
     use super::*;
 
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_may_stand_before_the_api() {
+    fn the_path_prefix_is_optional() {
         for (path, prefix, expected) in [
             ("/api/echo", "", "/api/echo"),
             ("/tempo/api/echo", "/tempo", "/api/echo"),
@@ -342,12 +343,12 @@ mod tests {
             ("/tempo/ui/1f/start.js", "/tempo", "/ui/1f/start.js"),
             ("/tempos/api/echo", "/tempo", "/tempos/api/echo"),
         ] {
-            assert_eq!(behind_prefix(path, prefix), expected, "{path} {prefix}");
+            assert_eq!(without_prefix(path, prefix), expected, "{path} {prefix}");
         }
     }
 
     #[test]
-    fn doubled_slashes_are_cleaned_where_that_leads_somewhere() {
+    fn repeated_slashes_are_collapsed_if_that_gives_a_route() {
         let id = "/api/v2/traces/0af7";
         for (path, expected) in [
             ("//api/v2/traces/0af7", Some(id)),
@@ -366,7 +367,7 @@ mod tests {
             ("/tempo", Some("/tempo/")),
             ("", None),
         ] {
-            assert_eq!(cleaned(path, "/tempo").as_deref(), expected, "{path}");
+            assert_eq!(redirect_target(path, "/tempo").as_deref(), expected, "{path}");
         }
     }
 
@@ -381,14 +382,18 @@ mod tests {
             "/api/overrides",
             "/debug/pprof/heap",
         ] {
-            assert_eq!((route(path), absence(path).is_some()), (None, true), "{path}");
+            assert_eq!((route(path), tempo_only_hint(path).is_some()), (None, true), "{path}");
         }
-        assert_eq!(absence("/status/anything"), None);
-        assert!(Route::patterns().into_iter().all(|pattern| absence(pattern).is_none()));
+        assert_eq!(tempo_only_hint("/status/anything"), None);
+        assert!(
+            Route::patterns()
+                .into_iter()
+                .all(|pattern| tempo_only_hint(pattern).is_none())
+        );
     }
 
     #[test]
-    fn every_pattern_leads_to_itself() {
+    fn every_pattern_matches_its_own_route() {
         for pattern in Route::patterns() {
             let path = pattern
                 .replace("{traceID}", "1")

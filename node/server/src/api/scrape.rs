@@ -25,10 +25,10 @@ impl Api {
         let answer = self
             .run_metrics(&caller, params.plan()?, params.series_max, None)
             .await?;
-        let weight = answer.series.iter().map(Series::held_bytes).sum();
+        let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
         let held = answer.held.clone();
         let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));
-        self.encode_counted(weight, held, write).await
+        self.encode_counted(held_bytes, held, write).await
     }
 }
 

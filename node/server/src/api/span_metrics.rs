@@ -1,4 +1,4 @@
-//! Metrics from spans as text, for scrapers: those of one tenant that this node counted.
+//! `/metrics/spans`: the span metrics that this node counted for one tenant, as OpenMetrics text for scrapers.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ impl Api {
             let message = "metrics from spans are read for one tenant at a time";
             return Err(ApiError::new(Kind::Rejected, message));
         };
-        let nothing = || {
+        let not_configured = || {
             let message = format!(
                 "no metrics are made from spans of tenant {tenant}: name processors in span_metrics.defaults or \
                  span_metrics.tenants"
@@ -25,12 +25,12 @@ impl Api {
             ApiError::new(Kind::NotFound, message)
         };
         let counters = Arc::clone(&self.span_counters);
-        let of = tenant.clone();
+        let owner = tenant.clone();
         let write = move || {
-            let series = counters.collect_of(&of)?;
-            Some(page::write(&series, &counters.exemplar_label(&of)))
+            let series = counters.collect_of(&owner)?;
+            Some(page::write(&series, &counters.exemplar_label(&owner)))
         };
         let text = self.encoding_pool.run(write).await?;
-        Ok(open_metrics(text.ok_or_else(nothing)?))
+        Ok(open_metrics(text.ok_or_else(not_configured)?))
     }
 }

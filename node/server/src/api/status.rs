@@ -31,11 +31,11 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> EncodedAnswer {
     text(&items.into_iter().map(|item| format!("{item}\n")).collect::<String>())
 }
 
-/// The version of Tempo whose API is spoken here, see CONFORMANCE.md.
+/// The version of Tempo whose API Vivace implements; see CONFORMANCE.md.
 const API_VERSION: &str = "3.1.0";
 
-/// Grafana detects features from this answer: below version 2.2.0 it assumes no streaming. Our own version is the
-/// branch.
+/// Grafana detects features from this response: below version 2.2.0 it assumes no streaming. Vivace's own version is
+/// reported as the branch.
 pub(super) fn build_info() -> EncodedAnswer {
     let body = json!({
         "version": API_VERSION,
@@ -49,8 +49,8 @@ pub(super) fn build_info() -> EncodedAnswer {
 }
 
 /// Unauthenticated callers are not told the version.
-pub(super) fn version(is_known: bool) -> EncodedAnswer {
-    if is_known {
+pub(super) fn version(is_authenticated: bool) -> EncodedAnswer {
+    if is_authenticated {
         text(&format!("vivace {} ({})\n", crate::VERSION, crate::REVISION))
     } else {
         text("vivace\n")
@@ -75,7 +75,8 @@ pub(super) fn open_metrics(text: String) -> EncodedAnswer {
     EncodedAnswer::new(text, OPEN_METRICS)
 }
 
-/// Whether it is a page for scrapers. Those have bounds of their own: a scraper that is refused loses every series.
+/// Whether a response is a page for scrapers. Such pages have their own limits instead of `query.response_bytes_max`,
+/// because a refused scrape loses every series.
 pub(super) fn is_open_metrics(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|value| value == OPEN_METRICS)
 }
@@ -103,7 +104,7 @@ fn in_effect(settings: &NodeSettings) -> String {
     budgets.written_into(settings).to_yaml()
 }
 
-/// The settings in effect; `mode=defaults` those of an empty file, `mode=diff` the lines that differ.
+/// The effective settings. `mode=defaults` shows the defaults, and `mode=diff` the lines that differ from them.
 pub(super) fn config(settings: &NodeSettings, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
     match Params::parse(query)?.get("mode") {
         None => Ok(text(&in_effect(settings))),
@@ -117,8 +118,8 @@ pub(super) fn config(settings: &NodeSettings, query: Option<&str>) -> Result<Enc
     }
 }
 
-/// The sections of the settings that are read again while the node runs, as they are in effect; `mode=diff` shows only
-/// differences from the defaults.
+/// The current values of the hot-reloaded sections of the settings; `mode=diff` shows only differences from the
+/// defaults.
 pub(super) fn runtime_config(
     limits: &LimitSettings,
     span_metrics: &SpanMetricsSettings,
@@ -145,7 +146,7 @@ pub(super) fn runtime_config(
     Ok(list(shown))
 }
 
-/// `a:\n  b: 1` as `a.b: 1`, so that a line says where it belongs.
+/// Flattens `a:\n  b: 1` to `a.b: 1`, so that each line has its full path.
 fn lines_with_path(yaml: &str) -> Vec<String> {
     let mut path: Vec<(usize, String)> = Vec::new();
     let mut lines = Vec::new();
@@ -174,18 +175,18 @@ pub(super) fn endpoints() -> EncodedAnswer {
     list(Route::patterns())
 }
 
-/// Names on one page of tenants, of at most 150 bytes each.
+/// Maximum number of tenants on one page; each name has at most 150 bytes.
 const TENANTS_MAX: usize = 10_000;
 
-/// Tenants that have spans, in order, a line each. The next page begins after the last of them (`after=NAME`); behind the last page
-/// there is an empty one.
+/// The tenants that have spans, sorted, one per line. `after=NAME` requests the next page; the page after the last is
+/// empty.
 pub(super) fn tenants(querier: &dyn Querier, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
     let params = Params::parse(query)?;
     let tenants = querier.stored_tenants(params.get("after").unwrap_or_default(), TENANTS_MAX);
     Ok(list(tenants))
 }
 
-/// The limits of a tenant, or without one the tenants that have limits of their own.
+/// The limits of `tenant`, or without it the list of tenants that have overrides.
 pub(super) fn overrides(limits: &LimitSettings, tenant: Option<&str>) -> Result<EncodedAnswer, ApiError> {
     let Some(tenant) = tenant else {
         return Ok(list(limits.tenants.keys()));
@@ -204,7 +205,7 @@ pub(super) fn overrides(limits: &LimitSettings, tenant: Option<&str>) -> Result<
 
 #[cfg(test)]
 mod tests {
-    //! Settings in, lines out.
+    //! Tests the status pages for given settings.
 
     use super::*;
 
@@ -213,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn the_diff_names_what_was_changed() {
+    fn the_diff_lists_only_changed_settings() {
         let settings =
             settings::parse("{flush: {tail_age: 30s}, limits: {tenants: {acme: {retention: 3d, keep: [a]}}}}").unwrap();
         assert_eq!(
@@ -242,8 +243,8 @@ mod tests {
         let receiver = settings::parse("span_metrics: {remote_write: [{url: 'http://a/w'}]}")
             .unwrap()
             .span_metrics;
-        let said = body(runtime_config(&limits, &receiver, Some("mode=diff")).unwrap());
-        assert!(said.contains("url: http://a/w\n"), "{said}");
+        let page = body(runtime_config(&limits, &receiver, Some("mode=diff")).unwrap());
+        assert!(page.contains("url: http://a/w\n"), "{page}");
         let refused = runtime_config(&limits, &none, Some("mode=defaults")).unwrap_err();
         assert_eq!(
             (refused.kind, &*refused.message),
@@ -252,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_show_what_holds_for_a_tenant() {
+    fn overrides_show_the_effective_limits_of_a_tenant() {
         let limits = settings::parse("limits: {tenants: {acme: {retention: 3d, keep: [a], erase: [b]}}}")
             .unwrap()
             .limits;

@@ -1,11 +1,11 @@
-//! `tempopb.StreamingQuerier`: the same queries over gRPC, for Grafana with streaming switched on and tempo-cli.
+//! The gRPC streaming query API (`tempopb.StreamingQuerier`), for Grafana with streaming enabled and tempo-cli.
 //!
-//! Each call is a stream of differences: every [`PREVIEW_EVERY`] the results that are new since the last message, with
-//! progress counts, and at the end the rest. A query that finishes sooner has one message. Messages larger than
-//! [`PIECE_BYTES`] are cut into several, because gRPC clients refuse those above 4 MiB. The headers of an HTTP response
-//! become [`Trailers`].
+//! Each call is a stream of incremental results: every [`PREVIEW_INTERVAL`] the results that are new since the last
+//! message, with progress counts, and at the end the rest. A query that finishes sooner has one message. Messages
+//! larger than [`PIECE_BYTES`] are split, because gRPC clients reject messages above 4 MiB. The headers of an HTTP
+//! response become [`Trailers`].
 //!
-//! Invariants: the work belongs to the stream; a client that goes away drops the stream and with it the work.
+//! Invariant: the stream owns the query, so a client that disconnects cancels it.
 
 mod differences;
 pub(crate) mod request;
@@ -29,10 +29,10 @@ use crate::api_error::ApiError;
 use crate::backend::progress::{OnProgress, Progress};
 use crate::backend::querier::{MetricsAnswer, TagsAnswer, ValuesAnswer};
 
-/// Bytes of one message, about; Tempo cuts there too.
+/// Approximate size limit of one message; Tempo splits at the same size.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
 /// Interval between previews of a running query.
-const PREVIEW_EVERY: Duration = Duration::from_millis(500);
+const PREVIEW_INTERVAL: Duration = Duration::from_millis(500);
 
 type Stream<T> = BoxStream<'static, Result<T, Status>>;
 
@@ -61,7 +61,7 @@ fn headers<T>(request: &Request<T>) -> HeaderMap {
     request.metadata().clone().into_headers()
 }
 
-/// `start` and `end` as a query string has them, so that one parser checks both APIs.
+/// `start` and `end` as query parameters, so that one parser validates both APIs.
 fn window(start: u32, end: u32) -> Vec<(&'static str, String)> {
     if start == 0 && end == 0 {
         Vec::new()
@@ -78,7 +78,7 @@ fn number(number: impl Into<u64>, unit: &str) -> String {
     }
 }
 
-/// A search as its query string.
+/// Converts a search request to query parameters.
 fn search_params(request: tempopb::SearchRequest) -> Params {
     let mut pairs = window(request.start, request.end);
     pairs.push(("minDuration", number(request.min_duration_ms, "ms")));
@@ -97,7 +97,7 @@ type Work<A> = BoxFuture<'static, Result<A, ApiError>>;
 /// A running query and its previews.
 type Running<A> = (Work<A>, Arc<Progress<A>>);
 
-/// A call under way.
+/// The state of a running call.
 struct Call<A, D: Difference<A>> {
     work: Work<A>,
     preview: Arc<Progress<A>>,
@@ -107,7 +107,7 @@ struct Call<A, D: Difference<A>> {
     is_done: bool,
 }
 
-/// Makes a stream of `work`, whose previews come through `preview`.
+/// The response stream of `work`: its previews, then its final result.
 fn respond<A, D>((work, preview): Running<A>, difference: D, trailers: &Trailers) -> Response<Stream<D::Message>>
 where
     A: Send + 'static,
@@ -131,7 +131,7 @@ where
                 return None;
             }
             let preview = async {
-                tokio::time::sleep(PREVIEW_EVERY).await;
+                tokio::time::sleep(PREVIEW_INTERVAL).await;
                 call.preview.next().await
             };
             tokio::select! {
@@ -140,7 +140,7 @@ where
                     call.is_done = true;
                     match answer {
                         Ok(answer) => {
-                            // A call is answered once.
+                            // Cannot fail: a call has only one final result.
                             let _ = call.trailers.set(call.difference.trailers(&answer));
                             call.ready.extend(call.difference.last(answer));
                         }
@@ -169,7 +169,7 @@ impl StreamingQuerier for Streaming {
         let params = search_params(request.into_inner());
         let plan = params::parse_search(&params, &self.api.rules(&caller.limits))?.plan()?;
         let difference = Traces::new(ids(&caller.limits));
-        let running = self.start(|api, watching| async move { api.run_search(&caller, plan, watching).await });
+        let running = self.start(|api, on_progress| async move { api.run_search(&caller, plan, on_progress).await });
         Ok(respond(running, difference, &self.trailers))
     }
 
@@ -266,8 +266,9 @@ impl Streaming {
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller.limits))?;
         let plan = params.plan()?;
         let difference = RangeSeries::new(plan.intervals(), params.series_max);
-        let running = self
-            .start(|api, watching| async move { api.run_metrics(&caller, plan, params.series_max, watching).await });
+        let running = self.start(|api, on_progress| async move {
+            api.run_metrics(&caller, plan, params.series_max, on_progress).await
+        });
         Ok((running, difference))
     }
 
@@ -280,7 +281,7 @@ impl Streaming {
         pairs.push(("limit", request.max_tags_per_scope.to_string()));
         let params = params::parse_tags(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
         let scope = params.scope;
-        let running = self.start(|api, watching| async move { api.run_tags(&caller, params, watching).await });
+        let running = self.start(|api, on_progress| async move { api.run_tags(&caller, params, on_progress).await });
         Ok((running, scope))
     }
 
@@ -298,6 +299,6 @@ impl Streaming {
         pairs.push(("q", request.query));
         pairs.push(("limit", request.max_tag_values.to_string()));
         let params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
-        Ok(self.start(|api, watching| async move { api.run_values(&caller, field, params, watching).await }))
+        Ok(self.start(|api, on_progress| async move { api.run_values(&caller, field, params, on_progress).await }))
     }
 }

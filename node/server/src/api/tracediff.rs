@@ -5,9 +5,9 @@
 //!                                      ├─► pairs ─► changes ─► patch, summary
 //! Trace ─► spans in order of the tree ─┘
 //! ```
-//! Pure: traces in, plain data out that serializes as the JSON of Tempo's `trace-patch-v0` and
-//! `trace-summary-v0-native`. A span is matched with one of the same service, name and kind, preferably one whose
-//! parent is alike too; the first that is left, in order of the tree.
+//! Pure. The output serializes as the JSON of Tempo's `trace-patch-v0` and `trace-summary-v0-native`. A span is matched
+//! with the first unmatched span, in tree order, of the same service, name and kind, preferring a span whose parent
+//! matches too.
 
 mod flatten;
 mod patch;
@@ -19,10 +19,10 @@ use wire::tempopb::Trace;
 use patch::{Patch, compare};
 use summary::Summary;
 
-/// Largest patch that goes with a summary.
+/// The largest patch that is included with a summary.
 pub(crate) const PATCH_BYTES_MAX: usize = 64 << 10;
 
-/// Which document is asked for.
+/// The requested format of the diff.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Format {
     Patch,
@@ -84,7 +84,7 @@ pub(crate) fn document(base: &Trace, compared: &Trace, format: Format) -> serde_
     }
 }
 
-/// Something a reader should know beside the differences.
+/// A warning about the compared traces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Warning {
     pub(crate) code: &'static str,

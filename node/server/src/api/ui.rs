@@ -1,5 +1,5 @@
-//! The page for browsers: the document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`.
-//! The crate `ui` has the files.
+//! Serves the web UI: the HTML document at `/`, its files at `/ui/REVISION/FILE`, and its settings at `/api/status/ui`.
+//! The files are in the crate `ui`.
 
 use ::http::header::CACHE_CONTROL;
 use ::http::{HeaderMap, HeaderValue};
@@ -11,14 +11,14 @@ use crate::api_error::{ApiError, Kind};
 
 /// A file never changes under its revision.
 const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
-/// The document names the revision, so it is asked for each time.
-const ASK_AGAIN: HeaderValue = HeaderValue::from_static("no-cache");
-const NEVER: HeaderValue = HeaderValue::from_static("no-store");
+/// The document names the revision, so browsers must revalidate it on every load.
+const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
 impl Api {
     pub(super) fn ui_document(&self) -> Result<EncodedAnswer, ApiError> {
         self.check_ui()?;
-        Ok(encode(ui::document(), ASK_AGAIN))
+        Ok(encode(ui::document(), NO_CACHE))
     }
 
     /// During a rolling upgrade, one node's document may request its files from another. That node serves its own
@@ -26,8 +26,8 @@ impl Api {
     pub(super) fn ui_file(&self, revision: &str, name: &str) -> Result<EncodedAnswer, ApiError> {
         self.check_ui()?;
         let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the page has no such file"))?;
-        let is_lasting = revision == ui::revision() && !ui::is_from_disk();
-        Ok(encode(file, if is_lasting { IMMUTABLE } else { NEVER }))
+        let is_immutable = revision == ui::revision() && !ui::is_from_disk();
+        Ok(encode(file, if is_immutable { IMMUTABLE } else { NO_STORE }))
     }
 
     /// The settings that the page needs, with the limits of the caller's tenant.

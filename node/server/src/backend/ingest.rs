@@ -12,9 +12,9 @@ use crate::api_error::{ApiError, Kind};
 pub struct IngestOutcome {
     /// Spans stored, now or by an earlier copy of the same batch.
     pub accepted_spans: u64,
-    /// Spans refused one by one; the client is told so in `partial_success`.
+    /// Spans rejected individually, which `partial_success` reports to the client.
     pub rejected_spans: u64,
-    /// Why the first of them was refused, or a warning. Empty when there is nothing to say.
+    /// Why the first rejected span was rejected, or a warning. Empty if there is neither.
     pub message: String,
     /// The refused spans by the reason's metric label.
     pub reasons: Vec<(&'static str, u64)>,
@@ -40,12 +40,12 @@ pub trait Ingest: Send + Sync + 'static {
     /// Stores an `ExportTraceServiceRequest`, decompressed protobuf that is not validated yet. Resolves when it is
     /// durable.
     ///
-    /// Errors: a [`ApiError`] says that nothing of the request may be counted on; a retry is recognised and stored once.
+    /// Errors: no span of the request is guaranteed to be stored; a retry is deduplicated.
     /// Cancel: a dropped future leaves the request stored or not, as a crash would.
     fn ingest(&self, tenant: TenantId, body: Bytes) -> BoxFuture<'_, Result<IngestOutcome, ApiError>>;
 
-    /// Stores the same message as a block of its own, without the spans that blocks hold already. Resolves when the catalog
-    /// names the block; may be repeated at any time.
+    /// Stores the same message as a separate block, without the spans that existing blocks hold. Resolves when the
+    /// catalog lists the block. Idempotent.
     fn import(&self, _tenant: TenantId, _body: Bytes) -> BoxFuture<'_, Result<Receipt, ApiError>> {
         Box::pin(async { Err(ApiError::new(Kind::NotFound, "this server stores no blocks")) })
     }

@@ -15,16 +15,16 @@ pub type OnProgress<T> = Option<Arc<Progress<T>>>;
 #[derive(Debug)]
 pub struct Progress<T> {
     is_wanted: AtomicBool,
-    shown: Mutex<Option<T>>,
-    news: Notify,
+    latest: Mutex<Option<T>>,
+    published: Notify,
 }
 
 impl<T> Default for Progress<T> {
     fn default() -> Self {
         Self {
             is_wanted: AtomicBool::new(false),
-            shown: Mutex::new(None),
-            news: Notify::new(),
+            latest: Mutex::new(None),
+            published: Notify::new(),
         }
     }
 }
@@ -35,10 +35,10 @@ impl<T> Progress<T> {
         self.is_wanted.load(Ordering::Relaxed) && self.is_wanted.swap(false, Ordering::Relaxed)
     }
 
-    /// Publishes the answer so far, replacing an unread one.
+    /// Publishes the result so far, replacing an unread preview.
     pub fn show(&self, so_far: T) {
-        *self.shown.lock() = Some(so_far);
-        self.news.notify_one();
+        *self.latest.lock() = Some(so_far);
+        self.published.notify_one();
     }
 
     /// The next preview. Never resolves if no more are published.
@@ -47,10 +47,10 @@ impl<T> Progress<T> {
     pub async fn next(&self) -> T {
         self.is_wanted.store(true, Ordering::Relaxed);
         loop {
-            if let Some(shown) = self.shown.lock().take() {
-                return shown;
+            if let Some(latest) = self.latest.lock().take() {
+                return latest;
             }
-            self.news.notified().await;
+            self.published.notified().await;
         }
     }
 }
@@ -70,13 +70,21 @@ mod tests {
         let mut next = Box::pin(preview.next());
         assert_eq!((&mut next).now_or_never(), None);
         assert!(preview.is_wanted());
-        assert!(!preview.is_wanted(), "once is enough");
+        assert!(!preview.is_wanted(), "the check resets the demand");
         preview.show(1);
         preview.show(2);
-        assert_eq!((&mut next).now_or_never(), Some(2), "only the newest is shown");
+        assert_eq!(
+            (&mut next).now_or_never(),
+            Some(2),
+            "only the newest preview is delivered"
+        );
         drop(next);
         assert_eq!(preview.next().now_or_never(), None);
         preview.show(3);
-        assert_eq!(preview.next().now_or_never(), Some(3), "what was shown meanwhile waits");
+        assert_eq!(
+            preview.next().now_or_never(),
+            Some(3),
+            "a preview published between calls is kept"
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The interface between the query API and the node's reader.
 //!
-//! Queries are checked and planned before they come here; answers are plain data that [`crate::api`] encodes. Every
-//! answer says in [`ScanStats::missing`] what could not be read: an answer with an empty list is complete.
+//! Queries arrive validated and planned; answers are plain data that [`crate::api`] encodes. Every answer lists in
+//! [`ScanStats::missing`] the data that could not be read, and is complete if that list is empty.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,9 +33,9 @@ pub type Tenants = Arc<[TenantId]>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceSources {
     All,
-    /// Live spans alone.
+    /// Only live spans.
     Recent,
-    /// Blocks alone.
+    /// Only blocks.
     Blocks,
 }
 
@@ -52,16 +52,16 @@ pub enum Consistency {
     Stale,
 }
 
-/// Asks for one trace.
+/// A lookup of one trace by its id.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TraceQuery {
     pub tenants: Tenants,
     pub consistency: Consistency,
     pub trace_id: TraceId,
-    /// A hint where to look: blocks outside need not be read. `None`: everywhere.
+    /// A hint: blocks outside this window need not be read. `None`: all times.
     pub window: Option<TimeRange>,
     pub sources: TraceSources,
-    /// OTLP bytes beyond which the trace may be cut.
+    /// The size in OTLP bytes at which the trace may be truncated.
     pub bytes_max: u64,
     /// Selects spans of the trace. `None`: all.
     pub pick: Option<query::SpanPick>,
@@ -74,7 +74,7 @@ pub struct TraceAnswer {
     pub trace: Bytes,
     /// Whether spans were left out because of `bytes_max`.
     pub is_cut: bool,
-    /// Whether spans were left out because the query does not want them.
+    /// Whether spans were left out because of the query's `pick`.
     pub is_picked: bool,
     pub stats: ScanStats,
     pub held: HeldMemory,
@@ -92,7 +92,7 @@ pub fn budget_limits(limits: &settings::Limits) -> Limits {
     }
 }
 
-/// The memory of an answer, counted in its query's budget until the answer is gone.
+/// The memory of an answer, charged to its query's budget until the answer is dropped.
 #[derive(Debug, Clone, Default)]
 pub struct HeldMemory(Option<Budget>);
 
@@ -104,7 +104,7 @@ impl HeldMemory {
 
     /// Charges the memory for encoding the answer.
     ///
-    /// Errors: there is no room for it; the limit is named.
+    /// Errors: a memory limit, which the error names, would be exceeded.
     pub fn grow(&self, bytes: usize) -> query::Result<()> {
         self.0.as_ref().map_or(Ok(()), |budget| budget.hold(bytes))
     }
@@ -123,14 +123,14 @@ impl From<Budget> for HeldMemory {
     }
 }
 
-/// Held memory does not count when answers are compared.
+/// Held memory is ignored when answers are compared.
 impl PartialEq for HeldMemory {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-/// Asks for traces that satisfy a query.
+/// A TraceQL search.
 #[derive(Debug, Clone)]
 pub struct SearchQuery {
     pub tenants: Tenants,
@@ -149,12 +149,12 @@ pub struct SearchAnswer {
     pub held: HeldMemory,
 }
 
-/// Asks for series.
+/// A TraceQL metrics query.
 #[derive(Debug, Clone)]
 pub struct MetricsQuery {
     pub tenants: Tenants,
     pub consistency: Consistency,
-    /// Beyond `series_max` series of the answer, those with the smallest labels stay.
+    /// If the answer has more than `series_max` series, those with the smallest labels are kept.
     pub limits: Limits,
     pub plan: Arc<MetricsPlan>,
 }
@@ -163,9 +163,9 @@ pub struct MetricsQuery {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetricsAnswer {
     pub series: Vec<Series>,
-    /// Whether there were more series than asked for.
+    /// Whether series were dropped because of `series_max`.
     pub is_cut: bool,
-    /// In a preview: samples of intervals that begin before this may still grow. `None`: nothing grows any more.
+    /// In a preview: samples of intervals that begin before this time may still grow. `None`: all samples are final.
     pub unfinished_to: Option<u64>,
     pub stats: ScanStats,
     pub held: HeldMemory,
@@ -178,7 +178,7 @@ pub enum Compared {
     Selection(comparison::selection::Selection),
 }
 
-/// Asks how two sets of requests differ.
+/// A comparison of two sets of requests.
 #[derive(Debug, Clone)]
 pub struct CompareQuery {
     pub tenants: Tenants,
@@ -190,7 +190,7 @@ pub struct CompareQuery {
     pub requests_max: usize,
 }
 
-/// Asks which attributes there are.
+/// A query for attribute names (tags).
 #[derive(Debug, Clone, PartialEq)]
 pub struct TagsQuery {
     pub tenants: Tenants,
@@ -198,13 +198,13 @@ pub struct TagsQuery {
     pub limits: Limits,
     /// `None`: all scopes.
     pub scope: Option<Scope>,
-    /// Only attributes of spans that satisfy this.
+    /// Restricts the names to spans that match this filter.
     pub filter: Option<Expr>,
     /// `None`: all times.
     pub window: Option<TimeRange>,
-    /// Names per scope.
+    /// Maximum number of names per scope.
     pub names_max: usize,
-    /// After this the answer is what was found until then.
+    /// The timeout, after which the names found so far are returned.
     pub time_max: Duration,
 }
 
@@ -213,11 +213,11 @@ pub struct TagsQuery {
 pub struct TagsAnswer {
     pub scopes: Vec<(Scope, Vec<String>)>,
     pub stats: ScanStats,
-    /// Whether there are more than `names_max`, or time was up.
+    /// Whether the lists were truncated by `names_max` or `time_max`.
     pub is_cut: bool,
 }
 
-/// Asks which values a field has.
+/// A query for the values of a field (tag values).
 #[derive(Debug, Clone, PartialEq)]
 pub struct ValuesQuery {
     pub tenants: Tenants,
@@ -227,13 +227,13 @@ pub struct ValuesQuery {
     pub filter: Option<Expr>,
     pub window: Option<TimeRange>,
     pub values_max: usize,
-    /// Bytes of all values.
+    /// Maximum total size of the values.
     pub bytes_max: usize,
-    /// After this the answer is what was found until then.
+    /// The timeout, after which the values found so far are returned.
     pub time_max: Duration,
 }
 
-/// Values in their order, each once.
+/// Distinct values, sorted.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ValuesAnswer {
     pub values: ValueList,
@@ -241,11 +241,11 @@ pub struct ValuesAnswer {
     pub is_cut: bool,
 }
 
-/// Answers queries. Boxed futures because it is called through `dyn`: the node behind it, or the script of the tests.
+/// Executes queries. The futures are boxed because the trait is called through `dyn`; tests substitute a scripted fake.
 ///
-/// Cancel: dropping the future stops the work soon after; deadlines are the caller's, who drops it.
-/// Errors: a refused query, or a failure that leaves nothing worth answering with. Partly readable data gives an answer
-/// with `missing`.
+/// Cancel: dropping the future stops the work soon after. The caller enforces deadlines that way.
+/// Errors: a refused query, or a failure that leaves no useful result. Partly readable data gives an answer with
+/// `missing`.
 pub trait Querier: Send + Sync + 'static {
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
@@ -253,22 +253,26 @@ pub trait Querier: Send + Sync + 'static {
     fn search(
         &self,
         query: SearchQuery,
-        watching: OnProgress<SearchAnswer>,
+        on_progress: OnProgress<SearchAnswer>,
     ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>>;
     fn metrics(
         &self,
         query: MetricsQuery,
-        watching: OnProgress<MetricsAnswer>,
+        on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
     /// Previews have the names found so far.
-    fn tags(&self, query: TagsQuery, watching: OnProgress<TagsAnswer>) -> BoxFuture<'_, Result<TagsAnswer, ApiError>>;
+    fn tags(
+        &self,
+        query: TagsQuery,
+        on_progress: OnProgress<TagsAnswer>,
+    ) -> BoxFuture<'_, Result<TagsAnswer, ApiError>>;
     /// Previews have the values found so far.
     fn tag_values(
         &self,
         query: ValuesQuery,
-        watching: OnProgress<ValuesAnswer>,
+        on_progress: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
-    /// The first `count_max` tenants after that name, in order, that have spans in blocks or live on this node.
+    /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node.
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
     /// A dry run of `keep` and `erase`. This default, and the next two, are those of a store without blocks.
     fn try_rules(&self, _tenant: TenantId, _rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {

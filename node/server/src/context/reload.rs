@@ -1,8 +1,8 @@
 //! Hot reload of the settings file (configuration) while the node runs.
 //!
-//! Only `limits`, `access` and `span_metrics` take effect: everything else was built into components that run. A file
-//! that is wrong changes nothing and is reported; the node keeps its previous settings. The file is compared by
-//! content, not by time: a Secret or ConfigMap that is mounted changes by swapping a link.
+//! Only `limits`, `access` and `span_metrics` are reloaded: other settings are built into running components. An
+//! invalid file is reported, and the node keeps its previous settings. The file is compared by content, not by
+//! modification time, because a mounted Secret or ConfigMap is updated by swapping a symlink.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,17 +15,16 @@ use crate::access::exposure::Exposure;
 use crate::context::NodeContext;
 use crate::process::sleep_unless_stopped;
 
-/// How often the file is read.
-const EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The result of checking the file.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reload {
-    /// Nothing that matters is different.
+    /// No reloadable section has changed.
     Unchanged,
     /// New settings are in effect.
     Applied,
-    /// The file is wrong; one line per problem.
+    /// The file is invalid; one line per problem.
     Refused(String),
 }
 
@@ -39,7 +38,7 @@ impl Reload {
     }
 }
 
-/// Reads the file and puts the sections in effect that may change.
+/// Reads the file and applies its reloadable sections.
 pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
     // next start must not block changes of limits and tokens.
@@ -77,7 +76,7 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     outcome
 }
 
-/// Refuses queries in `keep` and `erase` that are no TraceQL searches, which the settings cannot see by themselves.
+/// Rejects queries in `keep` and `erase` that are not TraceQL searches, which the `settings` crate cannot check.
 pub(crate) fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
     let problems = settings.limits.query_problems(query::TraceSelector::parse);
     if problems.is_empty() {
@@ -102,7 +101,7 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
 /// Polls the file until stopped.
 pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken) {
     let mut last_problems = String::new();
-    while sleep_unless_stopped(EVERY, &stop).await {
+    while sleep_unless_stopped(POLL_INTERVAL, &stop).await {
         match reload(&path, &context) {
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
@@ -121,14 +120,14 @@ pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken)
 
 #[cfg(test)]
 mod tests {
-    //! Files before and after.
+    //! Tests the effect of reloading a changed file.
 
     use model::{ManualClock, TenantId};
 
     use super::*;
 
     #[test]
-    fn metrics_from_spans_change() {
+    fn span_metrics_settings_are_reloaded() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         std::fs::write(&path, "").unwrap();
@@ -146,8 +145,8 @@ mod tests {
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();
         let digest = "1".repeat(64);
-        let verified = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
-        write(&verified);
+        let valid = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
+        write(&valid);
         let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
         let policy = context.access.hash();
         let is_stale = || {
@@ -157,12 +156,12 @@ mod tests {
                 .lines()
                 .any(|line| line == "vivace_access_stale 1")
         };
-        for wrong in ["", "access:", "access: {grants: [{name: a}]}", "access: ["] {
-            write(wrong);
-            assert!(matches!(reload(&path, &context), Reload::Refused(_)), "{wrong}");
-            assert!(is_stale() && context.access.hash() == policy, "{wrong}");
+        for invalid in ["", "access:", "access: {grants: [{name: a}]}", "access: ["] {
+            write(invalid);
+            assert!(matches!(reload(&path, &context), Reload::Refused(_)), "{invalid}");
+            assert!(is_stale() && context.access.hash() == policy, "{invalid}");
         }
-        write(&verified);
+        write(&valid);
         assert_eq!(reload(&path, &context), Reload::Unchanged);
         assert!(!is_stale());
         write("access: {mode: open}");
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_change_and_what_is_wrong_changes_nothing() {
+    fn limits_are_reloaded_and_an_invalid_file_changes_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("node.yaml");
         let write = |text: &str| std::fs::write(&path, text).unwrap();

@@ -1,8 +1,8 @@
 //! Admission control, backpressure and rate limiting: bounds on bytes in flight and on bytes per second.
 //!
-//! Owns [`InFlight`], a budget whose [`Permit`]s release their bytes when dropped (also when a client goes away and its
-//! future is dropped), and [`RateLimiter`], one token bucket per tenant. Neither ever waits: excess load is shed with a
-//! time to retry after.
+//! Owns [`InFlight`], a budget whose [`Permit`]s release their bytes when dropped (also when a client disconnects and
+//! its future is dropped), and [`RateLimiter`], one token bucket per tenant. Neither ever waits: excess load is shed
+//! with a retry delay.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,14 +15,14 @@ use settings::ByteSize;
 
 use crate::api_error::{ApiError, Kind};
 
-/// A budget of bytes held by requests that are not answered.
+/// A budget for the bytes held by requests in flight.
 #[derive(Debug)]
 pub struct InFlight {
     held: AtomicU64,
     budget: u64,
 }
 
-/// A part of an [`InFlight`] budget, given back on drop.
+/// A part of an [`InFlight`] budget, released on drop.
 #[derive(Debug)]
 pub struct Permit {
     from: Arc<InFlight>,
@@ -55,7 +55,8 @@ impl InFlight {
 }
 
 impl Permit {
-    /// Takes nothing yet. Refuses a request that will need `bytes` in all if there can never be as many.
+    /// Declares that the request will need `bytes` in total, without reserving them. Refuses a request that exceeds the
+    /// entire budget.
     pub fn expect(&mut self, bytes: u64) -> Result<(), ApiError> {
         self.expected = bytes;
         let budget = self.from.budget;
@@ -70,7 +71,7 @@ impl Permit {
         Ok(())
     }
 
-    /// Takes `bytes` more, or refuses and leaves the permit unchanged.
+    /// Reserves `bytes` more, or refuses and leaves the permit unchanged.
     pub fn grow(&mut self, bytes: usize) -> Result<(), ApiError> {
         let needed = self.bytes.saturating_add(bytes as u64).max(self.expected);
         self.expect(needed)?;
@@ -122,7 +123,8 @@ const BUCKETS_MAX: usize = 10_000;
 impl RateLimiter {
     /// Takes `bytes` for this tenant at monotonic time `now`; `rate` is this node's share of the tenant's rate limit.
     ///
-    /// Errors: [`Kind::Throttled`] with the time after which it will fit; [`Kind::TooLarge`] when it never will.
+    /// Errors: [`Kind::Throttled`] with the delay after which the request will fit; [`Kind::TooLarge`] if it never
+    /// will.
     pub fn take(&self, tenant: &TenantId, bytes: usize, rate: u64, burst: u64, now: Duration) -> Result<(), ApiError> {
         if bytes as u64 > burst {
             return Err(ApiError::over_limit(
@@ -168,12 +170,12 @@ impl RateLimiter {
 
 #[cfg(test)]
 mod tests {
-    //! Budgets at the limit and one beside it.
+    //! Tests the in-flight budget and the rate limiter at their boundaries.
 
     use super::*;
 
     #[test]
-    fn a_budget_takes_exactly_what_it_has() {
+    fn a_budget_admits_exactly_its_size() {
         let in_flight = InFlight::new(100);
         let mut first = in_flight.permit();
         assert!(first.grow(99).is_ok());
@@ -198,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_lets_the_burst_through_and_then_the_rate() {
+    fn a_bucket_admits_the_burst_and_then_the_rate() {
         let limiter = RateLimiter::default();
         let tenant = TenantId::single();
         let take = |bytes, millis| limiter.take(&tenant, bytes, 100, 200, Duration::from_millis(millis));
@@ -212,7 +214,7 @@ mod tests {
         assert_eq!(refusal.retry_after_seconds(), Some(1));
         assert!(take(50, 499).is_err());
         assert!(take(50, 500).is_ok());
-        // The bucket never fills above the burst, however long it rests.
+        // The bucket never fills above the burst, however long it is idle.
         assert!(take(200, 100_000).is_ok());
         assert!(take(1, 100_000).is_err());
     }

@@ -7,7 +7,7 @@ use tokio::net::{TcpListener, UdpSocket};
 
 /// Binds an address.
 ///
-/// Errors: those of the configured address, not of the fallback.
+/// Errors: the error of the configured address, not of the fallback.
 pub(crate) async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     or_ipv4(address, TcpListener::bind(address).await, TcpListener::bind).await
 }
@@ -21,7 +21,7 @@ pub(crate) async fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
 async fn or_ipv4<L>(
     address: SocketAddr,
     bound: io::Result<L>,
-    again: impl AsyncFnOnce(SocketAddr) -> io::Result<L>,
+    rebind: impl AsyncFnOnce(SocketAddr) -> io::Result<L>,
 ) -> io::Result<L> {
     let error = match bound {
         Err(error) if address.is_ipv6() && address.ip().is_unspecified() => error,
@@ -31,7 +31,7 @@ async fn or_ipv4<L>(
         return Err(error);
     }
     let ipv4 = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), address.port());
-    again(ipv4).await.map_err(|_| error)
+    rebind(ipv4).await.map_err(|_| error)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! Reads a whole request body, with a size limit and a timeout.
+//! Reads a complete request body, with a size limit and a minimum rate.
 //!
-//! Owns [`collect`]. Invariant: nothing is kept beyond the size limit, every byte kept is in an in-flight
-//! [`Permit`], and a sender that trickles is given up ("slowloris"): each [`BodyLimits::rate_window`] must bring
-//! [`BodyLimits::rate_min`] bytes per second, whatever the body's size.
+//! Owns [`collect`]. Invariants: nothing is buffered beyond the size limit, every buffered byte is covered by an
+//! in-flight [`Permit`], and a slow sender is refused (slowloris): each [`BodyLimits::rate_window`] must deliver
+//! [`BodyLimits::rate_min`] bytes per second, regardless of the body's size.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct BodyLimits {
 
 impl From<&ListenSettings> for BodyLimits {
     fn from(listen: &ListenSettings) -> Self {
-        // A body that is too large already as it is sent need not be inflated.
+        // A body that already exceeds the decompressed limit as sent need not be inflated.
         let sizes = [
             (listen.request_wire_bytes_max, "listen.request_wire_bytes_max"),
             (listen.request_bytes_max, "listen.request_bytes_max"),
@@ -47,7 +47,7 @@ impl From<&ListenSettings> for BodyLimits {
 
 /// Reads the body to its end.
 ///
-/// Cancel: dropping the future drops the bytes read; `permit` belongs to the caller and gives back with it.
+/// Cancel: dropping the future drops the bytes read; the caller owns `permit` and releases it.
 pub async fn collect<B>(body: B, limits: &BodyLimits, permit: &mut Permit) -> Result<Bytes, ApiError>
 where
     B: Body<Data = Bytes>,
@@ -101,8 +101,8 @@ where
 }
 
 fn too_large(limits: &BodyLimits, size: &str) -> ApiError {
-    let (setting, most) = (limits.wire_setting, ByteSize(limits.wire_bytes_max as u64));
-    let message = format!("the request body has {size} as sent; {setting} is {most}: send smaller batches");
+    let (setting, limit) = (limits.wire_setting, ByteSize(limits.wire_bytes_max as u64));
+    let message = format!("the request body has {size} as sent; {setting} is {limit}: send smaller batches");
     ApiError::new(Kind::TooLarge, message)
 }
 
@@ -120,7 +120,7 @@ impl Window {
         }
     }
 
-    /// Starts the next window, unless this one brought too little.
+    /// Starts the next window, or fails if too few bytes arrived in this one.
     fn roll(&mut self, limits: &BodyLimits) -> Result<(), ApiError> {
         let needed = (limits.rate_min as f64 * limits.rate_window.as_secs_f64()) as u64;
         if self.bytes < needed.max(1) {

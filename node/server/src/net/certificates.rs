@@ -1,8 +1,8 @@
 //! Hot reload of TLS certificates, keys and CAs from files, for certificate rotation without a restart.
 //!
 //! Owns [`FromFiles`], a value built from such files, and [`watch`], which polls them. Files are compared by content,
-//! since mounted Secrets swap links. Files that cannot be used leave the previous value in effect, and [`report`] says
-//! so: the former certificate will expire, and then no client can connect.
+//! because mounted Secrets are updated by swapping symlinks. Unusable files leave the previous value in effect, and
+//! [`report`] warns of them: the previous certificate will expire, and then no client can connect.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::telemetry::error_chain;
 use crate::telemetry::metrics::{CertificateLabels, Metrics};
 use crate::telemetry::notice::Notices;
 
-const POLL: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Why certificates cannot be loaded, or the other side's was refused.
@@ -44,7 +44,7 @@ pub enum TlsError {
     OtherName(String),
 }
 
-/// A value built from files, with their contents. An empty path is no file, and holds nothing.
+/// A value built from files, with their contents. An empty path means no file, and has empty contents.
 pub(crate) struct FromFiles<T, const N: usize> {
     paths: [PathBuf; N],
     current: ArcSwap<Built<T, N>>,
@@ -68,9 +68,9 @@ impl<T, const N: usize> FromFiles<T, N> {
         })
     }
 
-    /// Reads the files again; says whether there is something new in effect.
+    /// Reads the files again, and returns whether the value changed.
     ///
-    /// Errors: nothing changed.
+    /// Errors: the previous value stays in effect.
     pub(crate) fn reload(&self, build: impl FnOnce(&[Vec<u8>; N]) -> Result<T, TlsError>) -> Result<bool, TlsError> {
         let files = read_all(&self.paths)?;
         if files == self.current.load().files {
@@ -96,13 +96,13 @@ pub(crate) async fn watch(
 ) {
     loop {
         report(setting, reload(), &metrics, &notices);
-        if !sleep_unless_stopped(POLL, &stop).await {
+        if !sleep_unless_stopped(POLL_INTERVAL, &stop).await {
             return;
         }
     }
 }
 
-/// Reports the result of a reload: in the log once, in a gauge and at `/status` for as long as it is so.
+/// Reports the result of a reload: once in the log, and in a gauge and at `/status` for as long as a failure lasts.
 pub fn report(setting: &'static str, reloaded: Result<bool, TlsError>, metrics: &Metrics, notices: &Notices) {
     let labels = CertificateLabels { setting };
     let is_stale = i64::from(reloaded.is_err());
@@ -150,10 +150,10 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, TlsError> {
 /// The certificates in a file.
 pub(crate) fn certificates(path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let certificates = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    certificates.map_err(bad(path))
+    certificates.map_err(invalid_pem(path))
 }
 
-/// The authorities in a file.
+/// The CA certificates in a file.
 pub(crate) fn authorities(path: &Path, pem: &[u8]) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     for authority in certificates(path, pem)? {
@@ -168,10 +168,10 @@ pub(crate) fn identity(
     key: (&Path, &[u8]),
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
     let chain = certificates(certificate.0, certificate.1)?;
-    Ok((chain, PrivateKeyDer::from_pem_slice(key.1).map_err(bad(key.0))?))
+    Ok((chain, PrivateKeyDer::from_pem_slice(key.1).map_err(invalid_pem(key.0))?))
 }
 
-fn bad(path: &Path) -> impl FnOnce(rustls::pki_types::pem::Error) -> TlsError {
+fn invalid_pem(path: &Path) -> impl FnOnce(rustls::pki_types::pem::Error) -> TlsError {
     let path = path.display().to_string();
     move |source| TlsError::Pem { path, source }
 }

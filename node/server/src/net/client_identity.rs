@@ -1,7 +1,8 @@
 //! The client of a connection: its address and its mTLS certificate.
 //!
-//! This belongs to the connection, so a request's own credential takes precedence. A certificate counts by the DNS
-//! names and URIs that it is for, not by its common name. The trusted CAs are configured in [`crate::net::tls`].
+//! This identity belongs to the connection, so a request's own credential takes precedence. A certificate is identified
+//! by its DNS and URI subject alternative names, not by its common name. The trusted CAs are configured in
+//! [`crate::net::tls`].
 
 use std::net::SocketAddr;
 
@@ -36,8 +37,8 @@ impl ClientCertificate {
         })
     }
 
-    /// Whether the certificate is for the name that a grant asks for.
-    pub(crate) fn fits(&self, proof: &CertificateProof) -> bool {
+    /// Whether the certificate has the name that a grant requires.
+    pub(crate) fn matches(&self, proof: &CertificateProof) -> bool {
         let has_dns = |name: &String| self.dns.iter().any(|known| known.eq_ignore_ascii_case(name));
         proof.dns.as_ref().is_some_and(has_dns) || proof.uri.as_ref().is_some_and(|uri| self.uris.contains(uri))
     }

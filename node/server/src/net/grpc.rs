@@ -43,29 +43,29 @@ pub(crate) fn is_protobuf(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The successful answer of a unary call.
+/// The successful response of a unary call.
 pub(crate) fn reply(message: &[u8]) -> Response<Reply> {
     stream(compat::jaeger::grpc::frame(message).into())
 }
 
-/// A successful answer of any number of messages, each with its prefix.
+/// A successful response of any number of messages, each with its prefix.
 pub(crate) fn stream(messages: Bytes) -> Response<Reply> {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS, HeaderValue::from_static("0"));
-    let mut answer = Response::new(Reply {
+    let mut response = Response::new(Reply {
         message: Some(messages),
         trailers: Some(trailers),
     });
-    answer
+    response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
-    answer
+    response
 }
 
-/// "Trailers only": an error is all in the head.
+/// A Trailers-Only response: the error is entirely in the headers.
 pub(crate) fn failure(refusal: &ApiError) -> Response<Reply> {
-    let mut answer = Response::new(Reply::default());
-    let headers = answer.headers_mut();
+    let mut response = Response::new(Reply::default());
+    let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(GRPC));
     headers.insert(GRPC_STATUS, HeaderValue::from(refusal.kind.grpc_code()));
     if let Ok(message) = HeaderValue::from_str(&percent_encode(&refusal.message)) {
@@ -81,7 +81,7 @@ pub(crate) fn failure(refusal: &ApiError) -> Response<Reply> {
     if refusal.kind == Kind::UnknownEncoding {
         headers.insert(GRPC_ACCEPT_ENCODING, ACCEPTED);
     }
-    answer
+    response
 }
 
 /// `grpc-message` is percent-encoded: printable ASCII except `%` as it is, all else as `%XX`.
@@ -95,7 +95,7 @@ pub(crate) fn percent_encode(text: &str) -> String {
     })
 }
 
-/// The body of a unary answer: at most one message, then trailers. Without trailers it is any body of one piece.
+/// The body of a response: at most one data frame, then trailers. Without trailers it is an ordinary HTTP body.
 #[derive(Debug, Default)]
 pub struct Reply {
     message: Option<Bytes>,
@@ -134,7 +134,7 @@ impl Body for Reply {
 
 #[cfg(test)]
 mod tests {
-    //! The parts of gRPC that are ours.
+    //! Tests the encoding of `grpc-message`.
 
     use super::*;
 

@@ -1,16 +1,15 @@
 //! Header read timeout (slowloris protection) at the socket, for every request of a connection.
 //!
-//! hyper measures the head of an HTTP/1 request together with the silence before it, and the heads of HTTP/2 not at
-//! all. [`HeaderTimeoutSocket`] stands between hyper and the socket, knows whether the bytes so far end inside a head
-//! ([`Heads`], pure), and closes the connection when it stays so for longer than the header timeout. An idle connection
-//! is not affected.
+//! hyper's timeout for an HTTP/1 request head includes the idle time before it, and hyper has none for HTTP/2 heads.
+//! [`HeaderTimeoutSocket`] sits between hyper and the socket, tracks whether the received bytes end inside a head
+//! ([`Heads`], pure), and closes the connection if a head stays incomplete for longer than the header timeout. An idle
+//! connection is not affected.
 //!
-//! The socket also gives hyper's own refusals of HTTP/1 (400, 414 and 431, before there is a request to answer) the
-//! sentence that all other errors have; hyper writes them without. For HTTP/2 there is [`too_large`], which answers
-//! before hyper would.
+//! The socket also adds a message to hyper's own HTTP/1 errors (400, 414 and 431, sent before there is a request),
+//! which hyper writes without a body. For HTTP/2, [`too_large`] responds before hyper would.
 //!
-//! Out of scope: how long a connection may be idle, bodies that trickle and bodies that nobody reads ([`super`], [`crate::net::body`],
-//! [`super::lingering`]).
+//! Out of scope: the idle timeout ([`super`]), slow bodies ([`crate::net::body`]) and unread bodies
+//! ([`super::lingering`]).
 
 use std::future::Future as _;
 use std::io::{self, IoSlice};
@@ -41,8 +40,8 @@ const HEADERS: u8 = 1;
 const CONTINUATION: u8 = 9;
 const END_HEADERS: u8 = 4;
 
-/// State that the service shares with the socket: heads that arrived whole, requests that are not answered, and how
-/// much of the last one's body nobody read.
+/// State that the service shares with the socket: the counts of complete heads and of open requests, and whether part
+/// of the last request's body is unread.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     heads: AtomicU64,
@@ -95,7 +94,7 @@ impl Drop for OpenRequest {
     }
 }
 
-/// The body of an answer; with its end the request is answered.
+/// A response body that keeps its request open until the body is dropped.
 #[derive(Debug)]
 pub(super) struct ResponseBody<B> {
     pub(super) body: B,
@@ -124,16 +123,16 @@ impl<B: Body + Unpin> Body for ResponseBody<B> {
 enum Heads {
     /// The protocol is undecided: this many bytes have matched HTTP/2's preface.
     Unknown(usize),
-    /// The number of the head whose first bytes are there.
+    /// `started` is the sequence number of the head whose first bytes have arrived.
     Http1 {
-        begun: Option<u64>,
+        started: Option<u64>,
     },
     Http2(Frames),
 }
 
 impl Heads {
-    /// Takes the next bytes of the connection.
-    fn take(&mut self, mut bytes: &[u8], requests: &Requests) {
+    /// Consumes the next bytes of the connection.
+    fn feed(&mut self, mut bytes: &[u8], requests: &Requests) {
         if let Self::Unknown(matched) = self {
             let of_preface = bytes.len().min(PREFACE.len() - *matched);
             if bytes[..of_preface] == PREFACE[*matched..*matched + of_preface] {
@@ -144,27 +143,28 @@ impl Heads {
                 bytes = &bytes[of_preface..];
                 *self = Self::Http2(Frames::default());
             } else {
-                *self = Self::Http1 { begun: None };
+                *self = Self::Http1 { started: None };
             }
         }
         match self {
             Self::Unknown(_) => {}
-            // While a request is open it is its body, or the next one's head, which is looked at when it goes on.
-            Self::Http1 { begun } => {
+            // Bytes that arrive while a request is open are its body, or the start of the next head, which is tracked
+            // once more of it arrives.
+            Self::Http1 { started } => {
                 if !bytes.is_empty() && requests.open.load(Ordering::Relaxed) == 0 {
-                    *begun = Some(requests.heads());
+                    *started = Some(requests.heads());
                 }
             }
-            Self::Http2(frames) => frames.take(bytes),
+            Self::Http2(frames) => frames.feed(bytes),
         }
     }
 
-    /// A number for the head that has begun and is not whole; another head has another number.
+    /// The sequence number of the incomplete head, if there is one.
     fn unfinished(&self, requests: &Requests) -> Option<u64> {
         match self {
-            // The first head of a connection has a limit of its own, which begins with the connection.
+            // The first head of a connection has its own timeout, which starts with the connection.
             Self::Unknown(_) => None,
-            Self::Http1 { begun } => begun.filter(|number| *number == requests.heads()),
+            Self::Http1 { started } => started.filter(|number| *number == requests.heads()),
             Self::Http2(frames) => frames.unfinished(),
         }
     }
@@ -176,20 +176,20 @@ struct Frames {
     head: [u8; FRAME_HEAD_BYTES],
     filled: usize,
     kind: u8,
-    /// Bytes of the payload that are still to come.
-    left: usize,
-    /// HEADERS came, and its end is in a CONTINUATION that has not.
+    /// Bytes of the current frame's payload that have not arrived yet.
+    remaining: usize,
+    /// A header block has started, and its last CONTINUATION frame has not arrived.
     is_in_block: bool,
-    /// Frames and blocks that are whole.
-    whole: u64,
+    /// The count of complete frames and header blocks.
+    complete: u64,
 }
 
 impl Frames {
-    fn take(&mut self, mut bytes: &[u8]) {
+    fn feed(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
-            if self.left > 0 {
-                let taken = self.left.min(bytes.len());
-                self.left -= taken;
+            if self.remaining > 0 {
+                let taken = self.remaining.min(bytes.len());
+                self.remaining -= taken;
                 bytes = &bytes[taken..];
             } else {
                 let taken = (FRAME_HEAD_BYTES - self.filled).min(bytes.len());
@@ -201,22 +201,22 @@ impl Frames {
                 }
                 self.filled = 0;
                 let [high, middle, low, kind, flags, ..] = self.head;
-                self.left = u32::from_be_bytes([0, high, middle, low]) as usize;
+                self.remaining = u32::from_be_bytes([0, high, middle, low]) as usize;
                 self.kind = kind;
                 if kind == HEADERS || kind == CONTINUATION {
                     self.is_in_block = flags & END_HEADERS == 0;
                 }
             }
-            if self.left == 0 && !self.is_in_block {
-                self.whole += 1;
+            if self.remaining == 0 && !self.is_in_block {
+                self.complete += 1;
             }
         }
     }
 
     fn unfinished(&self) -> Option<u64> {
-        // Half a DATA frame is a body that trickles, which its reader sees.
-        let is_half = self.filled > 0 || (self.left > 0 && self.kind != DATA);
-        (is_half || self.is_in_block).then_some(self.whole)
+        // A partial DATA frame is a slow body, which the body's reader detects.
+        let is_partial = self.filled > 0 || (self.remaining > 0 && self.kind != DATA);
+        (is_partial || self.is_in_block).then_some(self.complete)
     }
 }
 
@@ -227,11 +227,11 @@ pub(super) struct HeaderTimeoutSocket<S> {
     requests: Arc<Requests>,
     heads: Heads,
     header_timeout: Duration,
-    /// The head that is waited for, and until when.
+    /// The sequence number of the incomplete head, and its deadline.
     waiting: Option<(u64, Pin<Box<Sleep>>)>,
     /// The response that replaces hyper's refusal, and the number of its bytes written.
     refusal: Option<(Vec<u8>, usize)>,
-    /// All is written, and the client still sends.
+    /// Set once the response is written while the client is still sending.
     lingering: Option<Lingering>,
 }
 
@@ -254,7 +254,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimeoutSocket<S> {
         let this = &mut *self;
         let before = buffer.filled().len();
         let read = Pin::new(&mut this.socket).poll_read(cx, buffer);
-        this.heads.take(&buffer.filled()[before..], &this.requests);
+        this.heads.feed(&buffer.filled()[before..], &this.requests);
         let Some(number) = this.heads.unfinished(&this.requests) else {
             this.waiting = None;
             return read;
@@ -262,18 +262,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimeoutSocket<S> {
         if this.waiting.as_ref().is_none_or(|(known, _)| *known != number) {
             this.waiting = Some((number, Box::pin(tokio::time::sleep(this.header_timeout))));
         }
-        let is_over = match &mut this.waiting {
+        let is_timed_out = match &mut this.waiting {
             Some((_, until)) => until.as_mut().poll(cx).is_ready(),
             None => false,
         };
-        if is_over {
+        if is_timed_out {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read
     }
 }
 
-/// The answer to a request of HTTP/2 whose headers are too many bytes. HTTP/1 has its limits in hyper's parser.
+/// The response to an HTTP/2 request whose headers are too large. For HTTP/1, hyper's parser enforces the limits.
 pub(super) fn too_large<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     if request.version() != Version::HTTP_2 {
         return None;
@@ -300,7 +300,7 @@ pub(super) fn too_large<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     ))
 }
 
-/// The answer to write in the place of `written`, if that is a refusal of hyper's own: a head without a body.
+/// The response to write instead of `written`, if `written` is one of hyper's own errors: a head without a body.
 fn with_reason(written: &[u8]) -> Option<Vec<u8>> {
     let (status, reason) = [
         (
@@ -323,7 +323,7 @@ fn with_reason(written: &[u8]) -> Option<Vec<u8>> {
         .split("\r\n")
         .filter(|line| !line.eq_ignore_ascii_case("content-length: 0"));
     let kept: Vec<_> = kept.collect();
-    // An answer of the service has a length of its own.
+    // A response from the service has its own length or content type.
     let is_bare = !kept.iter().any(|line| {
         let line = line.to_ascii_lowercase();
         line.starts_with("content-length:")
@@ -396,7 +396,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for HeaderTimeoutSocket<S> {
 
 #[cfg(test)]
 mod tests {
-    //! Bytes in, half a head or not out.
+    //! Tests the detection of incomplete heads, the header size limit, and the messages for hyper's errors.
 
     use super::*;
 
@@ -407,15 +407,15 @@ mod tests {
     }
 
     #[test]
-    fn heads_of_http2_are_half_until_they_end() {
-        let whole = [frame(3, 4, 0), frame(2, HEADERS, END_HEADERS), frame(5, DATA, 1)].concat();
+    fn http2_headers_are_unfinished_until_their_block_ends() {
+        let complete = [frame(3, 4, 0), frame(2, HEADERS, END_HEADERS), frame(5, DATA, 1)].concat();
         let cases: [(Vec<u8>, bool); 9] = [
             (vec![], false),
-            (whole.clone(), false),
-            (whole[..4].to_vec(), true),
-            (whole[..FRAME_HEAD_BYTES + 1].to_vec(), true),
+            (complete.clone(), false),
+            (complete[..4].to_vec(), true),
+            (complete[..FRAME_HEAD_BYTES + 1].to_vec(), true),
             // Half a DATA frame.
-            (whole[..whole.len() - 2].to_vec(), false),
+            (complete[..complete.len() - 2].to_vec(), false),
             (frame(2, HEADERS, 0), true),
             ([frame(2, HEADERS, 0), frame(0, CONTINUATION, 0)].concat(), true),
             (
@@ -424,14 +424,14 @@ mod tests {
             ),
             ([frame(0, HEADERS, END_HEADERS), frame(8, 6, 0)].concat(), false),
         ];
-        for (bytes, is_half) in cases {
+        for (bytes, is_partial) in cases {
             let bytes = [PREFACE, &bytes].concat();
             for size in [1, 7, bytes.len()] {
                 let (mut heads, requests) = (Heads::Unknown(0), Requests::default());
                 for piece in bytes.chunks(size) {
-                    heads.take(piece, &requests);
+                    heads.feed(piece, &requests);
                 }
-                assert_eq!(heads.unfinished(&requests).is_some(), is_half, "{bytes:?} by {size}");
+                assert_eq!(heads.unfinished(&requests).is_some(), is_partial, "{bytes:?} by {size}");
             }
         }
     }
@@ -439,23 +439,23 @@ mod tests {
     #[test]
     fn http1_headers_are_unfinished_until_the_service_has_them() {
         let (mut heads, requests) = (Heads::Unknown(0), Arc::new(Requests::default()));
-        heads.take(b"P", &requests);
-        heads.take(b"OST", &requests);
+        heads.feed(b"P", &requests);
+        heads.feed(b"OST", &requests);
         let first = heads.unfinished(&requests);
         assert!(first.is_some());
         let open = requests.begin();
         assert_eq!(heads.unfinished(&requests), None);
-        heads.take(b"a body", &requests);
+        heads.feed(b"a body", &requests);
         assert_eq!(heads.unfinished(&requests), None);
         drop(open);
         assert_eq!(heads.unfinished(&requests), None, "idle");
-        heads.take(b"G", &requests);
+        heads.feed(b"G", &requests);
         let second = heads.unfinished(&requests);
         assert!(second.is_some() && second != first);
     }
 
     #[test]
-    fn heads_of_http2_at_the_limit_and_one_beyond_it() {
+    fn http2_header_size_around_the_limit() {
         let of_bytes = |bytes: usize, version: Version, content_type: &str| {
             let head = "/a?b".len() + "content-type".len() + content_type.len() + "x".len() + 2 * FIELD_BYTES;
             let request = Request::builder().version(version).uri("http://host/a?b");

@@ -1,18 +1,17 @@
 //! Lingering close: drains the rest of a request that was answered before it was fully read.
 //!
-//! **A small rest** is read before the answer goes out ([`drain_body`]). The connection can then be used again, by a proxy
-//! also for another client's request; and clients of HTTP/2 that take a stream's early end for a failure see the answer.
+//! **A small remainder** is read before the response is sent ([`drain_body`]). The connection can then be reused, by a
+//! proxy even for another client's request, and HTTP/2 clients that treat an early end of the stream as a failure still
+//! see the response.
 //!
-//! **A large one** ends a connection of HTTP/1.
+//! **A large remainder** closes an HTTP/1 connection. If a socket is closed with unread bytes, the kernel resets the
+//! connection, and the client's kernel discards the response that it has not delivered yet. Clients that send their
+//! whole body before reading then see "broken pipe" instead of the 413, and send everything again. So only the write
+//! side is closed after the response, and further input is read and discarded, within [`BYTES_MAX`], [`TIME_MAX`] and
+//! [`SILENCE_MAX`] (RFC 9112, 9.6). The response has `Connection: close`, so that the client sends no further request
+//! on the connection.
 //!
-//! When a socket is closed with bytes that were not read, the kernel resets the connection, and the client's kernel
-//! throws away the answer that it has not handed over yet. Clients that send their whole body before they look for an
-//! answer then see "broken pipe" instead of the 413, and send it all again. So the answer ends the writing side alone,
-//! and further input is read and thrown away, within [`BYTES_MAX`], [`TIME_MAX`] and [`SILENCE_MAX`] (RFC 9112, 9.6).
-//!
-//! The answer also says that the connection is closed, so that the client sends no further request over it.
-//!
-//! In HTTP/2 a stream ends without the connection.
+//! In HTTP/2 only the stream ends, not the connection.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -34,24 +33,24 @@ use crate::net::client_identity::Client;
 /// Four times the default limit of a request's size.
 const BYTES_MAX: usize = 256 << 20;
 const TIME_MAX: Duration = Duration::from_secs(30);
-/// A client that has read the answer and stopped sending may keep the connection without looking at it.
+/// A client that has read the response and stopped sending may leave the connection open and idle.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 const CHUNK_BYTES: usize = 16 << 10;
-/// The largest rest that is read before the answer. A connection of HTTP/1 that is closed instead costs its client little; in
-/// HTTP/2 some clients would never see why a usual batch was refused.
-const REST_BYTES_MAX: u64 = 64 << 10;
-const REST_BYTES_MAX_HTTP2: u64 = 8 << 20;
-const REST_TIME_MAX: Duration = Duration::from_secs(2);
+/// The largest remainder that is read before the response. Closing an HTTP/1 connection instead costs its client
+/// little, but some HTTP/2 clients would never see why a normal batch was refused.
+const DRAIN_BYTES_MAX: u64 = 64 << 10;
+const DRAIN_BYTES_MAX_HTTP2: u64 = 8 << 20;
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The slot for a request body that was dropped before its end.
 pub(super) type UnreadBody = Arc<Mutex<Option<Incoming>>>;
 
-/// A request body that hands its unread rest to the connection when it is dropped.
+/// A request body that hands its unread remainder to the connection when it is dropped.
 #[derive(Debug)]
 pub struct Received {
     /// `None` only while it is being dropped.
     body: Option<Incoming>,
-    is_over: bool,
+    is_finished: bool,
     requests: Arc<Requests>,
     unread: UnreadBody,
 }
@@ -59,7 +58,7 @@ pub struct Received {
 impl Received {
     pub(super) fn new(body: Incoming, requests: Arc<Requests>, unread: UnreadBody) -> Self {
         Self {
-            is_over: body.is_end_stream(),
+            is_finished: body.is_end_stream(),
             body: Some(body),
             requests,
             unread,
@@ -80,8 +79,8 @@ impl Body for Received {
             return Poll::Ready(None);
         };
         let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
-        let is_over = frame.is_none() || body.is_end_stream();
-        self.is_over = is_over;
+        let is_finished = frame.is_none() || body.is_end_stream();
+        self.is_finished = is_finished;
         Poll::Ready(frame)
     }
 
@@ -96,16 +95,20 @@ impl Body for Received {
 
 impl Drop for Received {
     fn drop(&mut self) {
-        if let Some(body) = self.body.take().filter(|_| !self.is_over) {
+        if let Some(body) = self.body.take().filter(|_| !self.is_finished) {
             self.requests.leave_unread(true);
             *self.unread.lock() = Some(body);
         }
     }
 }
 
-/// Reads the rest of a request and throws it away, if that is little and comes soon.
+/// Reads and discards the remainder of a request, within limits of size and time. Returns whether it reached the end.
 pub(super) async fn drain_body(mut body: Incoming, is_http2: bool) -> bool {
-    let mut left = if is_http2 { REST_BYTES_MAX_HTTP2 } else { REST_BYTES_MAX };
+    let mut left = if is_http2 {
+        DRAIN_BYTES_MAX_HTTP2
+    } else {
+        DRAIN_BYTES_MAX
+    };
     if body.size_hint().lower() > left {
         return false;
     }
@@ -120,7 +123,7 @@ pub(super) async fn drain_body(mut body: Incoming, is_http2: bool) -> bool {
         }
         true
     };
-    tokio::time::timeout(REST_TIME_MAX, read).await.unwrap_or(false)
+    tokio::time::timeout(DRAIN_TIMEOUT, read).await.unwrap_or(false)
 }
 
 /// Discards a client's remaining input.
@@ -142,9 +145,9 @@ impl Lingering {
 
     /// Ready when the client has closed, or a limit of bytes or time is reached.
     pub(super) fn poll(&mut self, socket: &mut (impl AsyncRead + Unpin), cx: &mut Context<'_>) -> Poll<()> {
-        let mut space = [0; CHUNK_BYTES];
+        let mut buffer = [0; CHUNK_BYTES];
         while self.silence.as_mut().poll(cx).is_pending() {
-            let mut chunk = ReadBuf::new(&mut space);
+            let mut chunk = ReadBuf::new(&mut buffer);
             let read = ready!(Pin::new(&mut *socket).poll_read(cx, &mut chunk));
             let (length, now) = (chunk.filled().len(), Instant::now());
             if read.is_err() || length == 0 || length > self.left || now > self.until {

@@ -20,7 +20,7 @@ pub(crate) enum BodyFormat {
 }
 
 /// The format of the request's body, which is also that of the response.
-pub(crate) fn form(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
+pub(crate) fn body_format(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
     let refuse = || {
         ApiError::new(
             Kind::UnknownEncoding,
@@ -39,31 +39,31 @@ pub(crate) fn form(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
     }
 }
 
-pub(crate) fn success(response: &ExportResponse, form: BodyFormat) -> Response<Full<Bytes>> {
-    let body = match form {
+pub(crate) fn success(response: &ExportResponse, format: BodyFormat) -> Response<Full<Bytes>> {
+    let body = match format {
         BodyFormat::Protobuf => response.encode_to_vec(),
         BodyFormat::Json => response.to_json().to_string().into_bytes(),
     };
-    answer(StatusCode::OK, form, body)
+    with_format(StatusCode::OK, format, body)
 }
 
-pub(crate) fn failure<B: From<Bytes>>(refusal: &ApiError, form: BodyFormat) -> Response<B> {
+pub(crate) fn failure<B: From<Bytes>>(refusal: &ApiError, format: BodyFormat) -> Response<B> {
     let status = Status::from(refusal);
-    let body = match form {
+    let body = match format {
         BodyFormat::Protobuf => status.encode_to_vec(),
         BodyFormat::Json => status.to_json().to_string().into_bytes(),
     };
-    let mut answer = answer(refusal.kind.otlp_http_status(), form, body);
+    let mut response = with_format(refusal.kind.otlp_http_status(), format, body);
     if let Some(reason) = refusal.reason_phrase() {
-        answer.extensions_mut().insert(reason);
+        response.extensions_mut().insert(reason);
     }
-    refusal.write_headers(answer.headers_mut());
+    refusal.write_headers(response.headers_mut());
     if refusal.kind == Kind::WrongMethod {
-        answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
     }
-    answer
+    response
 }
 
-fn answer<B: From<Bytes>>(status: StatusCode, form: BodyFormat, body: Vec<u8>) -> Response<B> {
-    super::response(status, if form == BodyFormat::Json { JSON } else { PROTOBUF }, body)
+fn with_format<B: From<Bytes>>(status: StatusCode, format: BodyFormat, body: Vec<u8>) -> Response<B> {
+    super::response(status, if format == BodyFormat::Json { JSON } else { PROTOBUF }, body)
 }

@@ -1,6 +1,7 @@
-//! The three small messages that OTLP answers with: `google.rpc.Status`, `RetryInfo`, `ExportTraceServiceResponse`.
+//! The three small protobuf messages of OTLP responses: `google.rpc.Status`, `RetryInfo`, `ExportTraceServiceResponse`.
 //!
-//! Declared here by their field numbers, because the crates that have them bring decoders for everything else too.
+//! Declared here by their field numbers, because the crates that provide them also pull in decoders for everything
+//! else.
 
 use prost::Message;
 

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn questions_in_a_body_at_the_limit_and_one_beside_it() {
+    async fn posted_body_sizes_around_the_limit() {
         for (length, expected) in [
             (POSTED_BYTES_MAX - 1, Ok(POSTED_BYTES_MAX - 1)),
             (POSTED_BYTES_MAX, Ok(POSTED_BYTES_MAX)),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_question_in_a_body_comes_in_time() {
+    async fn a_posted_body_must_arrive_within_the_timeout() {
         let milli = Duration::from_millis(1);
         for (after, expected) in [
             (POSTED_TIME_MAX - milli, Ok(1)),

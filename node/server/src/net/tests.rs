@@ -1,4 +1,4 @@
-//! One connection over a pipe, in time that stands still unless everybody waits.
+//! Tests the timeouts of one connection over an in-memory pipe, with tokio's paused clock.
 
 use http_body_util::Full;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -44,9 +44,9 @@ async fn read_until(client: &mut DuplexStream, end: &[u8]) {
     }
 }
 
-/// Sends a byte of `bytes` each `every`, and then nothing more; seconds until the peer closes.
-async fn dribble(client: DuplexStream, bytes: &[u8], every: Duration) -> u64 {
-    let begun = Instant::now();
+/// Sends `bytes` one at a time at intervals of `every`, then stays silent. Returns the seconds until the peer closes.
+async fn send_slowly(client: DuplexStream, bytes: &[u8], every: Duration) -> u64 {
+    let started = Instant::now();
     let (mut reading, mut writing) = tokio::io::split(client);
     let sending = async {
         for byte in bytes {
@@ -62,50 +62,50 @@ async fn dribble(client: DuplexStream, bytes: &[u8], every: Duration) -> u64 {
         _ = reading.read_to_end(&mut rest) => {}
         () = sending => {}
     }
-    begun.elapsed().as_secs()
+    started.elapsed().as_secs()
 }
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 
 #[tokio::test(start_paused = true)]
-async fn every_head_of_http1_has_ten_seconds_from_its_first_byte() {
+async fn every_http1_head_has_ten_seconds_from_its_first_byte() {
     let half = &REQUEST[..REQUEST.len() - 2];
     let mut client = connected();
     client.write_all(REQUEST).await.unwrap();
     read_until(&mut client, b"ok").await;
-    // Idle for longer than a head may take, then a head within its time.
+    // The connection is idle for longer than the header timeout, and then a head arrives in time.
     sleep(Duration::from_secs(60)).await;
     client.write_all(half).await.unwrap();
     sleep(Duration::from_secs(9)).await;
     client.write_all(b"\r\n").await.unwrap();
     read_until(&mut client, b"ok").await;
     sleep(Duration::from_secs(60)).await;
-    assert_eq!(dribble(client, half, Duration::from_secs(1)).await, 10);
+    assert_eq!(send_slowly(client, half, Duration::from_secs(1)).await, 10);
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_of_http1_is_closed_after_a_while() {
+async fn an_idle_http1_connection_is_closed_after_the_idle_timeout() {
     let mut client = connected();
     client.write_all(REQUEST).await.unwrap();
     read_until(&mut client, b"ok").await;
-    assert_eq!(dribble(client, b"", Duration::ZERO).await, IDLE_TIMEOUT.as_secs());
+    assert_eq!(send_slowly(client, b"", Duration::ZERO).await, IDLE_TIMEOUT.as_secs());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_head_of_http2_that_does_not_end_closes_the_connection() {
-    // A request that is served, then one whose head goes on in frames that come one by one.
+async fn an_unfinished_http2_head_closes_the_connection() {
+    // One request is served. The head of the next continues in CONTINUATION frames that trickle in.
     let get = [0x82, 0x86, 0x84, 0x01, 0x01, b'x'];
     let served = [&[0, 0, 6, 1, 5, 0, 0, 0, 1][..], &get].concat();
-    let begun = [&[0, 0, 6, 1, 1, 0, 0, 0, 3][..], &get].concat();
+    let started = [&[0, 0, 6, 1, 1, 0, 0, 0, 3][..], &get].concat();
     let mut client = connected();
     client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     client.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
     client.write_all(&served).await.unwrap();
     read_until(&mut client, b"ok").await;
     sleep(Duration::from_secs(20)).await;
-    client.write_all(&begun).await.unwrap();
+    client.write_all(&started).await.unwrap();
     let continuation = [0, 0, 0, 9, 0, 0, 0, 0, 3].repeat(4);
-    assert_eq!(dribble(client, &continuation, Duration::from_secs(1)).await, 10);
+    assert_eq!(send_slowly(client, &continuation, Duration::from_secs(1)).await, 10);
 }
 
 /// A client with a certificate must reconnect after an hour, or when the trusted CAs change.
@@ -135,7 +135,7 @@ async fn a_client_certificate_is_trusted_for_an_hour() {
     }
 }
 
-/// A client of HTTP/2 that is asked to leave, does not say that it has heard it, and goes on.
+/// An HTTP/2 client that receives GOAWAY, does not acknowledge the ping, and keeps sending requests.
 #[tokio::test(start_paused = true)]
 async fn a_client_with_a_certificate_that_ignores_shutdown_is_disconnected() {
     let certificate = rcgen::generate_simple_self_signed(vec!["gateway.example.com".to_owned()]).unwrap();
@@ -148,7 +148,7 @@ async fn a_client_with_a_certificate_that_ignores_shutdown_is_disconnected() {
     client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     client.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
     let get = [0x82, 0x86, 0x84, 0x01, 0x01, b'x'];
-    let (begun, pause) = (Instant::now(), Duration::from_secs(20));
+    let (started, pause) = (Instant::now(), Duration::from_secs(20));
     for stream in (1_u32..).step_by(2) {
         let request = [&[0, 0, 6, 1, 5][..], &stream.to_be_bytes(), &get].concat();
         if client.write_all(&request).await.is_err() {
@@ -156,13 +156,13 @@ async fn a_client_with_a_certificate_that_ignores_shutdown_is_disconnected() {
         }
         sleep(pause).await;
     }
-    let (stayed, most) = (begun.elapsed(), HEADER_TIMEOUT + CERTIFICATE_AGE + CLOSE_WITHIN);
-    assert!((most..=most + pause).contains(&stayed), "{stayed:?}");
+    let (connected_for, limit) = (started.elapsed(), HEADER_TIMEOUT + CERTIFICATE_AGE + CLOSE_TIMEOUT);
+    assert!((limit..=limit + pause).contains(&connected_for), "{connected_for:?}");
 }
 
 /// A client that is answered before its body was read may keep sending for a while.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_still_sends_is_listened_to_for_a_while() {
+async fn lingering_close_is_bounded_by_silence_and_total_time() {
     let head = b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000000\r\n\r\n";
     for (pause, times, survives) in [(4, 1, true), (6, 1, false), (1, 29, true), (1, 32, false)] {
         let mut client = connected();

@@ -1,14 +1,14 @@
-//! TLS termination on the ports of clients, and plain text beside it where the settings allow that.
+//! TLS termination on the client ports, with plaintext on the same ports if the settings allow it.
 //!
-//! Owns [`ClientTls`]. TLS 1.2 and 1.3; ALPN is answered on every port with HTTP/2 first, which gRPC insists on. The
-//! first byte tells a TLS handshake from plain HTTP. Where that is refused, the client is told so in HTTP: the
-//! handshake that it did not begin cannot tell it.
+//! Owns [`ClientTls`]. Supports TLS 1.2 and 1.3. ALPN offers HTTP/2 first on every port, because gRPC requires it. The
+//! first byte distinguishes a TLS handshake from plain HTTP. Where plaintext is refused, the client gets an HTTP error,
+//! since it would not understand a TLS alert.
 //!
-//! Where the settings name authorities of clients, a client may show a certificate. Sessions are not resumed there: a
-//! client that resumes one shows nothing, and its earlier certificate would count for ever.
+//! If the settings name client CAs, a client may present a certificate (mTLS). Session resumption is then disabled: a
+//! resuming client presents no certificate, so its earlier one would stay valid for ever.
 //!
-//! Invariants: files that cannot be used leave the previous certificates in effect; connections keep the certificate
-//! they began with. Out of scope: certificates between nodes ([`crate::peer::tls`]).
+//! Invariants: unusable files leave the previous certificates in effect; connections keep the certificate that they
+//! started with. Out of scope: certificates between nodes ([`crate::peer::tls`]).
 
 use std::io;
 use std::path::PathBuf;
@@ -32,20 +32,20 @@ use crate::net::certificates::{FromFiles, TlsError, authorities, identity};
 use crate::net::client_identity::ClientCertificate;
 use crate::net::{grpc, otlp_response, text_response};
 
-/// The first byte of a TLS connection: a record with a handshake.
+/// The first byte of a TLS connection: the record type of a handshake.
 const HANDSHAKE: u8 = 0x16;
 const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// A connection of a client, encrypted or not.
+/// A client connection, encrypted or not.
 pub(super) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// An accepted connection, after its TLS handshake if it has one.
 pub(super) struct Accepted<S> {
     pub(super) socket: S,
-    /// The connection's requests are refused, because they are plain text.
+    /// The connection's requests are refused, because they are plaintext.
     pub(super) is_refused: bool,
     pub(super) certificate: Option<ClientCertificate>,
-    /// Told when other authorities are in effect than those that the certificate was checked with.
+    /// Notified when the CAs that verified the certificate are replaced.
     pub(super) authorities: Option<watch::Receiver<()>>,
 }
 
@@ -61,11 +61,11 @@ impl<S> Accepted<S> {
     }
 }
 
-/// The certificate in effect.
+/// The current TLS configuration of the client ports.
 pub struct ClientTls {
     settings: ClientTlsSettings,
     config: FromFiles<Arc<ServerConfig>, 3>,
-    /// Told when other authorities of clients are in effect.
+    /// Notified when the client CAs change.
     authorities: watch::Sender<()>,
 }
 
@@ -87,13 +87,13 @@ impl ClientTls {
         })
     }
 
-    /// Reads the files again; says whether there is something new in effect.
+    /// Reads the files again, and returns whether the configuration changed.
     ///
-    /// Errors: nothing changed.
+    /// Errors: the previous configuration stays in effect.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let [.., former] = self.config.current().files.clone();
+        let [.., previous] = self.config.current().files.clone();
         let is_new = self.config.reload(|files| build(&self.settings, files))?;
-        if self.config.current().files[2] != former {
+        if self.config.current().files[2] != previous {
             self.authorities.send_replace(());
         }
         Ok(is_new)
@@ -118,9 +118,9 @@ impl ClientTls {
             let authorities = self.authorities.subscribe();
             let acceptor = TlsAcceptor::from(Arc::clone(&self.config.current().value));
             let stream = acceptor.accept(stream).await?;
-            let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
             Ok(Accepted {
-                certificate: shown.and_then(ClientCertificate::read),
+                certificate: presented.and_then(ClientCertificate::read),
                 socket: Either::Right(Box::new(stream)),
                 is_refused: false,
                 authorities: Some(authorities),
@@ -130,7 +130,7 @@ impl ClientTls {
     }
 }
 
-/// In the order in which [`build`] takes them.
+/// The paths of the files, in the order in which [`build`] takes their contents.
 fn paths(settings: &ClientTlsSettings) -> [PathBuf; 3] {
     let authorities = settings.client_ca_file.clone().unwrap_or_default();
     [
@@ -162,16 +162,16 @@ fn build(settings: &ClientTlsSettings, [certificate, key, ca]: &[Vec<u8>; 3]) ->
     Ok(Arc::new(config))
 }
 
-/// The answer to a request that came as plain text and may not. Over gRPC it is retryable, so a user who corrects the
-/// address in time loses nothing.
+/// The response to a plaintext request on a port that requires TLS. Over gRPC it is retryable, so a user who corrects
+/// the address in time loses no spans.
 pub(super) fn refuse_plaintext<B>(request: &Request<B>) -> Response<Bytes> {
     let message = "this port speaks TLS: use https";
     if grpc::is_call(request.headers()) {
         return grpc::failure(&ApiError::new(Kind::Unavailable, message)).map(|_| Bytes::new());
     }
     let refusal = ApiError::new(Kind::Rejected, message);
-    if let Ok(form) = otlp_response::form(request.headers()) {
-        return otlp_response::failure(&refusal, form);
+    if let Ok(format) = otlp_response::body_format(request.headers()) {
+        return otlp_response::failure(&refusal, format);
     }
     text_response(refusal.kind.http_status(), message)
 }

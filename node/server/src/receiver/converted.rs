@@ -1,7 +1,8 @@
-//! The steps that Zipkin's and Jaeger's receivers share, over HTTP and gRPC: authorise, read, convert to OTLP, store, answer.
+//! The steps that Zipkin's and Jaeger's receivers share, over HTTP and gRPC: authorize, read, convert to OTLP, store,
+//! respond.
 //!
-//! These protocols have no partial success. A request succeeds if any span was stored or it held none; spans rejected beside
-//! stored ones show only in the metrics and at `/api/status/ingest`.
+//! These protocols have no partial success. A request succeeds if any span was stored or it held none; spans rejected
+//! from a successful request appear only in the metrics and at `/api/status/ingest`.
 
 use std::time::Instant;
 
@@ -50,21 +51,21 @@ impl Receiver {
         cors: &Cors,
         request: Request<Received>,
     ) -> Response<Reply> {
-        let (begun, is_call) = (Instant::now(), grpc::is_call(request.headers()));
+        let (started, is_call) = (Instant::now(), grpc::is_call(request.headers()));
         let pattern = route.as_ref().map_or("other", |(pattern, _)| *pattern);
-        let mut tenant = self.named(request.headers());
+        let mut tenant = self.unverified_tenant(request.headers());
         let result = async {
             let (_, convert) = route?;
             if request.method() != Method::POST {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
-            let judged = self
-                .tenant_by(cors, port.name(), request.headers(), &request.body().client())
+            let authorized = self
+                .tenant_with_cors(cors, port.name(), request.headers(), &request.body().client())
                 .await?;
-            tenant = Some(judged.clone());
-            self.receive(port, convert, judged, request).await
+            tenant = Some(authorized.clone());
+            self.receive(port, convert, authorized, request).await
         };
-        let answer = match result.await {
+        let response = match result.await {
             Ok(()) if is_call => grpc::reply(&[]),
             Ok(()) => respond(StatusCode::ACCEPTED, TEXT, String::new()),
             Err(refusal) => {
@@ -72,8 +73,8 @@ impl Receiver {
                 failure(&refusal, is_call)
             }
         };
-        crate::net::observe_request(&self.metrics, pattern, "POST", &answer, begun);
-        answer
+        crate::net::observe_request(&self.metrics, pattern, "POST", &response, started);
+        response
     }
 
     async fn receive(
@@ -105,17 +106,17 @@ impl Receiver {
             }
         };
         let converted = if is_small { work()? } else { self.cpu.run(work).await?? };
-        // The body as sent is gone; from here on the converted bytes count.
+        // The original body has been dropped, so a new permit covers the converted bytes.
         permit = self.in_flight.permit();
         let transport = port.transport().unwrap_or_default();
-        let outcome = self.take_converted(transport, tenant, converted, &mut permit).await?;
+        let outcome = self.ingest_converted(transport, tenant, converted, &mut permit).await?;
         if outcome.accepted_spans == 0 && outcome.rejected_spans > 0 {
             return Err(ApiError::new(Kind::Rejected, outcome.message));
         }
         Ok(())
     }
 
-    /// The refusal of a path that a port does not have. OTLP exporters are told their port.
+    /// The error for a path that this port does not serve. OTLP exporters are told the right port.
     pub(super) fn unknown_path(&self, request: &Request<Received>, here: &str) -> ApiError {
         let path = request.uri().path();
         let (wanted, kind) = match grpc::is_call(request.headers()) {
@@ -136,15 +137,15 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     essence.unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// One line of text, or a gRPC status.
+/// An error response: one line of text, or a gRPC status.
 pub(super) fn failure(refusal: &ApiError, is_call: bool) -> Response<Reply> {
     if is_call {
         return grpc::failure(refusal);
     }
-    let mut answer = respond(refusal.kind.otlp_http_status(), TEXT, format!("{}\n", refusal.message));
-    refusal.write_headers(answer.headers_mut());
+    let mut response = respond(refusal.kind.otlp_http_status(), TEXT, format!("{}\n", refusal.message));
+    refusal.write_headers(response.headers_mut());
     if refusal.kind == Kind::WrongMethod {
-        answer.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static("POST"));
     }
-    answer
+    response
 }

@@ -1,14 +1,14 @@
 //! CORS for web pages that send spans.
 //!
-//! A browser asks first (`OPTIONS`, the preflight) whether a page of this origin may send such a request, and
-//! afterwards shows the page the answer only if that says so again, refusals too. `listen.allowed_origins` names the
-//! origins, with patterns as the Collector has them. Any request header is allowed, as exporters send arbitrary
-//! configured headers.
+//! A browser first sends a preflight (`OPTIONS`) to learn whether a page of its origin may send the request. It then
+//! shows the page the actual response, including an error, only if that response allows the origin too.
+//! `listen.allowed_origins` lists the origins, with the same patterns as the Collector. Any request header is allowed,
+//! as exporters send arbitrary configured headers.
 //!
-//! Credentials are allowed: browsers send spans by `sendBeacon`, which always carries them, and nothing here looks at
-//! cookies. Other clients send no `Origin` or ignore these headers, so only browsers enforce the origin. With one
-//! exception: a request authenticated by a password or certificate that browsers send by themselves must not come from
-//! a page that only `*` allows, or every page could write with those of its visitors.
+//! Credentials are allowed: browsers send spans by `sendBeacon`, which always carries them, and Vivace ignores cookies.
+//! Other clients send no `Origin` or ignore these headers, so only browsers enforce the origin. The exception is a CSRF
+//! check: a request with an ambient credential (a password or certificate that the browser attaches automatically) must
+//! not come from an origin that only `*` allows, or any page could write with its visitors' credentials.
 
 use bytes::Bytes;
 use http::header::{
@@ -21,17 +21,17 @@ use http_body_util::Full;
 
 use crate::api_error::{ApiError, Kind};
 
-/// How long browsers may remember the answer to a preflight: two hours, the longest that Chromium does.
+/// How long browsers may cache a preflight response: two hours, Chromium's maximum.
 const MAX_AGE: HeaderValue = HeaderValue::from_static("7200");
-/// Longer ones than settings can name are no origins.
+/// Longer origins are never allowed; the settings cannot name them.
 const ORIGIN_BYTES_MAX: usize = 300;
 
-/// The origins that are allowed.
+/// The allowed origins of a port.
 #[derive(Debug)]
 pub(crate) struct Cors {
     /// In lower case, as browsers send origins.
     patterns: Vec<String>,
-    /// The setting that holds them, for refusals.
+    /// The name of the setting that holds the patterns, for error messages.
     setting: &'static str,
 }
 
@@ -47,7 +47,7 @@ impl Cors {
         }
     }
 
-    /// The answer to a preflight; `None` when the request is none.
+    /// The response to a preflight; `None` if the request is not a preflight.
     pub(super) fn preflight(
         &self,
         method: &Method,
@@ -60,17 +60,18 @@ impl Cors {
         if let Err(refusal) = self.check_allowed(headers) {
             return Some(Err(refusal));
         }
-        let mut answer = Response::new(Full::default());
-        *answer.status_mut() = StatusCode::NO_CONTENT;
-        let answer_headers = answer.headers_mut();
-        answer_headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
-        answer_headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
-        // By name: `*` does not stand for Authorization, and for nothing where there are credentials.
+        let mut response = Response::new(Full::default());
+        *response.status_mut() = StatusCode::NO_CONTENT;
+        let response_headers = response.headers_mut();
+        response_headers.insert(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
+        response_headers.insert(ACCESS_CONTROL_MAX_AGE, MAX_AGE);
+        // The headers are echoed by name, because `*` never covers `Authorization`, and covers nothing in a request
+        // with credentials.
         if let Some(wanted) = headers.get(ACCESS_CONTROL_REQUEST_HEADERS) {
-            answer_headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, wanted.clone());
+            response_headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, wanted.clone());
         }
-        answer_headers.append(VARY, HeaderValue::from_static("Access-Control-Request-Headers"));
-        Some(Ok(answer))
+        response_headers.append(VARY, HeaderValue::from_static("Access-Control-Request-Headers"));
+        Some(Ok(response))
     }
 
     /// Refuses a request from a page whose origin is not allowed.
@@ -85,20 +86,20 @@ impl Cors {
         Err(ApiError::new(Kind::Forbidden, message))
     }
 
-    /// Lets a page of `origin`, which is what the request's header says, read the answer.
-    pub(super) fn open(&self, origin: Option<HeaderValue>, answer: &mut HeaderMap) {
+    /// Adds the headers that let a page of `origin`, the request's `Origin`, read the response.
+    pub(super) fn add_headers(&self, origin: Option<HeaderValue>, response: &mut HeaderMap) {
         if self.patterns.is_empty() {
             return;
         }
-        answer.append(VARY, HeaderValue::from_static("Origin"));
+        response.append(VARY, HeaderValue::from_static("Origin"));
         if let Some(origin) = origin.filter(|origin| self.allows(origin)) {
-            answer.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-            answer.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
-            answer.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("Retry-After"));
+            response.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            response.insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+            response.insert(ACCESS_CONTROL_EXPOSE_HEADERS, HeaderValue::from_static("Retry-After"));
         }
     }
 
-    /// Refuses a page that is allowed only because every host is.
+    /// Refuses an origin that is allowed only by a pattern which matches every host.
     pub(super) fn check_named(&self, headers: &HeaderMap) -> Result<(), ApiError> {
         match headers.get(ORIGIN) {
             Some(origin) if self.allows(origin) && !self.allows_by(origin, names_host) => Err(ApiError::new(
@@ -117,24 +118,24 @@ impl Cors {
         self.allows_by(origin, |_| true)
     }
 
-    /// Matches `origin` against only the patterns that `counts` selects.
-    fn allows_by(&self, origin: &HeaderValue, counts: impl Fn(&str) -> bool) -> bool {
+    /// Matches `origin` against only the patterns that `selects` accepts.
+    fn allows_by(&self, origin: &HeaderValue, selects: impl Fn(&str) -> bool) -> bool {
         let origin = origin.as_bytes().to_ascii_lowercase();
-        let mut patterns = self.patterns.iter().filter(|pattern| counts(pattern));
+        let mut patterns = self.patterns.iter().filter(|pattern| selects(pattern));
         origin.len() <= ORIGIN_BYTES_MAX && patterns.any(|pattern| matches(pattern.as_bytes(), &origin))
     }
 }
 
-/// Whether a pattern has anything of a host, other than `*` and `https://*`.
+/// Whether a pattern names any part of a host, unlike `*` and `https://*`.
 fn names_host(pattern: &str) -> bool {
     let host = pattern.split_once("://").map_or(pattern, |(_, host)| host);
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
     host.bytes().any(|byte| byte.is_ascii_alphanumeric())
 }
 
-/// Whether `text` is `pattern`, in which each `*` stands for any bytes, also none.
+/// Glob matching: each `*` in `pattern` matches zero or more bytes of `text`.
 ///
-/// Only the last `*` is ever taken back, so the time is at most the product of the two lengths.
+/// Only the last `*` is backtracked, so the time is at most the product of the two lengths.
 fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut at, mut read) = (0, 0);
     let mut star = None;
@@ -162,12 +163,12 @@ fn matches(pattern: &[u8], text: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Patterns and origins in, whether they are allowed out.
+    //! Tests which origins the patterns allow.
 
     use super::*;
 
     #[test]
-    fn patterns() {
+    fn origins_are_matched_by_glob_patterns() {
         for (pattern, allowed, refused) in [
             ("*", &["http://a", "null", ""][..], &[][..]),
             (
@@ -212,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_is_named_by_its_host() {
+    fn ambient_credentials_need_a_pattern_that_names_the_host() {
         let mut headers = HeaderMap::new();
         headers.insert(ORIGIN, HeaderValue::from_static("https://www.shop.example"));
         for (patterns, is_named) in [
@@ -222,7 +223,7 @@ mod tests {
             (&["*://*", "https://other.example"], false),
             (&["*", "https://*.shop.example"], true),
             (&["*.shop.example"], true),
-            // No browser gets by its preflight, so this is none.
+            // A browser's preflight from this origin fails, so the client is not a browser.
             (&["https://other.example"], true),
             (&[], true),
         ] {

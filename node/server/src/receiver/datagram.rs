@@ -1,10 +1,11 @@
-//! Spans in UDP datagrams.
+//! The UDP receiver: spans in datagrams from Jaeger and X-Ray clients.
 //!
 //! ```text
-//! socket ─► convert ─► queue of 8 MiB ─► batches of 10 ms or 1 MiB ─► Receiver::take_converted
+//! socket ─► convert ─► queue of 8 MiB ─► batches of 10 ms or 1 MiB ─► Receiver::ingest_converted
 //! ```
-//! A sender gets no answer and never retries, so every loss is counted by its reason, the kernel's included. Each datagram is
-//! converted alone, so a bad one costs no other. The queue is stored before the node stops.
+//! A sender gets no response and never retries, so every loss is counted by its reason, including the kernel's drops.
+//! Each datagram is converted separately, so a malformed datagram does not affect others. The queue is drained into
+//! storage before the node stops.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +23,7 @@ use crate::api_error::ApiError;
 use crate::net::admission::{InFlight, Permit};
 use crate::telemetry::metrics::DatagramLabels;
 
-/// Asked of the kernel, which grants at most `net.core.rmem_max`.
+/// The requested receive buffer size; the kernel grants at most `net.core.rmem_max`.
 const SOCKET_BUFFER_BYTES: usize = 8 << 20;
 const QUEUE_BYTES_MAX: u64 = 8 << 20;
 /// Memory of a queue entry besides its spans.
@@ -153,7 +154,7 @@ impl Sink {
             while batch.request.len() < batch_bytes
                 && let Ok((next, _)) = queue.try_recv()
             {
-                // Two OTLP requests, one after the other, are one request with the spans of both.
+                // Two concatenated OTLP requests are one request with the spans of both.
                 batch.request.extend(next.request);
                 batch.cut.extend(next.cut);
                 batch.skipped.extend(next.skipped);
@@ -162,7 +163,7 @@ impl Sink {
             let mut permit = self.receiver.in_flight.permit();
             let stored = self
                 .receiver
-                .take_converted(self.transport, self.tenant.clone(), batch, &mut permit);
+                .ingest_converted(self.transport, self.tenant.clone(), batch, &mut permit);
             if let Err(refusal) = stored.await {
                 self.refuse(refusal.kind.label(), datagrams, &refusal);
             }

@@ -1,4 +1,4 @@
-//! `POST /v1/import` on the OTLP/HTTP port: uncompressed OTLP protobuf in, a [`Receipt`] as JSON out.
+//! `POST /v1/import` on the OTLP/HTTP port: takes uncompressed OTLP protobuf and returns a [`Receipt`] as JSON.
 
 use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
@@ -10,7 +10,7 @@ use super::{JSON, Receiver, respond};
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
 use crate::net::body::collect;
-use crate::net::otlp_response::{BodyFormat, failure, form};
+use crate::net::otlp_response::{BodyFormat, body_format, failure};
 
 pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Full<Bytes>> {
     match import(receiver, request).await {
@@ -25,7 +25,7 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
     }
     let (head, body) = request.into_parts();
     let headers = &head.headers;
-    if form(headers) != Ok(BodyFormat::Protobuf) || headers.contains_key(CONTENT_ENCODING) {
+    if body_format(headers) != Ok(BodyFormat::Protobuf) || headers.contains_key(CONTENT_ENCODING) {
         return Err(ApiError::new(
             Kind::UnknownEncoding,
             "an import is uncompressed application/x-protobuf",
@@ -34,7 +34,7 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
     let tenant = receiver.tenant("otlp-http", headers, &body.client()).await?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(body, &receiver.body_limits, &mut permit).await?;
-    // The importer holds one request at most; the budget goes back to live traffic.
+    // The importer holds at most one request, so the in-flight budget is released for live traffic.
     drop(permit);
     receiver.ingest.import(tenant, body).await
 }

@@ -1,4 +1,5 @@
-//! Jaeger's collector: `CollectorService` over gRPC and Thrift over HTTP. Both ports also answer remote samplers, as Jaeger's do.
+//! Jaeger's collector: `CollectorService` over gRPC and Thrift over HTTP. As in Jaeger, both ports also serve remote
+//! sampling.
 //!
 //! The agent's UDP ports are in [`super::datagram`].
 

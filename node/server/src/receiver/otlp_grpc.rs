@@ -1,11 +1,11 @@
-//! OTLP over gRPC: `TraceService/Export`, by hand on HTTP/2.
+//! The OTLP/gRPC receiver: `TraceService/Export`, implemented directly on HTTP/2.
 //!
-//! By hand because the message must stay bytes: a generated service decodes every span into structs, which costs more
-//! than all the rest of ingest. A unary call is little: a five-byte prefix, a message, and a status in the trailers.
-//! Snappy comes for free this way; tonic does not have it.
+//! It is handwritten because the message must stay bytes: a generated service decodes every span into structs, which
+//! costs more than all the rest of ingest. A unary call is simple: a five-byte prefix, a message, and a status in the
+//! trailers. This also provides Snappy, which tonic lacks.
 //!
-//! The port also understands requests that are no calls, over HTTP/1.1 too, as far as it takes to tell them where they should
-//! have gone, in the form of OTLP over HTTP, which most of them speak.
+//! Non-gRPC requests, including HTTP/1.1, get an error that names the right port. It is encoded as OTLP/HTTP, which
+//! most such clients use.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,20 +28,20 @@ const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 
 /// Serves one request of the OTLP/gRPC port.
 pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Reply> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let is_known = request.uri().path() == PATH;
-    let form =
-        (!is_call(request.headers())).then(|| otlp_response::form(request.headers()).unwrap_or(BodyFormat::Json));
-    let mut tenant = receiver.named(request.headers());
+    let format = (!is_call(request.headers()))
+        .then(|| otlp_response::body_format(request.headers()).unwrap_or(BodyFormat::Json));
+    let mut tenant = receiver.unverified_tenant(request.headers());
     let result = export(&receiver, request, &mut tenant).await;
     let code = result.as_ref().map_or_else(|refusal| refusal.kind.grpc_code(), |_| 0);
-    let answer = match result {
+    let response = match result {
         Ok(response) => reply(&response.encode_to_vec()),
         Err(refusal) => {
             receiver.note_refused(tenant.as_ref(), &refusal);
-            match form {
-                // 200 with an error in gRPC's words would look like success to a client that does not speak gRPC.
-                Some(form) => otlp_response::failure(&refusal, form),
+            match format {
+                // A client that does not speak gRPC would take status 200 with a gRPC error for success.
+                Some(format) => otlp_response::failure(&refusal, format),
                 None => failure(&refusal),
             }
         }
@@ -55,8 +55,8 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
         .metrics
         .request_duration
         .get_or_create(&labels)
-        .observe(begun.elapsed().as_secs_f64());
-    answer
+        .observe(started.elapsed().as_secs_f64());
+    response
 }
 
 /// Sets `authorized_tenant` as soon as the request's tenant is known.
@@ -100,7 +100,7 @@ async fn export(
         return Ok(ExportResponse::default());
     }
     let outcome = receiver
-        .take("otlp_grpc", tenant, encoding, BodyFormat::Protobuf, body, &mut permit)
+        .ingest_otlp("otlp_grpc", tenant, encoding, BodyFormat::Protobuf, body, &mut permit)
         .await?;
     Ok(outcome.into())
 }

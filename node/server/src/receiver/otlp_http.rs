@@ -1,7 +1,7 @@
 //! OTLP over HTTP: `POST /v1/traces`, protobuf or JSON, also from web pages ([`super::cors`]).
 //!
-//! Answers and errors come in the encoding of the request, errors as `google.rpc.Status`, as the OTLP specification
-//! says. A request whose content type we do not know gets its error as JSON, which a person can read.
+//! As the OTLP specification requires, responses have the encoding of the request, and errors are a
+//! `google.rpc.Status`. A request with an unknown content type gets its error as JSON, which is human-readable.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,7 +19,7 @@ use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
 use crate::net::body::collect;
 use crate::net::grpc;
-use crate::net::otlp_response::{BodyFormat, failure, form, success};
+use crate::net::otlp_response::{BodyFormat, body_format, failure, success};
 use crate::net::rpc_status::ExportResponse;
 use crate::telemetry::metrics::RequestLabels;
 
@@ -30,48 +30,48 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     if request.uri().path() == migrate::receipt::PATH {
         return Box::pin(super::import::serve(&receiver, request)).await;
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     let is_known = request.uri().path() == PATH;
     let is_call = grpc::is_call(request.headers());
-    let form = form(request.headers());
+    let format = body_format(request.headers());
     let origin = request.headers().get(ORIGIN).cloned();
-    let mut tenant = receiver.named(request.headers());
+    let mut tenant = receiver.unverified_tenant(request.headers());
     let preflight = receiver.cors.preflight(request.method(), request.headers());
     let method = if preflight.is_some() { "OPTIONS" } else { "POST" };
     let result = match preflight {
-        Some(answer) => answer,
+        Some(response) => response,
         None => {
-            let exported = export(&receiver, request, &form, &mut tenant).await;
-            exported.map(|response| success(&response, form.clone().unwrap_or(BodyFormat::Json)))
+            let exported = export(&receiver, request, &format, &mut tenant).await;
+            exported.map(|response| success(&response, format.clone().unwrap_or(BodyFormat::Json)))
         }
     };
-    let mut answer = result.unwrap_or_else(|refusal| {
+    let mut response = result.unwrap_or_else(|refusal| {
         receiver.note_refused(tenant.as_ref(), &refusal);
         if is_call {
             // A gRPC error has no body.
             return grpc::failure(&refusal).map(|_| Full::default());
         }
-        failure(&refusal, form.unwrap_or(BodyFormat::Json))
+        failure(&refusal, format.unwrap_or(BodyFormat::Json))
     });
-    receiver.cors.open(origin, answer.headers_mut());
+    receiver.cors.add_headers(origin, response.headers_mut());
     let labels = RequestLabels {
         route: if is_known { PATH } else { "other" },
         method,
-        status_code: answer.status().as_u16(),
+        status_code: response.status().as_u16(),
     };
     receiver
         .metrics
         .request_duration
         .get_or_create(&labels)
-        .observe(begun.elapsed().as_secs_f64());
-    answer
+        .observe(started.elapsed().as_secs_f64());
+    response
 }
 
 /// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn export(
     receiver: &Receiver,
     request: Request<Received>,
-    form: &Result<BodyFormat, ApiError>,
+    format: &Result<BodyFormat, ApiError>,
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {
     let path = request.uri().path();
@@ -90,7 +90,7 @@ async fn export(
     if request.method() != Method::POST {
         return Err(ApiError::new(Kind::WrongMethod, "use POST"));
     }
-    let form = form.clone()?;
+    let format = format.clone()?;
     let tenant = receiver
         .tenant("otlp-http", request.headers(), &request.body().client())
         .await?;
@@ -102,7 +102,7 @@ async fn export(
         return Ok(ExportResponse::default());
     }
     let outcome = receiver
-        .take("otlp_http", tenant, encoding, form, body, &mut permit)
+        .ingest_otlp("otlp_http", tenant, encoding, format, body, &mut permit)
         .await?;
     Ok(outcome.into())
 }

@@ -1,7 +1,7 @@
-//! Answers Jaeger's remote samplers, and reads their strategies file again when it changes.
+//! Jaeger remote sampling: serves sampling strategies, and reloads their file when it changes.
 //!
-//! A sampler that gets no answer falls back to its initial rate, so a file that has become invalid leaves the previous
-//! strategies in effect. At start an invalid file is an error.
+//! A sampler that gets no response falls back to its initial rate, so a file that has become invalid leaves the
+//! previous strategies in effect. At startup an invalid file is an error.
 
 use std::io::Read as _;
 use std::sync::Arc;
@@ -66,14 +66,14 @@ impl Sampling {
 
     /// Serves a sampler's request over HTTP, at any path, or over gRPC.
     pub(crate) async fn serve(&self, receiver: &Receiver, port: Port, request: Request<Received>) -> Response<Reply> {
-        let (begun, is_call) = (Instant::now(), grpc::is_call(request.headers()));
-        let answer = self.answer(receiver, port, request).await;
-        let answer = answer.unwrap_or_else(|refusal| failure(&refusal, is_call));
-        crate::net::observe_request(&receiver.metrics, "/sampling", "GET", &answer, begun);
-        answer
+        let (started, is_call) = (Instant::now(), grpc::is_call(request.headers()));
+        let response = self.handle(receiver, port, request).await;
+        let response = response.unwrap_or_else(|refusal| failure(&refusal, is_call));
+        crate::net::observe_request(&receiver.metrics, "/sampling", "GET", &response, started);
+        response
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         receiver: &Receiver,
         port: Port,
@@ -88,7 +88,7 @@ impl Sampling {
             let caller = (&[Role::Write][..], &*body.client());
             receiver
                 .access
-                .enter(port.name(), &receiver.tenancy, caller, &mut head.headers)
+                .authorize_request(port.name(), &receiver.tenancy, caller, &mut head.headers)
                 .await?;
         }
         if is_call {

@@ -1,5 +1,5 @@
-//! Rejects OTLP metrics and logs. SDKs that are given only an address send them too, and log the refusal every minute:
-//! so it says how to end that.
+//! Rejects OTLP metrics and logs. SDKs that are given only an address export them too, and log the error every minute,
+//! so the error explains how to turn these exporters off.
 
 use super::{ApiError, Kind};
 

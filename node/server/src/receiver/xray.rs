@@ -1,7 +1,7 @@
-//! X-Ray's TCP port: the calls that the daemon would forward to AWS, answered in AWS's JSON protocol.
+//! The X-Ray receiver's TCP port: the calls that the daemon would forward to AWS, served in AWS's JSON protocol.
 //!
-//! The sampling calls need no credential: SDKs cannot send one, and the answers hold two numbers from the settings. Segments are
-//! authorised as on every other port. AWS signatures are not verified.
+//! The sampling calls need no credential: SDKs cannot send one, and the responses hold only two numbers from the
+//! settings. Segments are authorized as on every other port. AWS signatures are not verified.
 
 use std::time::Instant;
 
@@ -30,11 +30,11 @@ pub(crate) async fn serve(
     settings: &XraySettings,
     mut request: Request<Received>,
 ) -> Response<Reply> {
-    let begun = Instant::now();
+    let started = Instant::now();
     if let Some(name) = settings.tenant.as_ref().and_then(|name| name.parse().ok()) {
         request.headers_mut().entry(TENANT_HEADER).or_insert(name);
     }
-    let mut tenant = receiver.named(request.headers());
+    let mut tenant = receiver.unverified_tenant(request.headers());
     let sampling = Sampling {
         rate: settings.rate,
         reservoir: settings.reservoir,
@@ -61,21 +61,21 @@ pub(crate) async fn serve(
             failure(&error)
         }
     };
-    crate::net::observe_request(&receiver.metrics, route.unwrap_or("other"), "POST", &response, begun);
+    crate::net::observe_request(&receiver.metrics, route.unwrap_or("other"), "POST", &response, started);
     response
 }
 
-/// Sets `authorised` as soon as the request's tenant is known.
+/// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn put_segments(
     receiver: &Receiver,
     request: Request<Received>,
-    authorised: &mut Option<TenantId>,
+    authorized_tenant: &mut Option<TenantId>,
 ) -> Result<Value, ApiError> {
     let port = Port::XrayTcp;
     let tenant = receiver
         .tenant(port.name(), request.headers(), &request.body().client())
         .await?;
-    *authorised = Some(tenant.clone());
+    *authorized_tenant = Some(tenant.clone());
     let (encoding, limits) = (super::otlp_http::encoding(request.headers())?, receiver.inflate_limits);
     let mut permit = receiver.in_flight.permit();
     let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
@@ -85,7 +85,7 @@ async fn put_segments(
     };
     let (converted, mut unprocessed) = receiver.cpu.run(convert).await??;
     let outcome = receiver
-        .take_converted(port.transport().unwrap_or_default(), tenant, converted, &mut permit)
+        .ingest_converted(port.transport().unwrap_or_default(), tenant, converted, &mut permit)
         .await?;
     if outcome.rejected_spans > 0 {
         // Ingest counts rejected spans and does not keep their ids.

@@ -1,4 +1,4 @@
-//! Zipkin's receiver: chooses the converter by path and content type, and answers browsers (CORS).
+//! Zipkin's receiver: chooses the converter by path and content type, and handles CORS.
 
 use bytes::Bytes;
 use compat::zipkin;
@@ -18,7 +18,7 @@ const REPORT: &str = "/zipkin.proto3.SpanService/Report";
 
 pub(crate) async fn serve(receiver: &Receiver, cors: &Cors, request: Request<Received>) -> Response<Reply> {
     let origin = request.headers().get(ORIGIN).cloned();
-    let mut answer = match cors.preflight(request.method(), request.headers()) {
+    let mut response = match cors.preflight(request.method(), request.headers()) {
         Some(Ok(allowed)) => allowed.map(|_| Bytes::new().into()),
         Some(Err(refusal)) => failure(&refusal, false),
         None => {
@@ -26,8 +26,8 @@ pub(crate) async fn serve(receiver: &Receiver, cors: &Cors, request: Request<Rec
             receiver.serve_converted(Port::Zipkin, route, cors, request).await
         }
     };
-    cors.open(origin, answer.headers_mut());
-    answer
+    cors.add_headers(origin, response.headers_mut());
+    response
 }
 
 fn route(receiver: &Receiver, cors: &Cors, request: &Request<Received>) -> Route {

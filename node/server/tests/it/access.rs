@@ -1,4 +1,5 @@
-//! Credentials at the ports of a node: accepted requests, error responses, and that no secret is ever repeated.
+//! Tests access control on a node's ports: accepted requests, error responses, and that no secret leaks into responses,
+//! logs or metrics.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use wire::tempopb;
 
 use crate::test_server::{RpcStatus, TestServer, framed, grpc_call, open};
 
-// Their digests stand below: printf %s TOKEN | sha256sum
+// The digests below come from: printf %s TOKEN | sha256sum
 pub(crate) const WRITE: &str = "vvt_planted0writer0000000000000000000000000000w";
 pub(crate) const READ: &str = "vvt_planted0reader0000000000000000000000000000r";
 const WRONG: &str = "vvt_planted0nobody0000000000000000000000000000n";
@@ -54,8 +55,8 @@ async fn spans_belong_to_the_tenant_of_their_credential() {
             ("content-type", "application/x-protobuf"),
         ];
         assert_eq!(server.post(&headers, "x").await.status(), 200, "{credential}");
-        let answer = server.call(&headers[..1], framed(false, b"x")).await;
-        assert_eq!(answer.code, "0", "{credential}: {}", answer.message);
+        let response = server.call(&headers[..1], framed(false, b"x")).await;
+        assert_eq!(response.code, "0", "{credential}: {}", response.message);
     }
     let taken = server.taken();
     assert_eq!(taken.len(), 6);
@@ -63,7 +64,7 @@ async fn spans_belong_to_the_tenant_of_their_credential() {
 }
 
 #[tokio::test]
-async fn a_token_that_is_revoked_ends_and_the_others_go_on() {
+async fn a_revoked_token_is_rejected_and_others_keep_working() {
     let settings = |digests: &str| {
         format!(
             "{{tenancy: {{multitenancy_enabled: true}},
@@ -84,7 +85,7 @@ async fn a_token_that_is_revoked_ends_and_the_others_go_on() {
 }
 
 #[tokio::test]
-async fn exporters_are_told_why_in_their_own_form() {
+async fn denials_are_encoded_in_the_exporters_protocol() {
     let server = protected("required").await;
     let no_credential = "no credential: send \"Authorization: Bearer TOKEN\", or basic auth with the token as password";
     let not_valid = "credential is not valid here: ask this store's administrator for a new one";
@@ -107,63 +108,63 @@ async fn exporters_are_told_why_in_their_own_form() {
             "several different Authorization headers",
         ),
     ] {
-        let answer = server.call(&headers, framed(false, b"x")).await;
-        assert_eq!((answer.code.as_str(), &*answer.message), (&*code.to_string(), text));
+        let response = server.call(&headers, framed(false, b"x")).await;
+        assert_eq!((response.code.as_str(), &*response.message), (&*code.to_string(), text));
         let mut headers = headers;
         headers.push(("content-type", "application/x-protobuf"));
-        let answer = server.post(&headers, "x").await;
-        assert_eq!(answer.status(), status);
-        let challenge = answer.headers()["www-authenticate"].to_str().unwrap().to_owned();
+        let response = server.post(&headers, "x").await;
+        assert_eq!(response.status(), status);
+        let challenge = response.headers()["www-authenticate"].to_str().unwrap().to_owned();
         assert!(challenge.starts_with("Bearer realm=\"vivace\""), "{challenge}");
-        let said = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap();
-        assert_eq!((said.code, &*said.message), (code, text));
+        let rpc_status = RpcStatus::decode(response.bytes().await.unwrap()).unwrap();
+        assert_eq!((rpc_status.code, &*rpc_status.message), (code, text));
     }
     assert!(server.taken().is_empty());
-    // A request that names a tenant without being allowed to leaves nothing on its page.
+    // An unauthorized request that names a tenant does not appear in that tenant's ingest status.
     let read = [("authorization", &*read), ("x-scope-orgid", "shop")];
     let page = server.get("/api/status/ingest", &read).await.text().await.unwrap();
     assert!(page.contains("\"refused\":[]"), "{page}");
 }
 
 #[tokio::test]
-async fn refusals_stand_on_the_page_of_the_tenant_whose_they_are() {
+async fn only_authorized_refusals_appear_in_a_tenants_ingest_status() {
     let server = protected("required").await;
     let (write, read) = (format!("Bearer {WRITE}"), format!("Bearer {READ}"));
     let page = async || {
-        let answer = server.get("/api/status/ingest", &[("authorization", &*read)]).await;
-        answer.text().await.unwrap()
+        let response = server.get("/api/status/ingest", &[("authorization", &*read)]).await;
+        response.text().await.unwrap()
     };
     // Refused before authentication.
-    let stranger = [("x-scope-orgid", "shop"), ("content-type", "text/plain")];
-    assert_eq!(server.post(&stranger, "x").await.status(), 415);
-    let shown = page().await;
-    assert!(shown.contains("\"refused\":[]"), "{shown}");
+    let anonymous = [("x-scope-orgid", "shop"), ("content-type", "text/plain")];
+    assert_eq!(server.post(&anonymous, "x").await.status(), 415);
+    let status_page = page().await;
+    assert!(status_page.contains("\"refused\":[]"), "{status_page}");
     // A request with a token need not name its tenant.
     server.answer(Err(ApiError::new(Kind::Throttled, "come back later")));
     let known = [("authorization", &*write), ("content-type", "application/x-protobuf")];
     assert_eq!(server.post(&known, "x").await.status(), 429);
     assert_eq!(server.call(&known[..1], framed(false, b"x")).await.code, "8");
-    let shown = page().await;
+    let status_page = page().await;
     assert!(
-        shown.contains("come back later") && shown.contains("\"count\":2"),
-        "{shown}"
+        status_page.contains("come back later") && status_page.contains("\"count\":2"),
+        "{status_page}"
     );
 }
 
 #[tokio::test]
-async fn queries_need_a_credential_that_reads() {
+async fn queries_need_the_read_role() {
     let server = protected("required").await;
     let read = format!("Bearer {READ}");
     let get = async |path: &str, headers: &[(&str, &str)]| {
-        let answer = server.get(path, headers).await;
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let response = server.get(path, headers).await;
+        (response.status().as_u16(), response.text().await.unwrap())
     };
     assert_eq!(get("/api/search", &[("authorization", &read)]).await.0, 200);
     assert_eq!(server.script.searches.lock()[0].tenants[0].as_str(), "shop");
     let write = format!("Bearer {WRITE}");
     let refused = get("/api/search", &[("authorization", &write)]).await;
     assert_eq!(refused, (403, "credential may not read".to_owned()));
-    // A tenant that exists looks like one that does not.
+    // Existing and nonexistent tenants get the same response.
     for tenant in ["other", "nobody", "shop|other"] {
         let refused = get("/api/search", &[("authorization", &read), ("x-scope-orgid", tenant)]).await;
         assert_eq!(
@@ -195,12 +196,12 @@ async fn queries_need_a_credential_that_reads() {
 }
 
 #[tokio::test]
-async fn streams_and_tools_need_one_too() {
+async fn streaming_and_mcp_need_a_credential() {
     let server = protected("required").await;
     let read = format!("Bearer {READ}");
     let search = framed(false, &tempopb::SearchRequest::default().encode_to_vec());
     let path = "/tempopb.StreamingQuerier/Search";
-    // As Grafana 13 does.
+    // Grafana 13 repeats these headers.
     let twice = [
         ("authorization", &*read),
         ("authorization", &*read),
@@ -208,8 +209,8 @@ async fn streams_and_tools_need_one_too() {
         ("x-scope-orgid", "shop"),
     ];
     for headers in [&twice[..1], &twice] {
-        let answer = grpc_call(server.api, path, headers, search.clone()).await;
-        assert_eq!(answer.code, "0", "{}", answer.message);
+        let response = grpc_call(server.api, path, headers, search.clone()).await;
+        assert_eq!(response.code, "0", "{}", response.message);
     }
     let refused = grpc_call(server.api, path, &[], search).await;
     assert_eq!(refused.code, "16");
@@ -220,7 +221,7 @@ async fn streams_and_tools_need_one_too() {
     );
 
     let message = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/list"});
-    assert_eq!(server.ask("/api/mcp", &message).await.status(), 401);
+    assert_eq!(server.post_json("/api/mcp", &message).await.status(), 401);
     let url = format!("http://{}/api/mcp", server.api);
     for (credential, origin, status) in [
         (read.clone(), None, 200),
@@ -234,16 +235,16 @@ async fn streams_and_tools_need_one_too() {
         }
         assert_eq!(request.send().await.unwrap().status(), status, "{origin:?}");
     }
-    // Browsers add a password by themselves, also for pages of others; a token was added by the page.
+    // Browsers attach a password automatically, even to cross-site requests; a token must have been added by the page.
     for (credential, status) in [(basic(READ), 403), (read, 200)] {
         let headers = [("authorization", &*credential), ("origin", "https://evil.example")];
         assert_eq!(server.get("/api/search", &headers).await.status(), status);
     }
 }
 
-/// Proxies and Grafana send the requests of many people over one connection.
+/// Proxies and Grafana send many users' requests over one connection.
 #[tokio::test]
-async fn each_request_of_a_connection_is_judged() {
+async fn each_request_of_a_connection_is_authorized_separately() {
     let server = protected("required").await;
     let stream = TcpStream::connect(server.http).await.unwrap();
     let (executor, io) = (TokioExecutor::new(), TokioIo::new(stream));
@@ -263,18 +264,18 @@ async fn each_request_of_a_connection_is_judged() {
 }
 
 #[tokio::test]
-async fn proxies_keep_no_answer() {
+async fn responses_are_not_cacheable() {
     let server = protected("required").await;
     let read = format!("Bearer {READ}");
     for (headers, status) in [(&[("authorization", &*read)][..], 200), (&[], 401)] {
-        let answer = server.get("/api/search", headers).await;
-        assert_eq!(answer.status(), status);
-        assert_eq!(answer.headers()["cache-control"], "private, no-store");
+        let response = server.get("/api/search", headers).await;
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()["cache-control"], "private, no-store");
     }
 }
 
 #[tokio::test]
-async fn who_observes_refuses_nobody() {
+async fn observe_mode_refuses_no_request() {
     let server = protected("observe").await;
     let wrong = format!("Bearer {WRONG}");
     for headers in [&[][..], &[("authorization", &*wrong)]] {
@@ -289,26 +290,26 @@ async fn who_observes_refuses_nobody() {
 }
 
 #[test]
-fn a_check_of_the_settings_says_what_is_open() {
-    for (words, warning) in [
+fn check_config_warns_of_ports_without_authentication() {
+    for (args, warning) in [
         (&["--listen", "127.0.0.1"][..], ""),
         (&["--listen", "0.0.0.0"], "without authentication"),
     ] {
-        let ran = Command::new(env!("CARGO_BIN_EXE_vivace"))
+        let output = Command::new(env!("CARGO_BIN_EXE_vivace"))
             .args(["standalone", "--check-config"])
-            .args(words)
+            .args(args)
             .output()
             .unwrap();
-        assert!(ran.status.success());
-        assert_eq!(ran.stdout, b"settings are valid\n");
-        let said = String::from_utf8(ran.stderr).unwrap();
-        assert_eq!(said.lines().count(), usize::from(!warning.is_empty()), "{said}");
-        assert!(said.contains(warning), "{said}");
+        assert!(output.status.success());
+        assert_eq!(output.stdout, b"settings are valid\n");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(stderr.lines().count(), usize::from(!warning.is_empty()), "{stderr}");
+        assert!(stderr.contains(warning), "{stderr}");
     }
 }
 
 #[test]
-fn settings_that_open_a_running_node_are_warned_of_once() {
+fn a_reload_that_opens_access_warns_once() {
     let (log, folder) = (Log::begin(), tempfile::tempdir().unwrap());
     let path = folder.path().join("node.yaml");
     let write = |mode: &str| {
@@ -342,8 +343,8 @@ impl Log {
         Self {
             written,
             _logging: tracing::subscriber::set_default(lines),
-            // While there is only one subscriber, whichever thread reaches a place first decides for all whether it is logged, and
-            // other tests have none.
+            // With only one subscriber, the first thread to reach a call site decides for all threads whether it is
+            // enabled, and the threads of other tests have no subscriber.
             _second: tracing::Dispatch::new(tracing_subscriber::registry()),
         }
     }
@@ -366,9 +367,9 @@ impl std::io::Write for Sink {
 }
 
 #[tokio::test]
-async fn secrets_are_never_repeated() {
+async fn secrets_never_appear_in_responses_logs_or_metrics() {
     let log = Log::begin();
-    let mut said = Vec::new();
+    let mut outputs = Vec::new();
     for mode in ["required", "observe"] {
         let server = protected(mode).await;
         for token in [WRITE, READ, WRONG] {
@@ -379,7 +380,7 @@ async fn secrets_are_never_repeated() {
                 token.to_owned(),
             ] {
                 let headers = [("authorization", &*credential), ("x-scope-orgid", "shop")];
-                said.push(format!("{:?}", server.call(&headers, framed(false, b"x")).await));
+                outputs.push(format!("{:?}", server.call(&headers, framed(false, b"x")).await));
                 for path in [
                     "/api/search",
                     "/metrics",
@@ -388,30 +389,30 @@ async fn secrets_are_never_repeated() {
                     "/status/config",
                     "/api/status/ingest",
                 ] {
-                    let answer = server.get(path, &headers).await;
-                    said.push(format!(
+                    let response = server.get(path, &headers).await;
+                    outputs.push(format!(
                         "{:?} {}",
-                        answer.headers().clone(),
-                        answer.text().await.unwrap()
+                        response.headers().clone(),
+                        response.text().await.unwrap()
                     ));
                 }
             }
         }
-        said.push(server.metrics.encode());
+        outputs.push(server.metrics.encode());
     }
     let log = log.text();
-    // Eight digits of its digest, by which it can be found.
+    // The log has eight digits of the unknown token's digest, by which it can be identified.
     assert!(
         log.contains("a request was refused") && log.contains("token_sha256=\"0e45ca5a\""),
         "{log}"
     );
-    said.push(log);
+    outputs.push(log);
     let encoded = [WRITE, READ, WRONG].map(|token| basic(token)[12..40].to_owned());
-    for text in &said {
+    for text in &outputs {
         assert!(!text.contains("planted"), "{text}");
         assert!(encoded.iter().all(|secret| !text.contains(secret)), "{text}");
     }
-    // The test would see it.
+    // Checks that the search above would detect an encoded secret.
     assert!(
         Bytes::from(basic(WRITE))
             .windows(28)

@@ -37,7 +37,7 @@ fn text(key: &str, value: &str) -> KeyValue {
     }
 }
 
-/// Spans of one scope, as traces are put together: nothing that a client takes for granted is absent.
+/// A trace with spans of one scope, in the form that trace assembly returns: with every field that clients rely on.
 fn trace_of(resource: Vec<KeyValue>, spans: impl IntoIterator<Item = Span>) -> Bytes {
     let with_status = |span: Span| Span {
         status: Some(Default::default()),
@@ -129,9 +129,9 @@ fn found() -> SearchAnswer {
     }
 }
 
-async fn asked_search(server: &TestServer, path: &str) -> (TimeRange, usize, usize, String) {
-    let answer = server.get(path, &[]).await;
-    assert_eq!(answer.status(), 200, "{path}: {}", answer.text().await.unwrap());
+async fn planned_search(server: &TestServer, path: &str) -> (TimeRange, usize, usize, String) {
+    let response = server.get(path, &[]).await;
+    assert_eq!(response.status(), 200, "{path}: {}", response.text().await.unwrap());
     let query = server.script.searches.lock().pop().unwrap();
     let request = query.plan.request();
     (
@@ -143,7 +143,7 @@ async fn asked_search(server: &TestServer, path: &str) -> (TimeRange, usize, usi
 }
 
 #[tokio::test]
-async fn pages_without_a_question() {
+async fn health_and_status_endpoints_respond() {
     let server = open("").await;
     assert_eq!(server.page("/api/echo").await, (200, "echo".into()));
     let build = server
@@ -152,7 +152,7 @@ async fn pages_without_a_question() {
         .json::<Value>()
         .await
         .unwrap();
-    // Of the API, by which clients choose what they ask for.
+    // The version of Tempo's API, from which clients detect features.
     assert_eq!(build["version"], "3.1.0");
     assert_eq!(build["branch"], format!("vivace-{}", server::VERSION));
     assert_eq!(server.page("/ready").await, (503, "not ready".into()));
@@ -188,7 +188,7 @@ async fn pages_without_a_question() {
 }
 
 #[tokio::test]
-async fn a_trace_in_both_apis_and_both_forms() {
+async fn a_trace_is_returned_by_v1_and_v2_as_json_and_protobuf() {
     let server = open("").await;
     *server.script.trace.lock() = TraceAnswer {
         trace: trace(),
@@ -221,10 +221,10 @@ async fn a_trace_in_both_apis_and_both_forms() {
             .unwrap();
     assert_eq!(v2.trace.unwrap().encode_to_vec(), trace());
 
-    let asked = server.script.traces.lock().clone();
-    assert_eq!(asked[0].trace_id.to_u128(), 0xabc);
+    let received = server.script.traces.lock().clone();
+    assert_eq!(received[0].trace_id.to_u128(), 0xabc);
     assert_eq!(
-        (asked[0].window, asked[0].sources, asked[0].bytes_max),
+        (received[0].window, received[0].sources, received[0].bytes_max),
         (None, TraceSources::All, 10_000_000)
     );
     let window = TimeRange {
@@ -232,13 +232,13 @@ async fn a_trace_in_both_apis_and_both_forms() {
         end_unix_nanos: 6 * SECOND,
     };
     assert_eq!(
-        (asked[2].window, asked[2].sources),
+        (received[2].window, received[2].sources),
         (Some(window), TraceSources::Recent)
     );
 }
 
 #[tokio::test]
-async fn a_trace_that_is_not_there_is_too_large_or_partial() {
+async fn missing_oversized_and_partial_traces_are_reported() {
     let server = open("").await;
     assert_eq!(server.page("/api/traces/abc").await, (404, String::new()));
     let empty = server.get("/api/v2/traces/abc", &[]).await;
@@ -295,7 +295,7 @@ async fn a_trace_that_is_not_there_is_too_large_or_partial() {
         (Some("PARTIAL"), Some("block 1: \u{e4}rger"))
     );
 
-    // Nothing was found, and not everything was looked at.
+    // The trace was not found, but some data could not be read.
     *server.script.trace.lock() = TraceAnswer {
         stats: unread("shard 1"),
         ..TraceAnswer::default()
@@ -307,7 +307,7 @@ async fn a_trace_that_is_not_there_is_too_large_or_partial() {
 
 /// Grafana shows no span of a resource without attributes.
 #[tokio::test]
-async fn a_service_that_nobody_named_has_a_name_in_answers() {
+async fn an_unnamed_service_is_returned_as_unknown_service() {
     let server = open("").await;
     *server.script.trace.lock() = TraceAnswer {
         trace: trace_of(vec![], [Span::default()]),
@@ -324,12 +324,12 @@ async fn a_service_that_nobody_named_has_a_name_in_answers() {
         .unwrap();
     assert_eq!(v2["trace"]["resourceSpans"][0]["resource"]["attributes"], unknown);
 
-    let mut answer = found();
-    answer.traces.truncate(1);
-    let named = answer.traces[0].services["cart"];
-    answer.traces[0].root.as_mut().unwrap().service.clear();
-    answer.traces[0].services = BTreeMap::from([(String::new(), named), ("unknown_service".into(), named)]);
-    *server.script.search.lock() = answer;
+    let mut result = found();
+    result.traces.truncate(1);
+    let named = result.traces[0].services["cart"];
+    result.traces[0].root.as_mut().unwrap().service.clear();
+    result.traces[0].services = BTreeMap::from([(String::new(), named), ("unknown_service".into(), named)]);
+    *server.script.search.lock() = result;
     let found = server.get("/api/search", &[]).await.json::<Value>().await.unwrap();
     assert_eq!(found["traces"][0]["rootServiceName"], "unknown_service");
     let stats = json!({"unknown_service": {"spanCount": 6, "errorCount": 2}});
@@ -354,7 +354,7 @@ async fn ids_are_hex_of_any_case_and_length_up_to_32() {
 }
 
 #[tokio::test]
-async fn a_search_answer_is_tempos() {
+async fn a_search_response_has_tempos_format() {
     let server = open("").await;
     *server.script.search.lock() = found();
     let set = json!({
@@ -389,24 +389,24 @@ async fn a_search_answer_is_tempos() {
         ],
         "metrics": {"inspectedTraces": 2, "inspectedBytes": "100", "completedJobs": 3, "totalJobs": 4, "inspectedSpans": "9"},
     });
-    let answer = server.get("/api/search?q=%7B%7D", &[]).await;
-    assert_eq!(answer.json::<Value>().await.unwrap(), expected);
-    let answer = server
+    let response = server.get("/api/search?q=%7B%7D", &[]).await;
+    assert_eq!(response.json::<Value>().await.unwrap(), expected);
+    let response = server
         .get("/api/search?q=%7B%7D", PROTOBUF)
         .await
         .bytes()
         .await
         .unwrap();
-    assert_eq!(tempopb::SearchResponse::decode(answer).unwrap().traces.len(), 2);
+    assert_eq!(tempopb::SearchResponse::decode(response).unwrap().traces.len(), 2);
     let trimmed = open("limits: {defaults: {trim_trace_ids: true}}").await;
     *trimmed.script.search.lock() = found();
-    let answer = trimmed
+    let response = trimmed
         .get("/api/search?q=%7B%7D", &[])
         .await
         .json::<Value>()
         .await
         .unwrap();
-    assert_eq!(answer["traces"][0]["traceID"], "abc");
+    assert_eq!(response["traces"][0]["traceID"], "abc");
     server.script.search.lock().stats.missing.push("shard 3 is away".into());
     assert_eq!(
         server.get("/api/search?q=%7B%7D", &[]).await.headers()["x-vivace-partial"],
@@ -414,9 +414,9 @@ async fn a_search_answer_is_tempos() {
     );
 }
 
-/// Grafana's data source and tempo-cli of before June 2026 refuse a JSON answer with the newest fields.
+/// Versions of Grafana's data source and tempo-cli from before June 2026 reject a JSON response with the newest fields.
 #[tokio::test]
-async fn the_newest_fields_are_for_those_who_want_all() {
+async fn the_newest_json_fields_are_sent_only_on_request() {
     let server = open("").await;
     let stats = ScanStats {
         reads: 2,
@@ -440,8 +440,8 @@ async fn the_newest_fields_are_for_those_who_want_all() {
         "/api/v2/traces/abc",
     ] {
         let metrics = async |headers| {
-            let answer = server.get(path, headers).await.json::<Value>().await.unwrap();
-            answer["metrics"].clone()
+            let response = server.get(path, headers).await.json::<Value>().await.unwrap();
+            response["metrics"].clone()
         };
         assert_eq!(metrics(&[]).await, json!({"inspectedBytes": "3"}), "{path}");
         let mut all = json!({"inspectedBytes": "3", "backendReads": "2", "backendBytes": "3"});
@@ -450,19 +450,19 @@ async fn the_newest_fields_are_for_those_who_want_all() {
         }
         assert_eq!(metrics(&[("x-vivace-fields", "all")]).await, all, "{path}");
     }
-    let answer = server.get("/api/search", PROTOBUF).await.bytes().await.unwrap();
-    let metrics = tempopb::SearchResponse::decode(answer).unwrap().metrics.unwrap();
+    let response = server.get("/api/search", PROTOBUF).await.bytes().await.unwrap();
+    let metrics = tempopb::SearchResponse::decode(response).unwrap().metrics.unwrap();
     assert_eq!(metrics.backend_reads, 2);
     *server.script.search.lock() = found();
-    let answer = server.get("/api/search", &[("x-vivace-fields", "all")]).await;
+    let response = server.get("/api/search", &[("x-vivace-fields", "all")]).await;
     let list = json!({"arrayValue": {"values": [{"intValue": "1"}, {"stringValue": "y"}]}});
-    let shown = &answer.json::<Value>().await.unwrap()["traces"][0]["spanSet"]["spans"][0]["attributes"][6];
+    let shown = &response.json::<Value>().await.unwrap()["traces"][0]["spanSet"]["spans"][0]["attributes"][6];
     assert_eq!(shown["value"], list);
 }
 
-/// A data source whose URL ends in a slash asks `//api/…`.
+/// A data source whose URL ends in a slash requests `//api/…`.
 #[tokio::test]
-async fn a_doubled_slash_leads_to_the_clean_path() {
+async fn a_doubled_slash_redirects_to_the_clean_path() {
     let server = open("").await;
     let client = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
@@ -470,10 +470,10 @@ async fn a_doubled_slash_leads_to_the_clean_path() {
         .unwrap();
     let url = format!("http://{}//api/v2/traces/abc?start=1&end=2", server.api);
     for (method, status) in [(reqwest::Method::GET, 301), (reqwest::Method::POST, 308)] {
-        let answer = client.request(method, &url).send().await.unwrap();
-        let location = answer.headers()["location"].to_str().unwrap();
+        let response = client.request(method, &url).send().await.unwrap();
+        let location = response.headers()["location"].to_str().unwrap();
         assert_eq!(
-            (answer.status().as_u16(), location),
+            (response.status().as_u16(), location),
             (status, "/api/v2/traces/abc?start=1&end=2")
         );
     }
@@ -482,7 +482,7 @@ async fn a_doubled_slash_leads_to_the_clean_path() {
 }
 
 #[tokio::test]
-async fn a_search_is_asked_as_it_was_meant() {
+async fn search_parameters_reach_the_querier_or_are_rejected() {
     let server = open("").await;
     let now = 1_700_000_000 * SECOND;
     let recent = TimeRange {
@@ -490,20 +490,20 @@ async fn a_search_is_asked_as_it_was_meant() {
         end_unix_nanos: u64::MAX,
     };
     assert_eq!(
-        asked_search(&server, "/api/search").await,
+        planned_search(&server, "/api/search").await,
         (recent, 20, 3, "{ }".into())
     );
     let window = TimeRange {
         start_unix_nanos: 100 * SECOND,
         end_unix_nanos: 200 * SECOND,
     };
-    let asked = asked_search(&server, "/api/search?q=%7B+.a%3D1+%7D&start=100&end=200&limit=5&spss=7").await;
-    assert_eq!(asked, (window, 5, 7, "{ .a = 1 }".into()));
-    let asked = asked_search(&server, "/api/search?tags=service.name%3Dcart&minDuration=100ms").await;
+    let received = planned_search(&server, "/api/search?q=%7B+.a%3D1+%7D&start=100&end=200&limit=5&spss=7").await;
+    assert_eq!(received, (window, 5, 7, "{ .a = 1 }".into()));
+    let received = planned_search(&server, "/api/search?tags=service.name%3Dcart&minDuration=100ms").await;
     assert!(
-        asked.3.contains("service.name") && asked.3.contains("100ms"),
+        received.3.contains("service.name") && received.3.contains("100ms"),
         "{}",
-        asked.3
+        received.3
     );
     for (path, text) in [
         (
@@ -527,7 +527,7 @@ async fn a_search_is_asked_as_it_was_meant() {
 }
 
 #[tokio::test]
-async fn a_search_is_read_page_by_page() {
+async fn a_search_is_paginated_by_cursor() {
     let server = open("").await;
     *server.script.search.lock() = found();
     let all = server.get("/api/search?limit=3", &[]).await;
@@ -555,25 +555,25 @@ async fn a_search_is_read_page_by_page() {
 }
 
 #[tokio::test]
-async fn a_search_is_explained_instead_of_answered() {
+async fn explain_returns_the_plan_and_statistics_of_a_search() {
     let server = open("").await;
     *server.script.search.lock() = found();
     let (status, page) = server.page("/api/search?q=%7B+.a%3D1+%7D&explain=true").await;
     assert_eq!(status, 200);
-    for words in [
+    for expected_text in [
         "search { .a = 1 }",
         "found: 2 traces",
         "jobs: 3 of 4",
         "spans inspected: 9",
         "read: 100 bytes",
     ] {
-        assert!(page.contains(words), "{page}");
+        assert!(page.contains(expected_text), "{page}");
     }
     assert_eq!(server.page("/api/search?explain=maybe").await.0, 400);
 }
 
 #[tokio::test]
-async fn similar_spans_are_folded_when_asked_for() {
+async fn span_pruning_folds_similar_spans_on_request() {
     let span = |id: u8, parent: u8| Span {
         trace_id: vec![1; 16],
         span_id: vec![id; 8],
@@ -587,31 +587,31 @@ async fn similar_spans_are_folded_when_asked_for() {
         trace: trace_of(vec![text("service.name", "shop")], spans),
         ..TraceAnswer::default()
     };
-    let told = "similar spans are folded into summaries: without span_pruning all spans are returned";
+    let reason = "similar spans are folded into summaries: without span_pruning all spans are returned";
     for (path, spans, message) in [
         ("/api/v2/traces/abc", 7, None),
         ("/api/v2/traces/abc?span_pruning=false", 7, None),
         ("/api/v2/traces/abc?span_pruning_min_spans=2", 7, None),
-        ("/api/v2/traces/abc?span_pruning=true", 2, Some(told)),
+        ("/api/v2/traces/abc?span_pruning=true", 2, Some(reason)),
         ("/api/v2/traces/abc?span_pruning=1&span_pruning_min_spans=7", 7, None),
         (
             "/api/v2/traces/abc?span_pruning=1&span_pruning_group_by=db.*,x",
             2,
-            Some(told),
+            Some(reason),
         ),
         (
             "/api/v2/traces/abc?span_pruning=1&span_pruning_max_parent_depth=-1",
             2,
-            Some(told),
+            Some(reason),
         ),
     ] {
-        let answer = server.get(path, &[]).await.json::<Value>().await.unwrap();
-        let listed = answer["trace"]["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array();
-        assert_eq!(listed.map(Vec::len), Some(spans), "{path}: {answer}");
-        assert_eq!(answer["message"].as_str(), message, "{path}");
-        assert_eq!(answer["status"].as_str(), message.map(|_| "PARTIAL"), "{path}");
+        let response = server.get(path, &[]).await.json::<Value>().await.unwrap();
+        let listed = response["trace"]["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array();
+        assert_eq!(listed.map(Vec::len), Some(spans), "{path}: {response}");
+        assert_eq!(response["message"].as_str(), message, "{path}");
+        assert_eq!(response["status"].as_str(), message.map(|_| "PARTIAL"), "{path}");
     }
-    for (parameters, words) in [
+    for (parameters, expected_text) in [
         ("span_pruning=maybe", "invalid span_pruning"),
         ("span_pruning_group_by=%5B", "invalid span_pruning_group_by"),
         (
@@ -625,9 +625,12 @@ async fn similar_spans_are_folded_when_asked_for() {
         ),
     ] {
         let (status, body) = server.page(&format!("/api/v2/traces/abc?{parameters}")).await;
-        assert!(status == 400 && body.contains(words), "{parameters}: {status} {body}");
+        assert!(
+            status == 400 && body.contains(expected_text),
+            "{parameters}: {status} {body}"
+        );
     }
-    // The first API does not fold, and does not look.
+    // The v1 API ignores the pruning parameters.
     let (status, body) = server.page("/api/traces/abc?span_pruning=maybe").await;
     assert!(status == 200 && body.matches("spanId").count() == 7, "{status} {body}");
 }
@@ -641,9 +644,9 @@ async fn spans_of_a_trace_are_picked_by_a_filter() {
         ..TraceAnswer::default()
     };
     let path = "/api/v2/traces/abc?q=%7Bstatus%3Derror%7D&keep_hierarchy=true&match_depth=2&ancestor_depth=1";
-    let answer = server.get(path, &[]).await.json::<Value>().await.unwrap();
+    let response = server.get(path, &[]).await.json::<Value>().await.unwrap();
     assert_eq!(
-        (answer["status"].as_str(), answer["message"].as_str()),
+        (response["status"].as_str(), response["message"].as_str()),
         (Some("PARTIAL"), Some("only the spans that q asks for are returned"))
     );
     let pick = |q: &str, above, below| query::SpanPick::new(&query::parse(q).unwrap(), above, below).unwrap();
@@ -672,7 +675,7 @@ async fn spans_of_a_trace_are_picked_by_a_filter() {
             "{parameters}"
         );
     }
-    for (parameters, words) in [
+    for (parameters, expected_text) in [
         ("q=%7Bstatus%3Derror%7D&match_depth=-2", "invalid match_depth"),
         ("q=%7Bstatus%3Derror%7D&match_depth=x", "invalid match_depth"),
         (
@@ -685,13 +688,16 @@ async fn spans_of_a_trace_are_picked_by_a_filter() {
         ("q=%7B%7D>>%7B%7D", "single filter"),
     ] {
         let (status, body) = server.page(&format!("/api/v2/traces/abc?{parameters}")).await;
-        assert!(status == 400 && body.contains(words), "{parameters}: {status} {body}");
+        assert!(
+            status == 400 && body.contains(expected_text),
+            "{parameters}: {status} {body}"
+        );
     }
     server.get("/api/traces/abc?q=%7B", &[]).await;
     assert_eq!(
         server.script.traces.lock().last().unwrap().pick,
         None,
-        "the first API does not pick"
+        "the v1 API ignores q"
     );
 }
 
@@ -736,7 +742,7 @@ async fn tags_by_scope() {
         .unwrap();
     assert!(!v2.to_string().contains("intrinsic"));
     assert_eq!(server.script.tags.lock().last().unwrap().scope, Some(Scope::Span));
-    let asked = server.script.tags.lock().len();
+    let received = server.script.tags.lock().len();
     let v2 = server
         .get("/api/v2/search/tags?scope=intrinsic", &[])
         .await
@@ -744,7 +750,7 @@ async fn tags_by_scope() {
         .await
         .unwrap();
     assert_eq!(v2["scopes"].as_array().unwrap().len(), 1);
-    assert_eq!(server.script.tags.lock().len(), asked, "nobody is asked for intrinsics");
+    assert_eq!(server.script.tags.lock().len(), received, "intrinsics need no query");
     assert_eq!(
         server.page("/api/v2/search/tags?scope=x").await,
         (400, "invalid scope: x".into())
@@ -783,10 +789,10 @@ async fn tag_values_by_type() {
         {"type": "float", "value": "0.5"}, {"type": "bool", "value": "true"}]});
     assert_eq!(v2.json::<Value>().await.unwrap(), expected);
     {
-        let asked = server.script.values.lock();
-        assert_eq!(asked[0].field, query::field::Field::attribute(None, "service.name"));
-        assert_eq!(asked[1].field, query::parse_field("resource.service.name").unwrap());
-        assert_eq!((asked[1].values_max, asked[1].bytes_max), (9, 1_000_000));
+        let received = server.script.values.lock();
+        assert_eq!(received[0].field, query::field::Field::attribute(None, "service.name"));
+        assert_eq!(received[1].field, query::parse_field("resource.service.name").unwrap());
+        assert_eq!((received[1].values_max, received[1].bytes_max), (9, 1_000_000));
     }
     // Encoded twice, once, and not at all.
     for path in ["span.a%252Fb", "span.a%2Fb", "span.a/b"] {
@@ -796,7 +802,7 @@ async fn tag_values_by_type() {
             query::parse_field("span.a/b").unwrap()
         );
     }
-    // As the list of tags has them, which TraceQL would want in quotes.
+    // Keys as the tags response lists them, without the quotes that TraceQL would need.
     for (path, scope, key) in [
         ("span.http status", Some(Scope::Span), "http status"),
         ("span.a%20b}%20%7C%7C%20{", Some(Scope::Span), "a b} || {"),
@@ -809,8 +815,8 @@ async fn tag_values_by_type() {
             200,
             "{path}"
         );
-        let asked = server.script.values.lock().last().unwrap().field.clone();
-        assert_eq!(asked, query::field::Field::attribute(scope, key));
+        let received = server.script.values.lock().last().unwrap().field.clone();
+        assert_eq!(received, query::field::Field::attribute(scope, key));
     }
     for wrong in ["http status", "nothing.a b"] {
         let (status, _) = server.page(&format!("/api/v2/search/tag/{wrong}/values")).await;
@@ -821,7 +827,7 @@ async fn tag_values_by_type() {
         status == 400 && body.starts_with("tag name is not valid"),
         "{status} {body}"
     );
-    let asked = server.script.values.lock().len();
+    let received = server.script.values.lock().len();
     let status = server
         .get("/api/v2/search/tag/status/values", &[])
         .await
@@ -842,8 +848,8 @@ async fn tag_values_by_type() {
     );
     assert_eq!(
         server.script.values.lock().len(),
-        asked,
-        "nobody is asked for what is fixed"
+        received,
+        "fixed values need no query"
     );
 }
 
@@ -858,12 +864,12 @@ async fn refusals_are_plain_text() {
         (Kind::Internal, 500),
     ] {
         *server.script.refusal.lock() = Some(ApiError::new(kind, "<b>why</b>"));
-        let answer = server.get("/api/search", &[]).await;
-        assert_eq!(answer.status(), status);
-        assert_eq!(answer.headers()["content-type"], "text/plain; charset=utf-8");
-        let comes_back = matches!(kind, Kind::Throttled | Kind::Unavailable);
-        assert_eq!(answer.headers().contains_key("retry-after"), comes_back);
-        assert_eq!(answer.text().await.unwrap(), "<b>why</b>");
+        let response = server.get("/api/search", &[]).await;
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()["content-type"], "text/plain; charset=utf-8");
+        let is_retryable = matches!(kind, Kind::Throttled | Kind::Unavailable);
+        assert_eq!(response.headers().contains_key("retry-after"), is_retryable);
+        assert_eq!(response.text().await.unwrap(), "<b>why</b>");
     }
 }
 
@@ -896,7 +902,7 @@ async fn reads_are_for_the_tenants_of_the_header() {
 }
 
 #[tokio::test]
-async fn answers_are_compressed_when_asked_for_and_worth_it() {
+async fn large_responses_are_compressed_if_the_client_accepts_gzip() {
     let server = open("").await;
     let traces = found().traces;
     *server.script.search.lock() = SearchAnswer {
@@ -915,8 +921,8 @@ async fn answers_are_compressed_when_asked_for_and_worth_it() {
         assert!(out == plain && zipped.len() < plain.len() / 4);
     }
     for accept in ["gzip;q=0", "br", "identity"] {
-        let answer = server.get("/api/search", &[("accept-encoding", accept)]).await;
-        assert!(!answer.headers().contains_key("content-encoding"), "{accept}");
+        let response = server.get("/api/search", &[("accept-encoding", accept)]).await;
+        assert!(!response.headers().contains_key("content-encoding"), "{accept}");
     }
     assert!(
         !server
@@ -928,10 +934,10 @@ async fn answers_are_compressed_when_asked_for_and_worth_it() {
 }
 
 #[tokio::test]
-async fn answers_at_the_limit_and_one_beside_it() {
+async fn response_sizes_around_the_limit() {
     let server = open("query: {response_bytes_max: 64KiB}").await;
     for (length, status) in [(65_535, 200), (65_536, 200), (65_537, 422)] {
-        // One field that nobody knows, with four bytes before it.
+        // One unknown field, whose tag and length take four bytes.
         let mut unknown = Vec::new();
         model::proto::write_bytes(&mut unknown, 2, &vec![0; length - 4]);
         *server.script.trace.lock() = TraceAnswer {
@@ -942,7 +948,7 @@ async fn answers_at_the_limit_and_one_beside_it() {
     }
     let refused = "answer exceeds query.response_bytes_max: 64KiB; ask for less";
 
-    // An answer above the limit is refused before it is encoded; a large one within it is encoded on another thread.
+    // A result above the limit is refused before it is encoded; a large result within it is encoded on another thread.
     for (samples, status) in [(500, 200), (8_000, 422), (1_000_000, 422)] {
         *server.script.metrics.lock() = MetricsAnswer {
             series: vec![Series {
@@ -959,18 +965,18 @@ async fn answers_at_the_limit_and_one_beside_it() {
 }
 
 #[tokio::test]
-async fn a_tenant_has_so_many_queries_at_once() {
+async fn concurrent_and_queued_queries_of_a_tenant_are_limited() {
     let server = open("limits: {defaults: {queries_concurrent_max: 2, queries_queued_max: 1}}").await;
     let gate = Arc::new(Notify::new());
     *server.script.gate.lock() = Some(gate.clone());
     let url = format!("http://{}/api/search", server.api);
-    let ask = || tokio::spawn(strict::get(url.clone()));
-    let running = [ask(), ask()];
+    let spawn_query = || tokio::spawn(strict::get(url.clone()));
+    let running = [spawn_query(), spawn_query()];
     while server.script.searches.lock().len() < 2 {
         tokio::task::yield_now().await;
     }
-    // Of two more, one waits and one is told to come back; which is which is theirs.
-    let more = [ask(), ask()];
+    // Of two more queries, in either order, one is queued and the other throttled.
+    let more = [spawn_query(), spawn_query()];
     let (first, _, rest) = futures::future::select_all(more).await;
     let refused = first.unwrap().unwrap();
     assert_eq!(
@@ -979,14 +985,14 @@ async fn a_tenant_has_so_many_queries_at_once() {
     );
     *server.script.gate.lock() = None;
     gate.notify_waiters();
-    for answer in running.into_iter().chain(rest) {
-        assert_eq!(answer.await.unwrap().unwrap().status(), 200);
+    for response in running.into_iter().chain(rest) {
+        assert_eq!(response.await.unwrap().unwrap().status(), 200);
     }
 }
 
 #[tokio::test]
 async fn a_query_has_a_deadline() {
-    // The shorter of the node's and the tenant's.
+    // The shorter of the node's and the tenant's timeout applies.
     let server = open("{query: {search_timeout: 50ms}, limits: {defaults: {query_time_max: 60ms}}}").await;
     *server.script.gate.lock() = Some(Arc::new(Notify::new()));
     assert_eq!(
@@ -1000,16 +1006,16 @@ async fn a_query_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_gives_up_its_turn() {
+async fn a_client_that_disconnects_releases_its_query_permit() {
     let server = open("limits: {defaults: {queries_concurrent_max: 1, queries_queued_max: 0}}").await;
     *server.script.gate.lock() = Some(Arc::new(Notify::new()));
-    let asking = tokio::spawn(strict::get(format!("http://{}/api/search", server.api)));
+    let request = tokio::spawn(strict::get(format!("http://{}/api/search", server.api)));
     while server.script.searches.lock().is_empty() {
         tokio::task::yield_now().await;
     }
-    asking.abort();
+    request.abort();
     *server.script.gate.lock() = None;
-    // Until the server has seen it, the turn is taken.
+    // The permit is held until the server notices the disconnect.
     while server.page("/api/search").await.0 == 429 {
         tokio::task::yield_now().await;
     }
@@ -1032,19 +1038,22 @@ async fn request_lines_that_are_too_long_are_refused() {
         );
         let stream = tokio::net::TcpStream::connect(server.api).await.unwrap();
         let (mut reading, mut writing) = stream.into_split();
-        // The peer answers before it has read all.
+        // The server responds before it has read the whole request.
         let writing = tokio::spawn(async move { writing.write_all(head.as_bytes()).await });
-        let mut answer = Vec::new();
-        let _ = reading.read_to_end(&mut answer).await;
+        let mut response = Vec::new();
+        let _ = reading.read_to_end(&mut response).await;
         writing.abort();
-        let answer = String::from_utf8_lossy(&answer);
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{length}: {answer}");
-        assert!(answer.contains(reason), "{length}: {answer}");
+        let response = String::from_utf8_lossy(&response);
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{length}: {response}"
+        );
+        assert!(response.contains(reason), "{length}: {response}");
     }
 }
 
 #[tokio::test]
-async fn a_question_says_how_exact_its_answer_has_to_be() {
+async fn a_header_selects_the_consistency_level() {
     let server = open("").await;
     let search = tempopb::SearchRequest {
         query: "{ }".into(),
@@ -1061,20 +1070,22 @@ async fn a_question_says_how_exact_its_answer_has_to_be() {
         let method = "/tempopb.StreamingQuerier/Search";
         let grpc = grpc_call(server.api, method, &headers, framed(false, &search.encode_to_vec())).await;
         assert_eq!((http.status().as_u16(), grpc.code.as_str()), (200, "0"));
-        let asked: Vec<_> = server
+        let received: Vec<_> = server
             .script
             .searches
             .lock()
             .drain(..)
-            .map(|asked| asked.consistency)
+            .map(|received| received.consistency)
             .collect();
-        assert_eq!(asked, [expected; 2]);
-        for answered in [http.headers(), &grpc.headers] {
-            let mark = answered.get("x-vivace-consistency").map(|mark| mark.to_str().unwrap());
+        assert_eq!(received, [expected; 2]);
+        for response_headers in [http.headers(), &grpc.headers] {
+            let mark = response_headers
+                .get("x-vivace-consistency")
+                .map(|mark| mark.to_str().unwrap());
             assert_eq!(
                 mark,
                 word.filter(|word| *word != "strict"),
-                "only what is less than strict is marked"
+                "only levels weaker than strict are marked"
             );
         }
     }
@@ -1084,7 +1095,7 @@ async fn a_question_says_how_exact_its_answer_has_to_be() {
 }
 
 #[tokio::test]
-async fn the_same_questions_over_grpc() {
+async fn queries_are_also_served_over_grpc() {
     let server = open("{tenancy: {multitenancy_enabled: true}}").await;
     *server.script.search.lock() = found();
     let tenant = ("x-scope-orgid", "t");
@@ -1104,13 +1115,13 @@ async fn the_same_questions_over_grpc() {
         )
         .await
     };
-    let answer = call("Search", &[tenant], search.encode_to_vec()).await;
-    assert_eq!(answer.code, "0");
-    let message = tempopb::SearchResponse::decode(answer.body).unwrap();
+    let response = call("Search", &[tenant], search.encode_to_vec()).await;
+    assert_eq!(response.code, "0");
+    let message = tempopb::SearchResponse::decode(response.body).unwrap();
     assert_eq!((message.traces.len(), message.metrics.unwrap().total_jobs), (2, 4));
     {
-        let asked = server.script.searches.lock();
-        let request = asked[0].plan.request();
+        let received = server.script.searches.lock();
+        let request = received[0].plan.request();
         assert_eq!(
             (
                 request.window.start_unix_nanos,
@@ -1124,10 +1135,10 @@ async fn the_same_questions_over_grpc() {
         query: "{".into(),
         ..Default::default()
     };
-    let answer = call("Search", &[tenant], bad.encode_to_vec()).await;
+    let response = call("Search", &[tenant], bad.encode_to_vec()).await;
     assert!(
-        answer.code == "3" && answer.message.starts_with("invalid%20TraceQL%20query"),
-        "{answer:?}"
+        response.code == "3" && response.message.starts_with("invalid%20TraceQL%20query"),
+        "{response:?}"
     );
     assert_eq!(call("Search", &[], search.encode_to_vec()).await.code, "16");
     *server.script.tag_values.lock() = ValuesAnswer {
@@ -1138,17 +1149,17 @@ async fn the_same_questions_over_grpc() {
         tag_name: ".a".into(),
         ..Default::default()
     };
-    let answer = call("SearchTagValuesV2", &[tenant], values.encode_to_vec()).await;
+    let response = call("SearchTagValuesV2", &[tenant], values.encode_to_vec()).await;
     assert_eq!(
-        tempopb::SearchTagValuesV2Response::decode(answer.body)
+        tempopb::SearchTagValuesV2Response::decode(response.body)
             .unwrap()
             .tag_values[0]
             .value,
         "x"
     );
-    let answer = call("SearchTagsV2", &[tenant], vec![]).await;
+    let response = call("SearchTagsV2", &[tenant], vec![]).await;
     assert_eq!(
-        tempopb::SearchTagsV2Response::decode(answer.body).unwrap().scopes[0].name,
+        tempopb::SearchTagsV2Response::decode(response.body).unwrap().scopes[0].name,
         "intrinsic"
     );
     assert_eq!(call("Nothing", &[tenant], vec![]).await.code, "12");

@@ -18,7 +18,7 @@ use crate::tls::certify;
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// Signs certificates of clients.
+/// A CA that signs client certificates.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -28,7 +28,7 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// Certificate and key, with a common name that is not to count.
+    /// A certificate and its key as PEM, with a common name that the server must ignore.
     fn sign(&self, name: SanType) -> String {
         let mut params = CertificateParams::default();
         params
@@ -45,13 +45,13 @@ fn dns(name: &str) -> SanType {
     SanType::DnsName(name.try_into().unwrap())
 }
 
-async fn asking(folder: &Path, authority: Option<&Authority>) -> TestServer {
+async fn start_server(folder: &Path, authority: Option<&Authority>) -> TestServer {
     certify(folder);
     let path = folder.display();
-    let (mut asks, mut grants) = (String::new(), String::new());
+    let (mut client_ca, mut grants) = (String::new(), String::new());
     if let Some(authority) = authority {
         std::fs::write(folder.join("clients.crt"), authority.0.pem()).unwrap();
-        asks = format!(", client_ca_file: {path}/clients.crt");
+        client_ca = format!(", client_ca_file: {path}/clients.crt");
         grants = "{name: gateway, certificate: {dns: gateway.example.com}, tenants: ['*'], roles: [write, read]},
             {name: shop, certificate: {uri: 'spiffe://example.com/shop'}, tenants: [shop], roles: [write]},"
             .to_owned();
@@ -59,7 +59,7 @@ async fn asking(folder: &Path, authority: Option<&Authority>) -> TestServer {
     // printf %s TOKEN | sha256sum
     open(&format!(
         "{{listen: {{allowed_origins: ['*', 'https://shop.example'],
-            tls: {{certificate_file: {path}/tls.crt, key_file: {path}/tls.key{asks}}}}},
+            tls: {{certificate_file: {path}/tls.crt, key_file: {path}/tls.key{client_ca}}}}},
           tenancy: {{multitenancy_enabled: true}}, access: {{grants: [{grants}
             {{name: token, token_sha256: [3eb1bd439947eb762998e566ccc2e099c791118b2f40579cc4f7da2b5061b7f9],
               tenants: [bank], roles: [write]}}]}}}}"
@@ -67,7 +67,7 @@ async fn asking(folder: &Path, authority: Option<&Authority>) -> TestServer {
     .await
 }
 
-/// A client with connections of its own to one address.
+/// A client with its own connection pool, for one address.
 fn client(address: SocketAddr, folder: &Path, identity: Option<&str>) -> reqwest::Client {
     let authorities = reqwest::Certificate::from_pem_bundle(&std::fs::read(folder.join("tls.crt")).unwrap()).unwrap();
     let mut client = reqwest::Client::builder()
@@ -79,24 +79,24 @@ fn client(address: SocketAddr, folder: &Path, identity: Option<&str>) -> reqwest
     client.build().unwrap()
 }
 
-/// Sends spans over a connection of their own. `None`: there was none.
+/// Sends spans over a new connection and returns the status; `None` if the connection failed.
 async fn send(server: &TestServer, folder: &Path, identity: Option<&str>, headers: &[(&str, &str)]) -> Option<u16> {
     let url = format!("https://localhost:{}/v1/traces", server.http.port());
     let mut request = client(server.http, folder, identity).post(url).body("x");
     for (name, value) in headers.iter().chain(&[("content-type", "application/x-protobuf")]) {
         request = request.header(*name, *value);
     }
-    request.send().await.ok().map(|answer| answer.status().as_u16())
+    request.send().await.ok().map(|response| response.status().as_u16())
 }
 
 #[tokio::test]
-async fn a_certificate_counts_by_its_names_where_no_token_is_shown() {
+async fn a_certificate_authorizes_by_its_sans_unless_a_token_is_presented() {
     let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-    let server = asking(folder.path(), Some(&authority)).await;
+    let server = start_server(folder.path(), Some(&authority)).await;
     let gateway = authority.sign(dns("gateway.example.com"));
     let mesh = authority.sign(SanType::URI("spiffe://example.com/shop".try_into().unwrap()));
     let other = authority.sign(dns("other.example.com"));
-    let stranger = Authority::new().sign(dns("gateway.example.com"));
+    let untrusted = Authority::new().sign(dns("gateway.example.com"));
     let (token, wrong) = (format!("Bearer {TOKEN}"), format!("Bearer {TOKEN}x"));
     let for_shop = ("x-scope-orgid", "shop");
     for (identity, headers, expected) in [
@@ -105,7 +105,7 @@ async fn a_certificate_counts_by_its_names_where_no_token_is_shown() {
         (Some(&mesh), vec![], Some(200)),
         (Some(&mesh), vec![("x-scope-orgid", "bank")], Some(403)),
         (Some(&other), vec![for_shop], Some(401)),
-        (Some(&stranger), vec![for_shop], None),
+        (Some(&untrusted), vec![for_shop], None),
         (None, vec![for_shop], Some(401)),
         // A request's own credential takes precedence, even if it is invalid.
         (Some(&gateway), vec![("authorization", &*token)], Some(200)),
@@ -119,11 +119,12 @@ async fn a_certificate_counts_by_its_names_where_no_token_is_shown() {
     assert_eq!(tenants, ["shop", "shop", "bank", "bank"]);
 }
 
-/// Browsers send certificates and passwords by themselves, also for pages of others; a token was added by the page.
+/// Browsers attach certificates and passwords automatically, even to cross-site requests; a token must have been added
+/// by the page.
 #[tokio::test]
-async fn pages_of_others_use_no_certificate_or_password_of_their_visitor() {
+async fn foreign_origins_cannot_use_ambient_credentials() {
     let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new());
-    let server = asking(folder.path(), Some(&authority)).await;
+    let server = start_server(folder.path(), Some(&authority)).await;
     let gateway = authority.sign(dns("gateway.example.com"));
     // printf %s x:TOKEN | base64
     let password = (
@@ -155,13 +156,13 @@ async fn pages_of_others_use_no_certificate_or_password_of_their_visitor() {
 }
 
 #[tokio::test]
-async fn sessions_are_not_resumed_where_certificates_count() {
+async fn tls_sessions_are_not_resumed_with_a_client_ca() {
     for (authority, second) in [
         (None, HandshakeKind::Resumed),
         (Some(Authority::new()), HandshakeKind::Full),
     ] {
         let folder = tempfile::tempdir().unwrap();
-        let server = asking(folder.path(), authority.as_ref()).await;
+        let server = start_server(folder.path(), authority.as_ref()).await;
         for version in [&rustls::version::TLS12, &rustls::version::TLS13] {
             let mut roots = rustls::RootCertStore::empty();
             let certificate = rustls::pki_types::CertificateDer::from_pem_file(folder.path().join("tls.crt"));
@@ -174,7 +175,7 @@ async fn sessions_are_not_resumed_where_certificates_count() {
                 let socket = TcpStream::connect(server.http).await.unwrap();
                 let name = ServerName::try_from("localhost").unwrap();
                 let mut stream = connector.connect(name, socket).await.unwrap();
-                // Tickets come behind the handshake.
+                // Session tickets arrive after the handshake.
                 stream
                     .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
                     .await
@@ -189,9 +190,9 @@ async fn sessions_are_not_resumed_where_certificates_count() {
 #[tokio::test]
 async fn a_certificate_is_replaced_under_load() {
     let folder = tempfile::tempdir().unwrap();
-    let server = asking(folder.path(), None).await;
+    let server = start_server(folder.path(), None).await;
     let token = format!("Bearer {TOKEN}");
-    // Clients believe the certificate that is there and the one that comes.
+    // Clients trust both the current certificate and its replacement.
     let all = folder.path().join("all");
     std::fs::create_dir(&all).unwrap();
     let certificate = folder.path().join("tls.crt");

@@ -1,4 +1,4 @@
-//! `/api/compare` and its clients against a whole node, with the traffic of `vivace load --rollout`.
+//! Tests `/api/compare` and its clients against a complete node, with the traffic of `vivace load --rollout`.
 
 use std::path::Path;
 
@@ -30,23 +30,23 @@ async fn send(node: &Running, templates: &Templates, is_sent: impl Fn(usize) -> 
     for request in (0..templates.len()).filter(|request| is_sent(*request)) {
         let body = templates.copy(0, request, base).split_off(PREFIX_BYTES);
         let post = client.post(format!("http://{}/v1/traces", node.otlp_http));
-        let answer = post
+        let response = post
             .header("content-type", "application/x-protobuf")
             .body(body)
             .send()
             .await;
-        assert_eq!(answer.unwrap().status(), 200);
+        assert_eq!(response.unwrap().status(), 200);
     }
 }
 
 async fn post(node: &Running, path: &str, body: Value) -> (u16, String) {
-    let answer = reqwest::Client::new()
+    let response = reqwest::Client::new()
         .post(format!("http://{}{path}", node.http))
         .json(&body)
         .send()
         .await
         .unwrap();
-    (answer.status().as_u16(), answer.text().await.unwrap())
+    (response.status().as_u16(), response.text().await.unwrap())
 }
 
 async fn command(node: &Running, words: &str) -> (i32, String) {
@@ -61,7 +61,7 @@ async fn command(node: &Running, words: &str) -> (i32, String) {
     )
 }
 
-/// The paths that an example of the chart asks for.
+/// The paths that one of the chart's examples requests.
 fn paths(example: &str) -> Vec<&str> {
     example
         .split(":3200")
@@ -94,10 +94,10 @@ async fn every_client_gets_the_verdict() {
         ("fulfilment", ["cccccccc", "dddddddd"], "pass", [200, 200], 0),
         ("cart", ["eeeeeeee", "ffffffff"], "inconclusive", [200, 409], 3),
     ] {
-        let answer = node
+        let response = node
             .json(&argo.replace("{{args.new}}", new).replace("{{args.namespace}}", "shop"))
             .await;
-        assert_eq!(answer["result"]["verdict"], verdict, "{answer}");
+        assert_eq!(response["result"]["verdict"], verdict, "{response}");
         for (path, code) in flagger.iter().zip(codes) {
             let canary = json!({"name": service, "namespace": "shop", "phase": "Progressing", "checksum": "1"});
             let (got, text) = post(&node, &format!("{path}&old={old}"), canary).await;
@@ -125,7 +125,7 @@ async fn every_client_gets_the_verdict() {
     assert_eq!(command(&node, "catalog --times 0").await.0, 2);
     assert_eq!(command(&node, "catalog --namespace other").await.0, 3);
 
-    // The examples are what the finding says, however the sides are named.
+    // The example traces match the finding, however the two sides are selected.
     for sides in [
         "service=catalog",
         "new=3.19.0&old=3.18.4",
@@ -153,10 +153,10 @@ async fn every_client_gets_the_verdict() {
         ("service=a&q={}", "invalid service"),
         ("new={nam=1}", "invalid TraceQL query in new"),
     ] {
-        let answer = strict::get(format!("http://{}/api/compare?{query}", node.http))
+        let response = strict::get(format!("http://{}/api/compare?{query}", node.http))
             .await
             .unwrap();
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let (status, text) = (response.status(), response.text().await.unwrap());
         assert!(status == 400 && text.contains(reason), "{query}: {status} {text}");
     }
     node.stop().await;
@@ -205,24 +205,24 @@ async fn split_traces_change_nothing_and_a_lost_block_is_inconclusive() {
     );
     let templates = traffic("checkout=charge-twice", 3.0, ["aaaaaaaa", "bbbbbbbb"]);
     send(&live, &templates, |_| true).await;
-    // The first block has whole traces and parts; one request is stored twice.
+    // The first block has complete and partial traces; one request is stored twice.
     let is_late = |request| request > templates.len() / 2 && request % 2 == 0;
     send(&split, &templates, |request| !is_late(request)).await;
     until_flushed(&split).await;
     send(&split, &templates, |request| is_late(request) || request == 0).await;
 
-    let questions = ["/api/compare?service=checkout", "/api/compare?q={status=error}"];
-    for (question, verdict) in questions.into_iter().zip(["fail", "different"]) {
-        let expected = live.json(question).await;
+    let queries = ["/api/compare?service=checkout", "/api/compare?q={status=error}"];
+    for (query, verdict) in queries.into_iter().zip(["fail", "different"]) {
+        let expected = live.json(query).await;
         assert_eq!(expected["result"]["verdict"], verdict, "{expected}");
-        let found = split.json(question).await;
+        let found = split.json(query).await;
         for part in [
             "/operations",
             "/findings/0/message",
             "/findings/0/traces",
             "/findings/0/requests",
         ] {
-            assert_eq!(found.pointer(part), expected.pointer(part), "{question}");
+            assert_eq!(found.pointer(part), expected.pointer(part), "{query}");
         }
     }
     live.stop().await;
@@ -231,11 +231,11 @@ async fn split_traces_change_nothing_and_a_lost_block_is_inconclusive() {
     assert!(remove_a_block(&folders[1].path().join("objects")));
     let _ = std::fs::remove_dir_all(folders[1].path().join("cache"));
     let damaged = start_with(folders[1].path(), &flushing).await;
-    for question in questions {
-        let answer = damaged.json(question).await;
+    for query in queries {
+        let response = damaged.json(query).await;
         assert!(
-            answer["result"]["verdict"] == "inconclusive" && answer["missing"][0].is_string(),
-            "{answer}"
+            response["result"]["verdict"] == "inconclusive" && response["missing"][0].is_string(),
+            "{response}"
         );
     }
     damaged.stop().await;
@@ -251,8 +251,8 @@ async fn a_verdict_may_read_more_bytes_than_a_query() {
     until_flushed(&node).await;
     let selection = strict::get(format!("http://{}/api/compare?q={{status=error}}", node.http)).await;
     assert_eq!(selection.unwrap().status(), 422);
-    let answer = node.json("/api/compare?service=catalog").await;
-    assert_eq!(answer["result"]["verdict"], "fail", "{answer}");
+    let response = node.json("/api/compare?service=catalog").await;
+    assert_eq!(response["result"]["verdict"], "fail", "{response}");
     node.stop().await;
 }
 

@@ -1,4 +1,4 @@
-//! Connections that misbehave, and the slow way out.
+//! Tests connection handling: slow and misbehaving clients, connection and stream limits, and graceful shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,14 +13,14 @@ use crate::test_server::{TestServer, framed, open};
 
 /// Reads until the peer closes; returns the text and how long it took.
 async fn read_to_end(stream: &mut TcpStream) -> (String, Duration) {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut text = Vec::new();
     let read = stream.read_to_end(&mut text);
-    // A reset is a close too.
+    // A reset counts as a close.
     let _ = tokio::time::timeout(Duration::from_secs(20), read)
         .await
         .expect("the peer closes");
-    (String::from_utf8_lossy(&text).into_owned(), begun.elapsed())
+    (String::from_utf8_lossy(&text).into_owned(), started.elapsed())
 }
 
 async fn until(what: &str, condition: impl Fn() -> bool) {
@@ -32,41 +32,41 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_is_closed() {
+async fn a_connection_without_a_complete_head_is_closed() {
     let server = open("listen: {header_timeout: 200ms}").await;
     for address in [server.http, server.grpc] {
-        for said in [
+        for sent_text in [
             "",
             "P",
             "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
             "POST /v1/traces HTTP/1.1\r\nhost: x\r\nx-slow: ",
         ] {
             let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_all(said.as_bytes()).await.unwrap();
+            stream.write_all(sent_text.as_bytes()).await.unwrap();
             let (_, took) = read_to_end(&mut stream).await;
-            assert!(took < Duration::from_secs(5), "{said:?} took {took:?}");
+            assert!(took < Duration::from_secs(5), "{sent_text:?} took {took:?}");
         }
     }
-    until("slots come back", || server.limits.open() == 0).await;
+    until("the connection slots are released", || server.limits.open() == 0).await;
 }
 
 #[tokio::test]
-async fn a_body_that_trickles_is_given_up() {
+async fn a_slow_body_times_out() {
     let server = open("listen: {body_rate_grace: 200ms}").await;
     let mut stream = TcpStream::connect(server.http).await.unwrap();
     let head =
         "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-protobuf\r\ncontent-length: 100\r\n\r\n";
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(b"ab").await.unwrap();
-    let (answer, _) = read_to_end(&mut stream).await;
-    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
+    let (response, _) = read_to_end(&mut stream).await;
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
     assert_eq!(server.receiver.in_flight_bytes(), 0);
     assert!(server.taken().is_empty());
 }
 
-/// A client that looks for an answer when all is sent, as Python's do, finds it.
+/// A client that reads only after sending its whole body, as Python's does, still gets the response.
 #[tokio::test]
-async fn a_refusal_reaches_who_is_still_sending() {
+async fn a_refusal_reaches_a_client_that_is_still_sending() {
     let server = open("{listen: {request_wire_bytes_max: 1MiB}, tenancy: {multitenancy_enabled: true}}").await;
     for (content_type, tenant, status) in [
         ("application/x-protobuf", "a", "413"),
@@ -83,16 +83,19 @@ async fn a_refusal_reaches_who_is_still_sending() {
         for _ in 0..20 {
             stream.write_all(&[0; 1 << 20]).await.expect(status);
         }
-        let (answer, _) = read_to_end(&mut stream).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{status}: {answer}");
-        assert!(answer.contains("\r\nconnection: close\r\n"), "{answer}");
+        let (response, _) = read_to_end(&mut stream).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{status}: {response}"
+        );
+        assert!(response.contains("\r\nconnection: close\r\n"), "{response}");
     }
-    until("slots come back", || server.limits.open() == 0).await;
+    until("the connection slots are released", || server.limits.open() == 0).await;
 }
 
 /// Proxies send requests of several clients over one connection.
 #[tokio::test]
-async fn a_refusal_costs_nobody_the_next_request() {
+async fn a_refusal_does_not_break_the_next_request_of_the_connection() {
     let server = open("").await;
     let head = |content_type: &str, length: usize| {
         format!(
@@ -103,23 +106,23 @@ async fn a_refusal_costs_nobody_the_next_request() {
     stream.write_all(head("text/plain", 60_000).as_bytes()).await.unwrap();
     for part in 0..6 {
         if part == 3 {
-            // The rest has not come when the request is refused.
+            // The rest of the body has not arrived when the request is refused.
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         stream.write_all(&[0; 10_000]).await.unwrap();
     }
     let good = head("application/x-protobuf", 0).replace("host: x", "host: x\r\nconnection: close");
     stream.write_all(good.as_bytes()).await.unwrap();
-    let (answers, _) = read_to_end(&mut stream).await;
+    let (responses, _) = read_to_end(&mut stream).await;
     assert!(
-        answers.starts_with("HTTP/1.1 415 ") && answers.contains("HTTP/1.1 200 "),
-        "{answers}"
+        responses.starts_with("HTTP/1.1 415 ") && responses.contains("HTTP/1.1 200 "),
+        "{responses}"
     );
 }
 
-/// Some clients of HTTP/2 take a stream that ends before they have sent everything for a failure, and show no answer.
+/// Some HTTP/2 clients treat a stream that ends before they have sent everything as a failure, and show no response.
 #[tokio::test]
-async fn an_answer_waits_for_a_usual_batch_of_http2() {
+async fn a_normal_http2_batch_is_drained_before_the_refusal() {
     let server = open("").await;
     let client = reqwest::Client::builder().http2_prior_knowledge().no_proxy();
     let (sent, body) = (Arc::new(AtomicUsize::new(0)), vec![0; 64 << 10]);
@@ -148,7 +151,10 @@ async fn a_body_cut_short_has_no_effect() {
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.shutdown().await.unwrap();
     read_to_end(&mut stream).await;
-    until("the budget comes back", || server.receiver.in_flight_bytes() == 0).await;
+    until("the in-flight budget is released", || {
+        server.receiver.in_flight_bytes() == 0
+    })
+    .await;
     assert!(server.taken().is_empty());
 }
 
@@ -160,12 +166,12 @@ async fn connections_at_the_limit_and_one_beyond_it() {
         held.push(TcpStream::connect(server.http).await.unwrap());
     }
     held.push(TcpStream::connect(server.grpc).await.unwrap());
-    until("three are open", || server.limits.open() == 3).await;
+    until("three connections are open", || server.limits.open() == 3).await;
     let mut beyond = TcpStream::connect(server.http).await.unwrap();
     read_to_end(&mut beyond).await;
     assert_eq!(server.metrics.refused_connections.get(), 1);
     held.pop();
-    until("one slot comes back", || server.limits.open() == 2).await;
+    until("one slot is released", || server.limits.open() == 2).await;
     assert_eq!(
         server
             .post(&[("content-type", "application/x-protobuf")], "x")
@@ -178,7 +184,7 @@ async fn connections_at_the_limit_and_one_beyond_it() {
 #[tokio::test]
 async fn heads_that_are_too_large_are_refused() {
     let server = open("").await;
-    // With the four that every request here has, 127, 128 and 129.
+    // With the four fixed headers of the request, these are 127, 128 and 129 headers.
     for (count, status) in [(123, "200"), (124, "200"), (125, "431"), (1_000, "431")] {
         let mut stream = TcpStream::connect(server.http).await.unwrap();
         let headers: String = (0..count).map(|number| format!("x-{number}: y\r\n")).collect();
@@ -187,18 +193,21 @@ async fn heads_that_are_too_large_are_refused() {
              content-length: 1\r\n{headers}\r\nx"
         );
         stream.write_all(head.as_bytes()).await.unwrap();
-        let (answer, _) = read_to_end(&mut stream).await;
-        assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{count}: {answer}");
+        let (response, _) = read_to_end(&mut stream).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status} ")),
+            "{count}: {response}"
+        );
         assert_eq!(
-            answer.ends_with("more than 128 headers, or too many bytes"),
+            response.ends_with("more than 128 headers, or too many bytes"),
             status == "431",
-            "{answer}"
+            "{response}"
         );
     }
 }
 
 #[tokio::test]
-async fn heads_of_http2_that_are_too_large_are_refused() {
+async fn oversized_http2_heads_are_refused() {
     let server = open("").await;
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
     // The last size exceeds even the limit for reading a head.
@@ -211,26 +220,26 @@ async fn heads_of_http2_that_are_too_large_are_refused() {
         let request = client
             .get(format!("http://{}/api/echo", server.api))
             .header("x-pad", pad);
-        let answer = request.send().await.unwrap();
-        assert_eq!(answer.status(), status, "{kib} KiB");
-        assert_eq!(answer.text().await.unwrap().trim_end(), text, "{kib} KiB");
+        let response = request.send().await.unwrap();
+        assert_eq!(response.status(), status, "{kib} KiB");
+        assert_eq!(response.text().await.unwrap().trim_end(), text, "{kib} KiB");
     }
     let path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
     for (kib, code) in [(60, "0"), (70, "8")] {
         let pad = "y".repeat(kib << 10);
-        let answer = crate::test_server::grpc_call(server.grpc, path, &[("x-pad", &pad)], framed(false, b"x")).await;
+        let response = crate::test_server::grpc_call(server.grpc, path, &[("x-pad", &pad)], framed(false, b"x")).await;
         assert_eq!(
-            (answer.status, answer.code.as_str()),
+            (response.status, response.code.as_str()),
             (200, code),
             "{kib} KiB: {}",
-            answer.message
+            response.message
         );
     }
     assert_eq!(server.taken().len(), 1);
 }
 
-/// One request inside the store.
-async fn with_one_inside(server: &TestServer) -> (Arc<Notify>, impl Future<Output = String> + use<>) {
+/// Starts a call that blocks in the fake store. Returns the gate that releases it, and its gRPC code.
+async fn start_blocked_call(server: &TestServer) -> (Arc<Notify>, impl Future<Output = String> + use<>) {
     let gate = Arc::new(Notify::new());
     *server.recorder.gate.lock() = Some(gate.clone());
     let grpc = server.grpc;
@@ -240,19 +249,19 @@ async fn with_one_inside(server: &TestServer) -> (Arc<Notify>, impl Future<Outpu
             .await
             .code
     });
-    until("the call is inside", || !server.taken().is_empty()).await;
+    until("the call has reached the store", || !server.taken().is_empty()).await;
     (gate, async move { call.await.unwrap() })
 }
 
 #[tokio::test]
-async fn stopping_lets_requests_end_and_takes_no_new_ones() {
+async fn shutdown_completes_requests_and_refuses_new_connections() {
     let server = open("").await;
     let mut idle = TcpStream::connect(server.http).await.unwrap();
-    let (gate, call) = with_one_inside(&server).await;
+    let (gate, call) = start_blocked_call(&server).await;
     server.stop.cancel();
     server.tasks.close();
     read_to_end(&mut idle).await;
-    until("the listener is gone", || {
+    until("the listener is closed", || {
         std::net::TcpStream::connect(server.http).is_err()
     })
     .await;
@@ -264,24 +273,30 @@ async fn stopping_lets_requests_end_and_takes_no_new_ones() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_gives_its_budget_back() {
+async fn a_client_that_disconnects_releases_its_in_flight_bytes() {
     let server = open("").await;
-    let (_gate, call) = with_one_inside(&server).await;
+    let (_gate, call) = start_blocked_call(&server).await;
     assert_eq!(server.receiver.in_flight_bytes(), 6);
     let task = tokio::spawn(call);
     task.abort();
     let _ = task.await;
-    // The call itself still runs in its own task; its connection dies with the runtime. A client that resets does this:
+    // The first call keeps running in its own task until the runtime stops, so a second client does the disconnecting.
     let mut sender = TcpStream::connect(server.http).await.unwrap();
     let head =
         "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/x-protobuf\r\ncontent-length: 3\r\n\r\nabc";
     sender.write_all(head.as_bytes()).await.unwrap();
-    until("the second is inside", || server.receiver.in_flight_bytes() == 9).await;
+    until("the second request has reached the store", || {
+        server.receiver.in_flight_bytes() == 9
+    })
+    .await;
     drop(sender);
-    until("its budget comes back", || server.receiver.in_flight_bytes() == 6).await;
+    until("the second request's bytes are released", || {
+        server.receiver.in_flight_bytes() == 6
+    })
+    .await;
 }
 
-/// HTTP/2 by hand: clients that do not keep to the rules need no library that does.
+/// Handwritten HTTP/2 frames, because a conforming library cannot play a misbehaving client.
 mod h2 {
     pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     pub(super) const DATA: u8 = 0;
@@ -299,10 +314,10 @@ mod h2 {
         [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
     }
 
-    /// The head of a call whose body is still to come.
+    /// The HEADERS frame of a call whose body has not been sent.
     pub(super) fn call(stream: u32) -> Vec<u8> {
         let path = b"/opentelemetry.proto.collector.trace.v1.TraceService/Export";
-        // POST, http; the rest as literals that are not to be remembered: :path, :authority, content-type.
+        // POST and http from the static table; then :path, :authority and content-type as literals without indexing.
         let mut block = vec![0x83, 0x86, 0x04, path.len() as u8];
         block.extend_from_slice(path);
         block.extend_from_slice(b"\x01\x01x");
@@ -310,7 +325,7 @@ mod h2 {
         frame(HEADERS, 0x4, stream, &block)
     }
 
-    /// Takes whole frames off the front: kind, flags, stream, payload.
+    /// Removes the complete frames from the front of `bytes` and returns their kind, flags, stream and payload.
     pub(super) fn take(bytes: &mut Vec<u8>) -> Vec<(u8, u8, u32, Vec<u8>)> {
         let mut frames = Vec::new();
         while bytes.len() >= 9 {
@@ -326,8 +341,8 @@ mod h2 {
     }
 }
 
-/// An HTTP/2 connection, and the first setting number 3 (most streams at once) that the peer sent.
-async fn greeted(address: std::net::SocketAddr) -> (TcpStream, Option<u32>) {
+/// Opens an HTTP/2 connection. Also returns the server's SETTINGS_MAX_CONCURRENT_STREAMS (number 3).
+async fn connect_http2(address: std::net::SocketAddr) -> (TcpStream, Option<u32>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(h2::PREFACE).await.unwrap();
     stream.write_all(&h2::frame(h2::SETTINGS, 0, 0, &[])).await.unwrap();
@@ -339,7 +354,7 @@ async fn greeted(address: std::net::SocketAddr) -> (TcpStream, Option<u32>) {
     (stream, streams)
 }
 
-/// Reads frames until one is as wanted and gives its payload; `None` when the peer closed before.
+/// Reads frames until one matches, and returns its payload; `None` if the peer closed first.
 async fn until_frame(stream: &mut TcpStream, mut wanted: impl FnMut(u8, u8, u32, &[u8]) -> bool) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     loop {
@@ -349,7 +364,7 @@ async fn until_frame(stream: &mut TcpStream, mut wanted: impl FnMut(u8, u8, u32,
             }
         }
         let read = tokio::time::timeout(Duration::from_secs(20), stream.read_buf(&mut bytes));
-        match read.await.expect("the peer says something") {
+        match read.await.expect("the peer sends a frame or closes") {
             Ok(0) | Err(_) => return None,
             Ok(_) => {}
         }
@@ -360,7 +375,7 @@ async fn until_frame(stream: &mut TcpStream, mut wanted: impl FnMut(u8, u8, u32,
 async fn streams_at_the_limit_and_one_beyond_it() {
     let server = open("listen: {http2_streams_max: 3}").await;
     for address in [server.grpc, server.http] {
-        let (mut stream, streams_max) = greeted(address).await;
+        let (mut stream, streams_max) = connect_http2(address).await;
         assert_eq!(streams_max, Some(3));
         for number in [1, 3, 5, 7] {
             stream.write_all(&h2::call(number)).await.unwrap();
@@ -376,11 +391,11 @@ async fn streams_at_the_limit_and_one_beyond_it() {
     assert!(server.taken().is_empty());
 }
 
-/// The answer ends first, and then the stream, without an error: not the call was wrong, but its size.
+/// The response ends first, and then the stream is reset with NO_ERROR, because only the call's size was wrong.
 #[tokio::test]
 async fn a_refusal_over_http2_is_followed_by_a_reset_without_error() {
     let server = open("listen: {request_wire_bytes_max: 1KiB}").await;
-    let (mut stream, _) = greeted(server.grpc).await;
+    let (mut stream, _) = connect_http2(server.grpc).await;
     stream.write_all(&h2::call(1)).await.unwrap();
     stream.write_all(&h2::frame(h2::DATA, 0, 1, &[0; 2048])).await.unwrap();
     let mut is_answered = false;
@@ -390,17 +405,17 @@ async fn a_refusal_over_http2_is_followed_by_a_reset_without_error() {
     });
     assert_eq!(reset.await, Some(vec![0; 4]));
     assert!(is_answered);
-    // The connection goes on.
+    // The connection stays usable.
     stream.write_all(&h2::frame(h2::PING, 0, 0, b"you well")).await.unwrap();
     let pong = until_frame(&mut stream, |kind, flags, _, _| kind == h2::PING && flags == 1);
     assert_eq!(pong.await.as_deref(), Some(&b"you well"[..]));
 }
 
 #[tokio::test]
-async fn as_many_streams_as_are_allowed_by_default() {
+async fn the_default_stream_limit_is_128() {
     let server = open("").await;
     for (streams, refused) in [(127, 0), (128, 0), (129, 1)] {
-        let (mut stream, streams_max) = greeted(server.grpc).await;
+        let (mut stream, streams_max) = connect_http2(server.grpc).await;
         assert_eq!(streams_max, Some(128));
         for number in 0..streams {
             stream.write_all(&h2::call(2 * number + 1)).await.unwrap();
@@ -414,8 +429,8 @@ async fn as_many_streams_as_are_allowed_by_default() {
             kind == h2::PING && flags == 1
         })
         .await
-        .expect("the connection lives");
-        // The last one.
+        .expect("the connection stays open");
+        // Only the last stream is refused.
         assert_eq!(reset, vec![2 * 128 + 1; refused], "{streams}");
     }
 }
@@ -424,7 +439,7 @@ async fn as_many_streams_as_are_allowed_by_default() {
 async fn a_flood_of_streams_that_are_reset_closes_the_connection() {
     let server = open("").await;
     for (streams, survives) in [(20, true), (20_000, false)] {
-        let (mut stream, _) = greeted(server.grpc).await;
+        let (mut stream, _) = connect_http2(server.grpc).await;
         let mut flood = Vec::new();
         for number in 0..streams {
             let number = 2 * number + 1;
@@ -432,16 +447,16 @@ async fn a_flood_of_streams_that_are_reset_closes_the_connection() {
             flood.extend(h2::frame(h2::RST_STREAM, 0, number, &[0, 0, 0, 8]));
         }
         flood.extend(h2::frame(h2::PING, 0, 0, b"you well"));
-        // The peer may close before it has read all.
+        // The server may close before it has read everything.
         let _ = stream.write_all(&flood).await;
-        let answer = until_frame(&mut stream, |kind, flags, _, _| {
+        let response = until_frame(&mut stream, |kind, flags, _, _| {
             kind == h2::GOAWAY || (kind == h2::PING && flags == 1)
         });
-        let answer = answer.await;
+        let response = response.await;
         if survives {
-            assert_eq!(answer.as_deref(), Some(&b"you well"[..]));
-        } else if let Some(goaway) = answer {
-            // A reset of the connection may overtake it.
+            assert_eq!(response.as_deref(), Some(&b"you well"[..]));
+        } else if let Some(goaway) = response {
+            // A TCP reset may overtake the GOAWAY.
             assert_eq!(goaway[4..8], [0, 0, 0, h2::ENHANCE_YOUR_CALM]);
         }
     }

@@ -1,4 +1,4 @@
-//! A local JWT issuer that gives scripted answers and records its requests.
+//! A local JWT issuer that serves scripted responses and records its requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-/// When the clock of a server begins.
+/// The start time of a test server's clock, in unix seconds.
 pub(crate) const NOW: i64 = 1_700_000_000;
 
-/// A key for signatures, by its name.
+/// A signing key with its key id.
 pub(crate) struct SigningKey {
     name: String,
     key: EcdsaKeyPair,
@@ -39,7 +39,7 @@ impl SigningKey {
     }
 }
 
-/// The public parts, as they are published.
+/// The public keys as a JWKS.
 pub(crate) fn key_set(keys: &[&SigningKey]) -> String {
     let keys = keys.iter().map(|key| {
         let point = key.key.public_key().as_ref();
@@ -52,9 +52,9 @@ pub(crate) fn key_set(keys: &[&SigningKey]) -> String {
 #[derive(Clone)]
 pub(crate) struct Issuer {
     pub(crate) url: String,
-    /// Status, with further header lines, and body by path.
-    answers: Arc<Mutex<BTreeMap<String, (String, String)>>>,
-    asked: Arc<Mutex<Vec<String>>>,
+    /// By path: the status, with optional header lines, and the body.
+    responses: Arc<Mutex<BTreeMap<String, (String, String)>>>,
+    requested: Arc<Mutex<Vec<String>>>,
 }
 
 impl Issuer {
@@ -63,8 +63,8 @@ impl Issuer {
         let scheme = if tls.is_some() { "https" } else { "http" };
         let issuer = Self {
             url: format!("{scheme}://{}", listener.local_addr().unwrap()),
-            answers: Arc::default(),
-            asked: Arc::default(),
+            responses: Arc::default(),
+            requested: Arc::default(),
         };
         let served = issuer.clone();
         tokio::spawn(async move {
@@ -83,7 +83,7 @@ impl Issuer {
         issuer
     }
 
-    /// One request, one answer.
+    /// Serves one request and closes the connection.
     async fn serve(&self, mut stream: impl AsyncRead + AsyncWrite + Unpin) {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
@@ -93,42 +93,42 @@ impl Issuer {
             }
         }
         let path = String::from_utf8(head).unwrap().split(' ').nth(1).unwrap().to_owned();
-        let answer = self.answers.lock().get(&path).cloned();
-        let (status, body) = answer.unwrap_or_else(|| ("503 Away".to_owned(), String::new()));
-        self.asked.lock().push(path);
+        let response = self.responses.lock().get(&path).cloned();
+        let (status, body) = response.unwrap_or_else(|| ("503 Away".to_owned(), String::new()));
+        self.requested.lock().push(path);
         let length = body.len();
-        let answer = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
-        let _ = stream.write_all(answer.as_bytes()).await;
+        let response = format!("HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+        let _ = stream.write_all(response.as_bytes()).await;
         let _ = stream.shutdown().await;
     }
 
-    /// From now on. The status may have header lines behind it.
-    pub(crate) fn answer(&self, path: &str, status: &str, body: impl Into<String>) {
-        self.answers
+    /// Sets the response for `path`. `status` may be followed by header lines.
+    pub(crate) fn set_response(&self, path: &str, status: &str, body: impl Into<String>) {
+        self.responses
             .lock()
             .insert(path.to_owned(), (status.to_owned(), body.into()));
     }
 
-    /// The discovery document, and the keys that it leads to.
+    /// Publishes the discovery document and the key set that it points to.
     pub(crate) fn publish(&self, keys: &[&SigningKey]) {
         let document = json!({"issuer": self.url, "jwks_uri": format!("{}/keys", self.url)});
-        self.answer("/.well-known/openid-configuration", "200 OK", document.to_string());
-        self.answer("/keys", "200 OK", key_set(keys));
+        self.set_response("/.well-known/openid-configuration", "200 OK", document.to_string());
+        self.set_response("/keys", "200 OK", key_set(keys));
     }
 
-    /// Answers 503 to everything.
-    pub(crate) fn go_away(&self) {
-        self.answers.lock().clear();
+    /// Simulates an outage: every request gets 503.
+    pub(crate) fn start_outage(&self) {
+        self.responses.lock().clear();
     }
 
-    /// The paths that were asked for since the last time.
-    pub(crate) fn asked(&self) -> Vec<String> {
-        std::mem::take(&mut self.asked.lock())
+    /// Takes the paths that were requested since the last call.
+    pub(crate) fn take_requests(&self) -> Vec<String> {
+        std::mem::take(&mut self.requested.lock())
     }
 
     /// Claims of a token issued at `seconds` of a server's clock.
     pub(crate) fn claims(&self, seconds: i64) -> Value {
-        let begins = NOW + seconds;
-        json!({"iss": self.url, "aud": "vivace", "sub": "ann", "iat": begins, "exp": begins + 86_400, "teams": ["shop"]})
+        let issued = NOW + seconds;
+        json!({"iss": self.url, "aud": "vivace", "sub": "ann", "iat": issued, "exp": issued + 86_400, "teams": ["shop"]})
     }
 }

@@ -1,5 +1,4 @@
-//! JWTs at the ports of a node, with an issuer on this machine: which tokens are accepted, and behaviour during an
-//! issuer outage.
+//! Tests JWT authentication with a local issuer: which tokens are accepted, and behaviour during an issuer outage.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use crate::access::Log;
 use crate::issuer::{Issuer, NOW, SigningKey, key_set};
 use crate::test_server::{TestServer, framed, open};
 
-/// A server for members of teams, whose keys are where `issuer` says.
+/// A server that takes tenants from the claim `teams`; `issuer` holds the issuer's settings.
 async fn for_teams(issuer: &str, data_dir: &Path) -> TestServer {
     open(&format!(
         "{{node: {{data_dir: {}}}, tenancy: {{multitenancy_enabled: true}}, access: {{
@@ -22,7 +21,7 @@ async fn for_teams(issuer: &str, data_dir: &Path) -> TestServer {
     .await
 }
 
-/// The status of spans that are sent with a token.
+/// Sends spans with a token and returns the HTTP status.
 async fn send(server: &TestServer, token: &str) -> u16 {
     let bearer = format!("Bearer {token}");
     let headers = [("authorization", &*bearer), ("content-type", "application/x-protobuf")];
@@ -30,7 +29,7 @@ async fn send(server: &TestServer, token: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn an_issuer_that_is_away_costs_no_span() {
+async fn an_issuer_outage_loses_no_spans() {
     let (issuer, folder) = (Issuer::start(None).await, tempfile::tempdir().unwrap());
     let [one, two] = ["one", "two"].map(SigningKey::new);
     issuer.publish(&[&one]);
@@ -39,19 +38,22 @@ async fn an_issuer_that_is_away_costs_no_span() {
     let known = one.sign(&issuer.claims(0));
     assert_eq!(send(&server, &known).await, 200);
     assert_eq!(server.taken()[0].0, "shop");
-    assert_eq!(issuer.asked(), ["/.well-known/openid-configuration", "/keys"]);
+    assert_eq!(issuer.take_requests(), ["/.well-known/openid-configuration", "/keys"]);
 
-    // A new key while the issuer is away: tokens of the old key still work; the others get a retryable error.
-    issuer.go_away();
+    // The key rotates during the outage: tokens of the old key still work, and the others get a retryable error.
+    issuer.start_outage();
     server.clock.advance(Duration::from_secs(100));
     let new = two.sign(&issuer.claims(100));
     assert_eq!(send(&server, &new).await, 503);
-    assert_eq!(issuer.asked().len(), 1);
+    assert_eq!(issuer.take_requests().len(), 1);
     assert_eq!(send(&server, &known).await, 200);
     let bearer = format!("Bearer {new}");
-    let answer = server.call(&[("authorization", &bearer)], framed(false, b"x")).await;
-    let later = "credentials cannot be checked at the moment: try again";
-    assert_eq!((answer.code.as_str(), answer.message.as_str()), ("14", later));
+    let response = server.call(&[("authorization", &bearer)], framed(false, b"x")).await;
+    let retry_message = "credentials cannot be checked at the moment: try again";
+    assert_eq!(
+        (response.code.as_str(), response.message.as_str()),
+        ("14", retry_message)
+    );
     assert!(
         server
             .notices
@@ -61,17 +63,17 @@ async fn an_issuer_that_is_away_costs_no_span() {
         server.notices.lines()
     );
 
-    // The issuer is asked again after half a minute at the earliest.
+    // The keys are fetched again after 30 seconds at the earliest.
     issuer.publish(&[&two]);
     assert_eq!(send(&server, &new).await, 503);
-    assert!(issuer.asked().is_empty());
+    assert!(issuer.take_requests().is_empty());
     server.clock.advance(Duration::from_secs(30));
     assert_eq!(send(&server, &new).await, 200);
-    assert_eq!(issuer.asked().len(), 2);
+    assert_eq!(issuer.take_requests().len(), 2);
     assert_eq!(send(&server, &known).await, 401, "its key is no longer published");
 
-    // Another process with this data directory needs nobody.
-    issuer.go_away();
+    // A restarted node finds the keys in its data directory and does not need the issuer.
+    issuer.start_outage();
     let server = for_teams(&settings, folder.path()).await;
     server.clock.advance(Duration::from_secs(200));
     assert_eq!(send(&server, &new).await, 200);
@@ -84,7 +86,7 @@ async fn an_issuer_that_is_away_costs_no_span() {
 }
 
 #[tokio::test]
-async fn the_log_says_who_it_is() {
+async fn the_log_names_the_subject_and_tenant() {
     let log = Log::begin();
     let (issuer, folder) = (Issuer::start(None).await, tempfile::tempdir().unwrap());
     let key = SigningKey::new("one");
@@ -110,13 +112,13 @@ async fn the_log_says_who_it_is() {
 }
 
 #[tokio::test]
-async fn made_up_keys_do_not_make_us_ask() {
+async fn an_unknown_key_causes_a_fetch_only_for_a_recent_token() {
     let (issuer, folder) = (Issuer::start(None).await, tempfile::tempdir().unwrap());
     let [one, other] = ["one", "made-up"].map(SigningKey::new);
     issuer.publish(&[&one]);
     let server = for_teams(&format!("issuer: '{}'", issuer.url), folder.path()).await;
     assert_eq!(send(&server, &one.sign(&issuer.claims(0))).await, 200);
-    issuer.asked();
+    issuer.take_requests();
     server.clock.advance(Duration::from_secs(100));
     for _ in 0..5 {
         assert_eq!(
@@ -125,24 +127,24 @@ async fn made_up_keys_do_not_make_us_ask() {
             "older than the keys"
         );
     }
-    assert!(issuer.asked().is_empty());
+    assert!(issuer.take_requests().is_empty());
     assert_eq!(
         send(&server, &other.sign(&issuer.claims(100))).await,
         401,
-        "the issuer does not know it"
+        "the issuer does not publish the key"
     );
-    assert_eq!(issuer.asked().len(), 2);
+    assert_eq!(issuer.take_requests().len(), 2);
 }
 
 #[tokio::test]
-async fn nobody_is_asked_whom_the_settings_do_not_name() {
+async fn only_configured_hosts_are_contacted() {
     let (issuer, other) = (Issuer::start(None).await, Issuer::start(None).await);
     let key = SigningKey::new("one");
-    other.answer("/keys", "200 OK", key_set(&[&key]));
-    let away = format!("{}/keys", other.url);
-    issuer.answer("/moved", &format!("302 Found\r\nlocation: {away}"), "");
-    let document = json!({"issuer": issuer.url, "jwks_uri": away});
-    issuer.answer("/.well-known/openid-configuration", "200 OK", document.to_string());
+    other.set_response("/keys", "200 OK", key_set(&[&key]));
+    let other_host = format!("{}/keys", other.url);
+    issuer.set_response("/moved", &format!("302 Found\r\nlocation: {other_host}"), "");
+    let document = json!({"issuer": issuer.url, "jwks_uri": other_host});
+    issuer.set_response("/.well-known/openid-configuration", "200 OK", document.to_string());
     let url = &issuer.url;
     for (settings, why) in [
         (
@@ -159,15 +161,15 @@ async fn nobody_is_asked_whom_the_settings_do_not_name() {
         assert_eq!(send(&server, &key.sign(&issuer.claims(0))).await, 503);
         assert!(server.notices.lines().contains(why), "{}", server.notices.lines());
     }
-    assert!(other.asked().is_empty());
-    // Written there, it may be asked.
+    assert!(other.take_requests().is_empty());
+    // The other host is contacted once `jwks_url` names it.
     let folder = tempfile::tempdir().unwrap();
-    let server = for_teams(&format!("issuer: '{url}', jwks_url: '{away}'"), folder.path()).await;
+    let server = for_teams(&format!("issuer: '{url}', jwks_url: '{other_host}'"), folder.path()).await;
     assert_eq!(send(&server, &key.sign(&issuer.claims(0))).await, 200);
 }
 
 #[tokio::test]
-async fn an_issuer_may_have_a_certificate_of_its_own() {
+async fn an_issuer_may_have_a_private_ca() {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed(vec!["127.0.0.1".to_owned()]).unwrap();
     let key = rustls::pki_types::PrivateKeyDer::Pkcs8(signing_key.serialize_der().into());
@@ -197,9 +199,9 @@ async fn an_issuer_may_have_a_certificate_of_its_own() {
     }
 }
 
-/// ServiceAccounts of Kubernetes, whose keys the operator puts into a file.
+/// Kubernetes ServiceAccount tokens, whose keys the operator writes to a file.
 #[tokio::test]
-async fn pods_show_the_token_of_their_service_account() {
+async fn pods_authenticate_with_service_account_tokens() {
     let (folder, [key, new]) = (tempfile::tempdir().unwrap(), ["one", "two"].map(SigningKey::new));
     let keys = folder.path().join("keys.json");
     std::fs::write(&keys, key_set(&[&key])).unwrap();
@@ -229,14 +231,13 @@ async fn pods_show_the_token_of_their_service_account() {
         (json!({}), "", 200),
         (json!({}), "shop", 200),
         (json!({}), "bank", 403),
-        // A token that fits two grants may name the tenant of either; the first one's is that of requests that name
-        // none.
+        // A token that matches two grants may name the tenant of either; the first grant's tenant is the default.
         (gateway.clone(), "shop", 200),
         (gateway.clone(), "bank", 200),
         (gateway.clone(), "", 200),
         (gateway, "other", 403),
         (json!({"sub": "system:serviceaccount:bank:app"}), "", 401),
-        // The token that every pod has.
+        // The default token that every pod has.
         (json!({"aud": ["https://kubernetes.default.svc"]}), "", 401),
         (json!({"iss": "https://another"}), "", 401),
         (json!({"exp": NOW - 61}), "", 401),
@@ -246,9 +247,9 @@ async fn pods_show_the_token_of_their_service_account() {
         let mut headers = vec![("authorization", &*bearer), ("content-type", "application/x-protobuf")];
         headers.extend((!tenant.is_empty()).then_some(("x-scope-orgid", tenant)));
         for _ in 0..2 {
-            let answer = server.post(&headers, "x").await;
-            assert_eq!(answer.status(), expected, "{claims} {tenant}");
-            assert_eq!(answer.headers().contains_key("retry-after"), expected == 503);
+            let response = server.post(&headers, "x").await;
+            assert_eq!(response.status(), expected, "{claims} {tenant}");
+            assert_eq!(response.headers().contains_key("retry-after"), expected == 503);
         }
     }
     let tenants: Vec<_> = server.taken().into_iter().map(|(tenant, _)| tenant).collect();
@@ -259,7 +260,8 @@ async fn pods_show_the_token_of_their_service_account() {
         ]
     );
 
-    // A token with a key that is not in the file is not refused while it may live: the operator may be away.
+    // A token whose key is not in the file gets a retryable error for a token's maximum lifetime, because the operator
+    // may be down.
     let new = new.sign(&token(json!({})));
     for (seconds, expected) in [(0, 503), (3_600, 503), (86_400, 401)] {
         server.clock.advance(Duration::from_secs(seconds));
@@ -268,7 +270,7 @@ async fn pods_show_the_token_of_their_service_account() {
 }
 
 #[tokio::test]
-async fn grafana_passes_the_identity_of_its_user_on() {
+async fn grafana_forwards_its_users_identity() {
     let (issuer, folder) = (Issuer::start(None).await, tempfile::tempdir().unwrap());
     let key = SigningKey::new("one");
     issuer.publish(&[&key]);

@@ -1,4 +1,4 @@
-//! Limits on live spans, through a whole node: only the excess is refused, and the refusal names the limit.
+//! Tests the limits on live spans against a complete node: only the excess is refused, and the refusal names the limit.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,24 +9,24 @@ use crate::cluster::{LIVE, Shape, until};
 use crate::strict;
 use crate::whole::{Running, start_with};
 
-/// Sends spans given as (trace, span id, length of the name) to a receiver of OTLP over HTTP; gives the status, the spans
-/// rejected and the answer.
+/// Sends spans given as (trace, span id, length of the name) to an OTLP/HTTP receiver. Returns the status, the number
+/// of rejected spans and the response body.
 async fn send_to(otlp_http: SocketAddr, spans: &[(u8, u8, usize)]) -> (u16, u64, String) {
     let span = |(trace, id, name): &(u8, u8, usize)| {
         json!({"traceId": format!("{trace:02x}").repeat(16), "spanId": format!("{id:02x}").repeat(8),
             "name": "x".repeat(*name), "startTimeUnixNano": now_unix_nanos().to_string()})
     };
     let spans: Vec<Value> = spans.iter().map(span).collect();
-    let answer = reqwest::Client::new()
+    let response = reqwest::Client::new()
         .post(format!("http://{otlp_http}/v1/traces"))
         .json(&json!({"resourceSpans": [{"scopeSpans": [{"spans": spans}]}]}))
         .send()
         .await
         .unwrap();
-    let (status, text) = (answer.status().as_u16(), answer.text().await.unwrap());
+    let (status, text) = (response.status().as_u16(), response.text().await.unwrap());
     let rejected = serde_json::from_str::<Value>(&text)
         .ok()
-        .and_then(|answer| answer["partialSuccess"]["rejectedSpans"].as_str()?.parse().ok());
+        .and_then(|response| response["partialSuccess"]["rejectedSpans"].as_str()?.parse().ok());
     (status, rejected.unwrap_or(0), text)
 }
 
@@ -41,8 +41,8 @@ impl Running {
             .replace('"', "%22")
             .replace('{', "%7B")
             .replace('}', "%7D");
-        let answer = self.json(&format!("/api/search?q={query}")).await;
-        answer["traces"].as_array().map_or(0, Vec::len)
+        let response = self.json(&format!("/api/search?q={query}")).await;
+        response["traces"].as_array().map_or(0, Vec::len)
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn now_unix_nanos() -> u128 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trace_has_so_many_live_spans() {
+async fn live_spans_per_trace_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "limits: {defaults: {trace_spans_max: 5}}").await;
     let ids = |trace: u8, ids: std::ops::Range<u8>| ids.map(|id| (trace, id, 1)).collect::<Vec<_>>();
@@ -80,7 +80,7 @@ async fn a_trace_has_so_many_live_spans() {
     assert!(partial.contains("limit trace_spans_max 5"), "{partial}");
     assert_eq!(node.send(&ids(4, 1..5)).await.1, 0);
     assert_eq!(node.json(&path("/api/v2", "04")).await.get("status"), None);
-    // In one request, beside another trace.
+    // The limit also applies within one request, next to another trace.
     let both = [ids(2, 1..7), ids(3, 1..6)].concat();
     assert_eq!(node.send(&both).await.1, 1);
     for trace in 1..4_u8 {
@@ -96,7 +96,7 @@ async fn a_trace_has_so_many_live_spans() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trace_has_so_many_live_bytes() {
+async fn live_bytes_per_trace_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "limits: {defaults: {trace_bytes_max: 4096B}}").await;
     // A span costs its name and less than a hundred bytes.
@@ -109,7 +109,7 @@ async fn a_trace_has_so_many_live_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tenant_has_so_many_live_traces() {
+async fn live_traces_per_tenant_are_limited() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "shards: {count: 1}\nlimits: {defaults: {live_traces_max: 3}}";
     let node = start_with(folder.path(), settings).await;
@@ -124,7 +124,7 @@ async fn a_tenant_has_so_many_live_traces() {
 
 /// The request's parts are stored concurrently, yet count against one limit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trace_in_one_large_request_has_as_many_spans_as_it_may() {
+async fn the_span_limit_holds_across_the_parts_of_a_large_request() {
     let folder = tempfile::tempdir().unwrap();
     let settings = "limits: {defaults: {trace_spans_max: 100, trace_bytes_max: 100MB}}";
     let node = start_with(folder.path(), settings).await;
@@ -137,7 +137,7 @@ async fn a_trace_in_one_large_request_has_as_many_spans_as_it_may() {
     node.stop().await;
 }
 
-/// The leader of a shard decides, and the sender is told through whichever node.
+/// The shard's leader enforces the limits, and the sender gets the result through any node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn limits_hold_through_every_node_of_a_cluster() {
     let bucket = tempfile::tempdir().unwrap();
@@ -160,7 +160,7 @@ async fn limits_hold_through_every_node_of_a_cluster() {
         members.iter().all(|member| has_its_own(&member.observer))
     })
     .await;
-    // Traces of both shards, in parts, and through the other node than the part before.
+    // Traces of both shards are sent in parts, alternating between the nodes.
     for trace in 1..9 {
         let ids = |ids: std::ops::Range<u8>| ids.map(|id| (trace, id, 1)).collect::<Vec<_>>();
         let mut rejected = Vec::new();
@@ -176,14 +176,14 @@ async fn limits_hold_through_every_node_of_a_cluster() {
         }
         assert_eq!(rejected, [0, 2, 1], "of trace {trace}");
     }
-    // Both shards become full, and then no node takes another trace.
-    let mut taken = 8;
+    // Both shards fill up, and then no node accepts another trace.
+    let mut accepted = 8;
     let mut full = [false; 2];
     for trace in 9..200 {
         let at = usize::from(trace) % 2;
         let (status, _, text) = send_to(members[at].otlp_http, &[(trace, 1, 1)]).await;
         match status {
-            200 => taken += 1,
+            200 => accepted += 1,
             _ => assert!(
                 status == 429 && text.contains("live_traces_max is 30"),
                 "{status} {text}"
@@ -191,7 +191,7 @@ async fn limits_hold_through_every_node_of_a_cluster() {
         }
         full[at] = status != 200;
     }
-    assert_eq!((taken, full), (60, [true; 2]));
+    assert_eq!((accepted, full), (60, [true; 2]));
     for member in members {
         member.stop().await;
     }
@@ -205,26 +205,26 @@ async fn live_spans_have_a_budget() {
     let node = start_with(folder.path(), settings).await;
     let spool = folder.path().join("spool");
     std::fs::remove_dir_all(&spool).unwrap();
-    let mut taken = 0;
+    let mut accepted = 0;
     let refused = loop {
-        // A name of its own for each span: 300 kB that cannot be shared.
+        // Each span has a distinct name of 300 kB, so that names cannot be deduplicated.
         let (status, _, text) = node
-            .send(&[(1 + taken % 200, 1 + taken / 200, 300_000 + usize::from(taken))])
+            .send(&[(1 + accepted % 200, 1 + accepted / 200, 300_000 + usize::from(accepted))])
             .await;
         if status != 200 {
             break (status, text);
         }
-        taken += 1;
-        assert!(taken < 250, "sixteen megabytes are full by now");
+        accepted += 1;
+        assert!(accepted < 250, "sixteen megabytes are full by now");
     };
     assert_eq!(refused.0, 429, "{}", refused.1);
     assert!(refused.1.contains("memory.heads is 16MiB"), "{}", refused.1);
-    assert!((20..=60).contains(&taken), "{taken}");
-    // Room for blocks is room for spans, by itself.
+    assert!((20..=60).contains(&accepted), "{accepted}");
+    // Once blocks can be built again, spans are accepted without intervention.
     std::fs::create_dir(&spool).unwrap();
     let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
     while node.send(&[(250, 1, 10)]).await.0 != 200 {
-        assert!(std::time::Instant::now() < deadline, "nothing was cut");
+        assert!(std::time::Instant::now() < deadline, "no block was cut");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
     assert_eq!(node.found("{ name = \"xxxxxxxxxx\" }").await, 1);

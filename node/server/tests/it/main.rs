@@ -1,4 +1,4 @@
-//! The server of a node as clients meet it: real sockets in front, fakes behind the seams; and one node as a whole.
+//! Integration tests of a node's server through real sockets: with a fake backend, or with complete nodes.
 
 #![allow(clippy::disallowed_methods, reason = "tests of the server wait in real time")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail the test")]

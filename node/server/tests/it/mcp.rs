@@ -1,4 +1,4 @@
-//! Queries in bodies: the Model Context Protocol, and two traces side by side.
+//! Tests the endpoints that take their query in a body: the Model Context Protocol (MCP) and the trace diff.
 
 use query::metrics::Series;
 use query::value::Static;
@@ -15,25 +15,25 @@ async fn mcp() -> TestServer {
 
 async fn call(server: &TestServer, method: &str, params: Value) -> Value {
     let message = json!({"jsonrpc": "2.0", "id": 7, "method": method, "params": params});
-    let answer = server.ask("/api/mcp", &message).await;
-    assert_eq!(answer.status(), 200);
-    let answer = answer.json::<Value>().await.unwrap();
-    assert_eq!((&answer["jsonrpc"], &answer["id"]), (&json!("2.0"), &json!(7)));
-    answer
+    let response = server.post_json("/api/mcp", &message).await;
+    assert_eq!(response.status(), 200);
+    let response = response.json::<Value>().await.unwrap();
+    assert_eq!((&response["jsonrpc"], &response["id"]), (&json!("2.0"), &json!(7)));
+    response
 }
 
 /// A tool's output, and whether it is an error.
 async fn tool(server: &TestServer, name: &str, arguments: Value) -> (String, bool) {
-    let answer = call(server, "tools/call", json!({"name": name, "arguments": arguments})).await;
-    let content = &answer["result"]["content"][0];
-    assert_eq!(content["type"], "text", "{answer}");
+    let response = call(server, "tools/call", json!({"name": name, "arguments": arguments})).await;
+    let content = &response["result"]["content"][0];
+    assert_eq!(content["type"], "text", "{response}");
     (
         content["text"].as_str().unwrap().to_owned(),
-        answer["result"]["isError"].as_bool().unwrap(),
+        response["result"]["isError"].as_bool().unwrap(),
     )
 }
 
-/// Nothing was found, and not everything was looked at.
+/// A lookup that found nothing but could not read all data.
 fn unread() -> TraceAnswer {
     TraceAnswer {
         stats: test_server::unread("shard 1: away"),
@@ -83,55 +83,55 @@ fn trace() -> bytes::Bytes {
 }
 
 #[tokio::test]
-async fn it_is_not_there_unless_it_was_switched_on() {
+async fn mcp_is_disabled_by_default() {
     let server = open("").await;
     let ping = json!({"jsonrpc": "2.0", "id": 1, "method": "ping"});
-    assert_eq!(server.ask("/api/mcp", &ping).await.status(), 404);
+    assert_eq!(server.post_json("/api/mcp", &ping).await.status(), 404);
     let server = mcp().await;
-    assert_eq!(server.ask("/api/mcp", &ping).await.status(), 200);
+    assert_eq!(server.post_json("/api/mcp", &ping).await.status(), 200);
     assert_eq!(server.page("/api/mcp").await.0, 405, "there is no stream to listen to");
 }
 
 #[tokio::test]
 async fn pages_of_other_origins_are_refused() {
     let ping = json!({"jsonrpc": "2.0", "id": 1, "method": "ping"}).to_string();
-    let said = async |server: &TestServer, path: &str, headers: &[(&str, &str)]| {
+    let post_ping = async |server: &TestServer, path: &str, headers: &[(&str, &str)]| {
         let mut request = reqwest::Client::new().post(format!("http://{}{path}", server.api));
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let answer = request.body(ping.clone()).send().await.unwrap();
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let response = request.body(ping.clone()).send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
     };
     let server = mcp().await;
     let own = format!("http://{}", server.api);
-    assert_eq!(said(&server, "/api/mcp", &[("origin", &own)]).await.0, 200);
-    let (status, text) = said(&server, "/api/mcp", &[("origin", "https://tools.example")]).await;
+    assert_eq!(post_ping(&server, "/api/mcp", &[("origin", &own)]).await.0, 200);
+    let (status, text) = post_ping(&server, "/api/mcp", &[("origin", "https://tools.example")]).await;
     assert_eq!(status, 403);
     assert!(text.contains("query.mcp_origins"), "{text}");
-    // A name that was made to point here: the browser takes page and node for the same host.
+    // DNS rebinding: the browser treats the page and the node as the same host.
     let rebound = [("origin", "http://evil.example:3200"), ("host", "evil.example:3200")];
-    assert_eq!(said(&server, "/api/mcp", &rebound).await.0, 403);
+    assert_eq!(post_ping(&server, "/api/mcp", &rebound).await.0, 403);
 
     let server = open("query: {mcp_enabled: true, mcp_origins: ['https://tools.example']}").await;
     assert_eq!(
-        said(&server, "/api/mcp", &[("origin", "https://tools.example")])
+        post_ping(&server, "/api/mcp", &[("origin", "https://tools.example")])
             .await
             .0,
         200
     );
-    assert_eq!(said(&server, "/api/mcp", &rebound).await.0, 403);
+    assert_eq!(post_ping(&server, "/api/mcp", &rebound).await.0, 403);
 
     let server = open("").await;
     assert_eq!(
-        said(&server, "/api/mcp", &rebound).await.0,
+        post_ping(&server, "/api/mcp", &rebound).await.0,
         404,
-        "it is not there for anybody"
+        "disabled MCP is 404 for every origin"
     );
 }
 
 #[tokio::test]
-async fn the_protocol_is_spoken() {
+async fn initialization_listings_and_errors_follow_the_protocol() {
     let server = mcp().await;
     let hello = call(&server, "initialize", json!({"protocolVersion": "2025-03-26"})).await;
     assert_eq!(hello["result"]["protocolVersion"], "2025-03-26");
@@ -139,7 +139,7 @@ async fn the_protocol_is_spoken() {
     let hello = call(&server, "initialize", json!({"protocolVersion": "1999-01-01"})).await;
     assert_eq!(hello["result"]["protocolVersion"], "2025-06-18");
     let notification = json!({"jsonrpc": "2.0", "method": "notifications/initialized"});
-    let accepted = server.ask("/api/mcp", &notification).await;
+    let accepted = server.post_json("/api/mcp", &notification).await;
     assert_eq!(
         (accepted.status().as_u16(), accepted.text().await.unwrap()),
         (202, String::new())
@@ -189,8 +189,8 @@ async fn the_protocol_is_spoken() {
             -32002,
         ),
     ] {
-        let answer = server.ask("/api/mcp", &body).await.json::<Value>().await.unwrap();
-        assert_eq!(answer["error"]["code"], code, "{body}");
+        let response = server.post_json("/api/mcp", &body).await.json::<Value>().await.unwrap();
+        assert_eq!(response["error"]["code"], code, "{body}");
     }
     let url = format!("http://{}/api/mcp", server.api);
     let broken = reqwest::Client::new().post(url).body("{").send().await.unwrap();
@@ -198,7 +198,7 @@ async fn the_protocol_is_spoken() {
 }
 
 #[tokio::test]
-async fn tools_ask_what_their_arguments_say() {
+async fn tool_arguments_reach_the_querier() {
     let server = mcp().await;
     *server.script.search.lock() = SearchAnswer {
         stats: test_server::unread("block 1: away"),
@@ -211,8 +211,8 @@ async fn tools_ask_what_their_arguments_say() {
         ("{\"metrics\":{}}\nincomplete: block 1: away", false)
     );
     {
-        let asked = server.script.searches.lock();
-        let window = asked[0].plan.request().window;
+        let received = server.script.searches.lock();
+        let window = received[0].plan.request().window;
         assert_eq!(
             (window.start_unix_nanos, window.end_unix_nanos),
             (100 * SECOND, 200 * SECOND)
@@ -259,7 +259,7 @@ async fn tools_ask_what_their_arguments_say() {
 }
 
 #[tokio::test]
-async fn a_trace_is_told_in_few_words() {
+async fn get_trace_returns_the_compact_format() {
     let server = mcp().await;
     let (why, failed) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert!(failed && why.contains("there is no trace"), "{why}");
@@ -283,18 +283,18 @@ async fn a_trace_is_told_in_few_words() {
     let (found, _) = tool(&server, "get-trace", json!({"trace_id": "abc"})).await;
     assert_eq!(serde_json::from_str::<Value>(&found).unwrap(), expected);
     // The same format is available over HTTP by content negotiation.
-    let answer = server
+    let response = server
         .get("/api/v2/traces/abc", &[("accept", "application/vnd.grafana.llm")])
         .await;
-    assert_eq!(answer.headers()["content-type"], "application/vnd.grafana.llm+json");
-    assert_eq!(answer.json::<Value>().await.unwrap(), expected);
+    assert_eq!(response.headers()["content-type"], "application/vnd.grafana.llm+json");
+    assert_eq!(response.json::<Value>().await.unwrap(), expected);
 }
 
 #[tokio::test]
 async fn two_traces_are_compared() {
     let server = mcp().await;
     let body = json!({"base": {"traceId": "a", "start": 1, "end": 2}, "compare": {"traceId": "b"}});
-    assert_eq!(server.ask("/api/v2/traces/diff", &body).await.status(), 404);
+    assert_eq!(server.post_json("/api/v2/traces/diff", &body).await.status(), 404);
     assert_eq!(server.page("/api/v2/traces/diff").await.0, 405);
     server.script.traces.lock().clear();
     *server.script.trace.lock() = TraceAnswer {
@@ -302,7 +302,7 @@ async fn two_traces_are_compared() {
         ..TraceAnswer::default()
     };
     let patch = server
-        .ask("/api/v2/traces/diff", &body)
+        .post_json("/api/v2/traces/diff", &body)
         .await
         .json::<Value>()
         .await
@@ -312,14 +312,14 @@ async fn two_traces_are_compared() {
         (&json!("trace-patch-v0"), &json!(1))
     );
     {
-        let asked = server.script.traces.lock();
-        let windows: Vec<_> = asked.iter().map(|query| query.window.is_some()).collect();
+        let received = server.script.traces.lock();
+        let windows: Vec<_> = received.iter().map(|query| query.window.is_some()).collect();
         assert_eq!(windows, [true, false]);
     }
     let arguments = json!({"base_trace_id": "a", "compare_trace_id": "b"});
     let (composed, failed) = tool(&server, "trace-diff", arguments).await;
     assert!(!failed && composed.contains("trace-summary-v0-composed"), "{composed}");
-    for (body, words) in [
+    for (body, expected_text) in [
         (json!({"base": {"traceId": "a"}}), "missing field `compare`"),
         (
             json!({"base": {"traceId": "x!"}, "compare": {"traceId": "b"}}),
@@ -334,26 +334,26 @@ async fn two_traces_are_compared() {
             "invalid format",
         ),
     ] {
-        let answer = server.ask("/api/v2/traces/diff", &body).await;
-        assert_eq!(answer.status(), 400);
-        let text = answer.text().await.unwrap();
-        assert!(text.contains(words), "{text}");
+        let response = server.post_json("/api/v2/traces/diff", &body).await;
+        assert_eq!(response.status(), 400);
+        let text = response.text().await.unwrap();
+        assert!(text.contains(expected_text), "{text}");
     }
     server.script.trace.lock().stats = test_server::unread("block 1: away");
-    let partial = server.ask("/api/v2/traces/diff", &body).await;
+    let partial = server.post_json("/api/v2/traces/diff", &body).await;
     assert_eq!(partial.status(), 503);
     assert!(partial.text().await.unwrap().contains("block 1: away"));
     *server.script.trace.lock() = unread();
-    let absent = server.ask("/api/v2/traces/diff", &body).await;
-    assert_eq!(absent.status(), 503, "it may be in what was not read");
+    let absent = server.post_json("/api/v2/traces/diff", &body).await;
+    assert_eq!(absent.status(), 503, "the trace may be in the unread data");
     let small = open("limits: {defaults: {trace_bytes_max: 100B}}").await;
     *small.script.trace.lock() = TraceAnswer {
         trace: trace(),
         ..TraceAnswer::default()
     };
-    let refused = small.ask("/api/v2/traces/diff", &body).await;
+    let refused = small.post_json("/api/v2/traces/diff", &body).await;
     assert_eq!(refused.status(), 422);
     assert!(refused.text().await.unwrap().contains("max bytes: 100"));
     let large = json!({"base": "x".repeat(1 << 20)});
-    assert_eq!(server.ask("/api/v2/traces/diff", &large).await.status(), 413);
+    assert_eq!(server.post_json("/api/v2/traces/diff", &large).await.status(), 413);
 }

@@ -1,4 +1,4 @@
-//! Metrics queries at ingest: answers byte for byte, queries as they reach the querier.
+//! Tests the metrics query API: exact responses, and the queries that reach the querier.
 
 use model::TraceId;
 use prost::Message as _;
@@ -52,16 +52,16 @@ fn found() -> MetricsAnswer {
 }
 
 async fn json(server: &TestServer, path: &str) -> Value {
-    let answer = server.get(path, &[]).await;
-    assert_eq!(answer.status(), 200, "{path}");
-    assert_eq!(answer.headers()["content-type"], "application/json");
-    answer.json().await.unwrap()
+    let response = server.get(path, &[]).await;
+    assert_eq!(response.status(), 200, "{path}");
+    assert_eq!(response.headers()["content-type"], "application/json");
+    response.json().await.unwrap()
 }
 
 const RANGE: &str = "/api/metrics/query_range?q=%7B%7D|rate()by(resource.service.name)";
 
 #[tokio::test]
-async fn a_range_answer_is_tempos() {
+async fn a_range_response_has_tempos_format() {
     let server = open("").await;
     *server.script.metrics.lock() = found();
     let text = |text: &str| json!({"stringValue": text});
@@ -98,11 +98,11 @@ async fn a_range_answer_is_tempos() {
 }
 
 #[tokio::test]
-async fn an_instant_answer_is_tempos() {
+async fn an_instant_response_has_tempos_format() {
     let server = open("").await;
     *server.script.metrics.lock() = found();
-    let answer = json(&server, "/api/metrics/query?query=%7B%7D|rate()&start=10&end=20").await;
-    let values: Vec<_> = answer["series"]
+    let response = json(&server, "/api/metrics/query?query=%7B%7D|rate()&start=10&end=20").await;
+    let values: Vec<_> = response["series"]
         .as_array()
         .unwrap()
         .iter()
@@ -113,9 +113,9 @@ async fn an_instant_answer_is_tempos() {
         [&json!(2), &Value::Null],
         "the last sample, and zeros are left out"
     );
-    assert!(!answer.to_string().contains("exemplars"), "{answer}");
-    let asked = server.script.measured.lock();
-    let window = asked[0].plan.intervals().window();
+    assert!(!response.to_string().contains("exemplars"), "{response}");
+    let received = server.script.metrics_queries.lock();
+    let window = received[0].plan.intervals().window();
     assert_eq!(
         (window.start_unix_nanos, window.end_unix_nanos),
         (10 * SECOND, 20 * SECOND)
@@ -123,43 +123,43 @@ async fn an_instant_answer_is_tempos() {
 }
 
 #[tokio::test]
-async fn what_an_answer_lacks_is_in_it() {
+async fn a_partial_response_gives_its_reasons() {
     let server = open("").await;
     *server.script.metrics.lock() = MetricsAnswer {
         is_cut: true,
         stats: unread("block 1: away"),
         ..found()
     };
-    let answer = server.get(&format!("{RANGE}&maxSeries=2"), &[]).await;
-    assert_eq!(answer.headers()["x-vivace-partial"], "block 1: away");
-    let answer = answer.json::<Value>().await.unwrap();
-    assert_eq!(answer["status"], "PARTIAL");
+    let response = server.get(&format!("{RANGE}&maxSeries=2"), &[]).await;
+    assert_eq!(response.headers()["x-vivace-partial"], "block 1: away");
+    let response = response.json::<Value>().await.unwrap();
+    assert_eq!(response["status"], "PARTIAL");
     assert_eq!(
-        answer["message"],
+        response["message"],
         "block 1: away; more than 2 series (metrics_series_max); those with the smallest labels are returned"
     );
-    assert_eq!(server.script.measured.lock()[0].limits.series_max, 2);
+    assert_eq!(server.script.metrics_queries.lock()[0].limits.series_max, 2);
 }
 
 #[tokio::test]
-async fn a_metrics_query_is_asked_as_it_was_meant() {
+async fn metrics_parameters_reach_the_querier_or_are_rejected() {
     let limits = "{query_bytes_max: 7MiB, query_memory_max: 8MiB, query_spans_max: 10, \
         query_join_steps_max: 11, query_samples_max: 12}";
     let server = open(&format!("limits: {{defaults: {limits}}}")).await;
     json(&server, &format!("{RANGE}&start=100&end=200&step=10")).await;
     {
-        let asked = server.script.measured.lock();
-        assert_eq!(asked[0].plan.text(), "{ } | rate() by(resource.service.name)");
-        let intervals = asked[0].plan.intervals();
+        let received = server.script.metrics_queries.lock();
+        assert_eq!(received[0].plan.text(), "{ } | rate() by(resource.service.name)");
+        let intervals = received[0].plan.intervals();
         assert_eq!((intervals.count(), intervals.step_nanos()), (11, 10 * SECOND));
-        let limits = asked[0].limits;
+        let limits = received[0].limits;
         assert_eq!((limits.bytes_max, limits.memory_max), (7 << 20, 8 << 20));
         assert_eq!(
             (limits.spans_max, limits.join_steps_max, limits.samples_max),
             (10, 11, 12)
         );
     }
-    for (path, words) in [
+    for (path, expected_text) in [
         ("/api/metrics/query_range", "invalid q"),
         (
             "/api/metrics/query_range?q=%7B",
@@ -179,22 +179,22 @@ async fn a_metrics_query_is_asked_as_it_was_meant() {
         ),
     ] {
         let (status, body) = server.page(path).await;
-        assert!(status == 400 && body.contains(words), "{path}: {status} {body}");
+        assert!(status == 400 && body.contains(expected_text), "{path}: {status} {body}");
     }
 }
 
 #[tokio::test]
-async fn a_metrics_query_is_explained_instead_of_answered() {
+async fn explain_returns_the_plan_and_statistics_of_a_metrics_query() {
     let server = open("").await;
     *server.script.metrics.lock() = found();
     let (status, page) = server.page(&format!("{RANGE}&explain=1")).await;
     assert_eq!(status, 200);
-    for words in [
+    for expected_text in [
         "metrics { } | rate()",
         "found: 2 series, 3 samples",
         "row groups: 2 read, 1 skipped",
     ] {
-        assert!(page.contains(words), "{page}");
+        assert!(page.contains(expected_text), "{page}");
     }
 }
 
@@ -209,7 +209,7 @@ async fn a_metrics_query_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_long_range_is_taken_if_summaries_answer_it_and_else_refused_with_advice() {
+async fn a_long_range_is_accepted_only_if_summaries_can_answer_it() {
     let server = open("").await;
     for (query, refusal) in [
         (
@@ -224,15 +224,15 @@ async fn a_long_range_is_taken_if_summaries_answer_it_and_else_refused_with_advi
         ),
         ("%7B%7D|rat()", Some("invalid TraceQL query")),
     ] {
-        let answer = server
+        let response = server
             .get(&format!("/api/metrics/query_range?since=720h&q={query}"), &[])
             .await;
-        assert_eq!(answer.status(), refusal.map_or(200, |_| 400), "{query}");
-        let text = answer.text().await.unwrap();
+        assert_eq!(response.status(), refusal.map_or(200, |_| 400), "{query}");
+        let text = response.text().await.unwrap();
         assert!(text.contains(refusal.unwrap_or_default()), "{text}");
-        let asked = server.script.measured.lock().pop();
+        let received = server.script.metrics_queries.lock().pop();
         assert_eq!(
-            asked.map(|asked| asked.plan.is_long_range()),
+            received.map(|received| received.plan.is_long_range()),
             refusal.is_none().then_some(true)
         );
     }
@@ -247,16 +247,26 @@ async fn a_scraped_query_is_complete_or_fails() {
     let expected = "# TYPE errors gauge\n\
         errors{resource_service_name=\"cart\",span_http_status_code=\"500\",status=\"error\"} 2\nerrors{p=\"0.9\"} 0\n# EOF\n";
     assert_eq!(page, expected);
-    let window = || server.script.measured.lock().pop().unwrap().plan.intervals().window();
+    let window = || {
+        server
+            .script
+            .metrics_queries
+            .lock()
+            .pop()
+            .unwrap()
+            .plan
+            .intervals()
+            .window()
+    };
     let delayed = window();
     assert_eq!(delayed.end_unix_nanos - delayed.start_unix_nanos, 300 * SECOND);
     server.get(&format!("{PAGE}&delay=0s"), &[]).await;
     assert!(window().end_unix_nanos >= delayed.end_unix_nanos + 60 * SECOND);
 
     assert_eq!(server.get(&format!("{PAGE}%0Aup"), &[]).await.status(), 400);
-    let mut twins = found();
-    twins.series[1].labels = twins.series[0].labels.clone();
-    twins.series[1].labels[1].1 = Static::str("500");
+    let mut same_labels = found();
+    same_labels.series[1].labels = same_labels.series[0].labels.clone();
+    same_labels.series[1].labels[1].1 = Static::str("500");
     let partial = MetricsAnswer {
         stats: unread("shard 0"),
         ..found()
@@ -265,8 +275,8 @@ async fn a_scraped_query_is_complete_or_fails() {
         is_cut: true,
         ..found()
     };
-    for (answer, status) in [(twins, 400), (partial, 503), (cut, 503)] {
-        *server.script.metrics.lock() = answer;
+    for (result, status) in [(same_labels, 400), (partial, 503), (cut, 503)] {
+        *server.script.metrics.lock() = result;
         assert_eq!(server.get(PAGE, &[]).await.status(), status);
     }
 }
@@ -276,8 +286,8 @@ async fn grafana_shows_a_partial_answer_in_its_legend_and_its_alert_rules_fail()
     let server = open("").await;
     let (panel, alert) = ([("user-agent", "Grafana/12.0.0")], [("fromalert", "true")]);
     *server.script.metrics.lock() = found();
-    let whole = server.get(RANGE, &panel).await.text().await.unwrap();
-    assert!(whole.contains("trace:id") && !whole.contains("warning"));
+    let complete = server.get(RANGE, &panel).await.text().await.unwrap();
+    assert!(complete.contains("trace:id") && !complete.contains("warning"));
     let evaluated = server.get(RANGE, &alert).await.text().await.unwrap();
     assert!(evaluated.contains("samples") && !evaluated.contains("trace:id"));
 

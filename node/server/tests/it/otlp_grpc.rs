@@ -14,13 +14,13 @@ async fn every_encoding_arrives_as_the_same_bytes() {
     let data = noise(5000);
     assert_eq!(server.call(&[], framed(false, &data)).await.code, "0");
     for encoding in ["gzip", "zstd", "snappy", "x-snappy-framed", "deflate"] {
-        let answer = server
+        let response = server
             .call(
                 &[("grpc-encoding", encoding)],
                 framed(true, &compressed(encoding, &data)),
             )
             .await;
-        assert_eq!((answer.code.as_str(), answer.body.len()), ("0", 0), "{encoding}");
+        assert_eq!((response.code.as_str(), response.body.len()), ("0", 0), "{encoding}");
     }
     // A client may declare an encoding and still send a message as it is.
     assert_eq!(
@@ -42,7 +42,7 @@ async fn an_empty_request_is_a_success_without_effect() {
 }
 
 #[tokio::test]
-async fn partial_success_is_told() {
+async fn partial_success_is_reported() {
     let server = open("").await;
     server.answer(Ok(IngestOutcome {
         accepted_spans: 5,
@@ -50,16 +50,16 @@ async fn partial_success_is_told() {
         message: "span id is zero".into(),
         ..IngestOutcome::default()
     }));
-    let answer = server.call(&[], framed(false, b"x")).await;
-    assert_eq!(answer.code, "0");
+    let response = server.call(&[], framed(false, b"x")).await;
+    assert_eq!(response.code, "0");
     assert_eq!(
-        answer.body,
+        response.body,
         [&[0x0a, 19, 0x08, 2, 0x12, 15][..], b"span id is zero"].concat()
     );
 }
 
 #[tokio::test]
-async fn what_is_not_a_call_is_refused() {
+async fn malformed_calls_are_refused() {
     let server = open("").await;
     for (headers, body, code) in [
         (&[][..], Bytes::new(), "3"),
@@ -68,7 +68,7 @@ async fn what_is_not_a_call_is_refused() {
         (&[][..], Bytes::from_static(&[7, 0, 0, 0, 0]), "3"),
         (&[][..], [framed(false, b"a"), framed(false, b"b")].concat().into(), "3"),
         (&[("grpc-encoding", "br")][..], framed(true, b"a"), "12"),
-        // Flagged as compressed, by nothing: INTERNAL, as gRPC wants it.
+        // Flagged as compressed without a declared compression: INTERNAL, as gRPC prescribes.
         (&[][..], framed(true, b"a"), "13"),
         (&[("grpc-encoding", "identity")][..], framed(true, b"a"), "13"),
         (&[("grpc-encoding", "gzip")][..], framed(true, b"not gzip"), "3"),
@@ -78,14 +78,14 @@ async fn what_is_not_a_call_is_refused() {
             "12",
         ),
     ] {
-        let answer = server.call(headers, body).await;
-        assert_eq!(answer.code, code, "{headers:?} {answer:?}");
-        assert!(!answer.message.is_empty());
-        assert_eq!(answer.status, 200, "{headers:?}");
+        let response = server.call(headers, body).await;
+        assert_eq!(response.code, code, "{headers:?} {response:?}");
+        assert!(!response.message.is_empty());
+        assert_eq!(response.status, 200, "{headers:?}");
     }
-    let answer = server.call(&[("grpc-encoding", "br")], framed(true, b"a")).await;
+    let response = server.call(&[("grpc-encoding", "br")], framed(true, b"a")).await;
     assert_eq!(
-        answer.headers["grpc-accept-encoding"],
+        response.headers["grpc-accept-encoding"],
         "identity,gzip,zstd,deflate,snappy"
     );
     let other = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
@@ -95,14 +95,14 @@ async fn what_is_not_a_call_is_refused() {
 }
 
 #[tokio::test]
-async fn sizes_at_the_limit_and_one_beside_it() {
+async fn request_sizes_around_the_limits() {
     let server = open("listen: {request_wire_bytes_max: 32KiB, request_bytes_max: 64KiB}").await;
     for (length, code) in [(32_762, "0"), (32_763, "0"), (32_764, "8")] {
-        let answer = server.call(&[], framed(false, &noise(length))).await;
-        assert_eq!(answer.code, code, "{length}");
+        let response = server.call(&[], framed(false, &noise(length))).await;
+        assert_eq!(response.code, code, "{length}");
         assert!(
-            !answer.headers.contains_key("grpc-status-details-bin"),
-            "the same again cannot succeed"
+            !response.headers.contains_key("grpc-status-details-bin"),
+            "a retry cannot succeed"
         );
     }
     for encoding in ["gzip", "zstd", "snappy", "deflate"] {
@@ -130,8 +130,8 @@ async fn the_tenant_comes_from_the_metadata() {
             "{tenant}"
         );
     }
-    let answer = server.call(&[], framed(false, b"x")).await;
-    assert_eq!((answer.code.as_str(), answer.message.as_str()), ("16", "no org id"));
+    let response = server.call(&[], framed(false, b"x")).await;
+    assert_eq!((response.code.as_str(), response.message.as_str()), ("16", "no org id"));
     assert_eq!(server.taken().len(), 2);
 }
 
@@ -139,20 +139,20 @@ async fn the_tenant_comes_from_the_metadata() {
 async fn throttling_carries_retry_info() {
     let server = open("").await;
     server.answer(Err(ApiError::throttled("slow down, 100% full", Duration::from_secs(5))));
-    let answer = server.call(&[], framed(false, b"x")).await;
+    let response = server.call(&[], framed(false, b"x")).await;
     assert_eq!(
-        (answer.code.as_str(), answer.message.as_str()),
+        (response.code.as_str(), response.message.as_str()),
         ("8", "slow down, 100%25 full")
     );
     // google.rpc.Status {8, text, [Any {RetryInfo {5 s}}]}, encoded by another program.
     assert_eq!(
-        answer.headers["grpc-status-details-bin"],
+        response.headers["grpc-status-details-bin"],
         "CAgSFHNsb3cgZG93biwgMTAwJSBmdWxsGjAKKHR5cGUuZ29vZ2xlYXBpcy5jb20vZ29vZ2xlLnJwYy5SZXRyeUluZm8SBAoCCAU"
     );
 }
 
 #[tokio::test]
-async fn what_the_store_says_reaches_the_client() {
+async fn backend_errors_reach_the_client() {
     let server = open("").await;
     for (kind, code) in [
         (Kind::Rejected, "3"),

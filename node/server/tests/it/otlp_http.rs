@@ -19,13 +19,13 @@ async fn every_encoding_arrives_as_the_same_bytes() {
     let server = open("").await;
     let data = noise(5000);
     for encoding in ["gzip", "zstd", "snappy", "x-snappy-framed", "deflate", "lz4"] {
-        let answer = server
+        let response = server
             .post(&[PROTOBUF, ("content-encoding", encoding)], compressed(encoding, &data))
             .await;
-        assert_eq!(answer.status(), 200, "{encoding}");
-        assert_eq!(answer.headers()["content-type"], "application/x-protobuf");
+        assert_eq!(response.status(), 200, "{encoding}");
+        assert_eq!(response.headers()["content-type"], "application/x-protobuf");
         assert_eq!(
-            answer.bytes().await.unwrap(),
+            response.bytes().await.unwrap(),
             "",
             "{encoding}: an empty message is no bytes"
         );
@@ -64,7 +64,7 @@ async fn an_empty_request_is_a_success_without_effect() {
 }
 
 #[tokio::test]
-async fn partial_success_is_told_in_the_encoding_of_the_request() {
+async fn partial_success_is_reported_in_the_encoding_of_the_request() {
     let server = open("").await;
     server.answer(Ok(IngestOutcome {
         accepted_spans: 5,
@@ -73,13 +73,13 @@ async fn partial_success_is_told_in_the_encoding_of_the_request() {
         reasons: vec![("invalid_span_id", 2)],
         cut: vec![("values", 3)],
     }));
-    let answer = server.post(&[PROTOBUF], "x").await;
-    assert_eq!(answer.status(), 200);
+    let response = server.post(&[PROTOBUF], "x").await;
+    assert_eq!(response.status(), 200);
     let expected = [&[0x0a, 19, 0x08, 2, 0x12, 15][..], b"span id is zero"].concat();
-    assert_eq!(answer.bytes().await.unwrap(), expected);
-    let answer = server.post(&[JSON], r#"{"resourceSpans":[{"schemaUrl":"u"}]}"#).await;
+    assert_eq!(response.bytes().await.unwrap(), expected);
+    let response = server.post(&[JSON], r#"{"resourceSpans":[{"schemaUrl":"u"}]}"#).await;
     assert_eq!(
-        answer.json::<Value>().await.unwrap(),
+        response.json::<Value>().await.unwrap(),
         json!({"partialSuccess": {"rejectedSpans": "2", "errorMessage": "span id is zero"}})
     );
     let metrics = server.metrics.encode();
@@ -98,9 +98,9 @@ async fn partial_success_is_told_in_the_encoding_of_the_request() {
 
 /// Success with a warning, because OTLP forbids retrying a refused request.
 #[tokio::test]
-async fn json_of_another_shape_is_told() {
+async fn json_of_another_schema_gets_a_warning() {
     let server = open("").await;
-    for (body, told) in [
+    for (body, hint) in [
         (
             r#"{"resource_spans":[{"scope_spans":[{"spans":[{}]}]}]}"#,
             "resource_spans",
@@ -112,17 +112,17 @@ async fn json_of_another_shape_is_told() {
             "instrumentationLibrarySpans",
         ),
     ] {
-        let answer = server.post(&[JSON], body).await;
-        assert_eq!(answer.status(), 200, "{body}");
-        let answer = answer.json::<Value>().await.unwrap();
-        assert_eq!(answer["partialSuccess"]["rejectedSpans"], "0", "{answer}");
-        let message = answer["partialSuccess"]["errorMessage"].as_str().unwrap();
-        assert!(message.contains(told) && message.contains("resourceSpans"), "{message}");
+        let response = server.post(&[JSON], body).await;
+        assert_eq!(response.status(), 200, "{body}");
+        let response = response.json::<Value>().await.unwrap();
+        assert_eq!(response["partialSuccess"]["rejectedSpans"], "0", "{response}");
+        let message = response["partialSuccess"]["errorMessage"].as_str().unwrap();
+        assert!(message.contains(hint) && message.contains("resourceSpans"), "{message}");
     }
 }
 
 #[tokio::test]
-async fn what_is_not_otlp_is_refused_by_name() {
+async fn requests_that_are_not_otlp_are_refused() {
     let server = open("").await;
     for (headers, status) in [
         (&[][..], 415),
@@ -138,8 +138,8 @@ async fn what_is_not_otlp_is_refused_by_name() {
         (&[PROTOBUF, ("content-encoding", "snappy")][..], 400),
         (&[PROTOBUF, ("content-encoding", "lz4")][..], 400),
     ] {
-        let answer = server.post(headers, "not compressed").await;
-        assert_eq!(answer.status(), status, "{headers:?}");
+        let response = server.post(headers, "not compressed").await;
+        assert_eq!(response.status(), status, "{headers:?}");
     }
     let client = reqwest::Client::new();
     let elsewhere = client
@@ -178,17 +178,17 @@ async fn bytes_after_the_compressed_stream_are_refused() {
 }
 
 #[tokio::test]
-async fn sizes_as_sent_at_the_limit_and_one_beside_it() {
+async fn wire_sizes_around_the_limit() {
     let server = open("listen: {request_wire_bytes_max: 64KiB, request_bytes_max: 64KiB}").await;
     for (length, status) in [(65_535, 200), (65_536, 200), (65_537, 413)] {
-        let answer = server.post(&[PROTOBUF], noise(length)).await;
-        assert_eq!(answer.status(), status, "{length}");
+        let response = server.post(&[PROTOBUF], noise(length)).await;
+        assert_eq!(response.status(), status, "{length}");
         if status == 413 {
-            let status = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap();
+            let status = RpcStatus::decode(response.bytes().await.unwrap()).unwrap();
             assert_eq!(
                 (status.code, status.details.len()),
                 (8, 0),
-                "no retry info: the same again cannot succeed"
+                "no retry info: a retry cannot succeed"
             );
         }
     }
@@ -205,25 +205,25 @@ async fn sizes_as_sent_at_the_limit_and_one_beside_it() {
 }
 
 #[tokio::test]
-async fn decompressed_sizes_at_the_limit_and_one_beside_it() {
+async fn decompressed_sizes_around_the_limit() {
     let server = open("listen: {request_wire_bytes_max: 32KiB, request_bytes_max: 64KiB}").await;
     for encoding in ["gzip", "zstd", "snappy", "x-snappy-framed", "deflate", "lz4"] {
         for (length, status) in [(65_535, 200), (65_536, 200), (65_537, 413)] {
             let body = compressed(encoding, &vec![b'a'; length]);
-            let answer = server.post(&[PROTOBUF, ("content-encoding", encoding)], body).await;
-            assert_eq!(answer.status(), status, "{encoding} {length}");
+            let response = server.post(&[PROTOBUF, ("content-encoding", encoding)], body).await;
+            assert_eq!(response.status(), status, "{encoding} {length}");
         }
     }
 }
 
 #[tokio::test]
-async fn a_bomb_is_413_and_costs_no_memory() {
+async fn a_decompression_bomb_is_413_and_costs_no_memory() {
     let server = open("").await;
     for encoding in ["gzip", "zstd", "deflate"] {
         let body = compressed(encoding, &vec![0; 60 << 20]);
         assert!(body.len() < 1 << 20);
-        let answer = server.post(&[PROTOBUF, ("content-encoding", encoding)], body).await;
-        assert_eq!(answer.status(), 413, "{encoding}");
+        let response = server.post(&[PROTOBUF, ("content-encoding", encoding)], body).await;
+        assert_eq!(response.status(), 413, "{encoding}");
     }
     assert_eq!(server.receiver.in_flight_bytes(), 0);
 }
@@ -239,17 +239,17 @@ async fn the_in_flight_budget_counts_decompressed_bytes() {
             "{length} as sent"
         );
         let data = [noise(500_000), vec![b'a'; length - 500_000]].concat();
-        let answer = server
+        let response = server
             .post(&[PROTOBUF, ("content-encoding", "zstd")], compressed("zstd", &data))
             .await;
-        assert_eq!(answer.status(), status, "{length} decompressed");
-        assert!(!answer.headers().contains_key("retry-after"));
+        assert_eq!(response.status(), status, "{length} decompressed");
+        assert!(!response.headers().contains_key("retry-after"));
     }
     assert_eq!(server.receiver.in_flight_bytes(), 0);
 }
 
 #[tokio::test]
-async fn the_rate_of_a_tenant_is_429_with_the_time_to_come_back() {
+async fn a_tenant_above_its_rate_gets_429_with_retry_after() {
     let server = open(
         "{tenancy: {multitenancy_enabled: true}, limits: {defaults: {ingest_rate: 1000B, ingest_burst: 5000B}, \
          tenants: {big: {ingest_burst: 9000B}}}}",
@@ -257,10 +257,10 @@ async fn the_rate_of_a_tenant_is_429_with_the_time_to_come_back() {
     .await;
     let small = [PROTOBUF, ("x-scope-orgid", "small")];
     for (length, status) in [(5001, 413), (4999, 200), (1, 200), (1, 429), (2500, 429)] {
-        let answer = server.post(&small, noise(length)).await;
-        assert_eq!(answer.status(), status, "{length}");
+        let response = server.post(&small, noise(length)).await;
+        assert_eq!(response.status(), status, "{length}");
         if length == 2500 {
-            assert_eq!(answer.headers()["retry-after"], "3");
+            assert_eq!(response.headers()["retry-after"], "3");
         }
     }
     server.clock.advance(Duration::from_millis(2500));
@@ -316,7 +316,7 @@ async fn the_tenant_comes_from_the_header() {
 }
 
 #[tokio::test]
-async fn what_the_store_says_reaches_the_client() {
+async fn backend_errors_reach_the_client() {
     let server = open("").await;
     for (kind, status, code) in [
         (Kind::Rejected, 400, 3),
@@ -330,14 +330,14 @@ async fn what_the_store_says_reaches_the_client() {
             retry_after: Some(Duration::from_millis(1500)),
             challenges: &[],
         }));
-        let answer = server.post(&[PROTOBUF], "x").await;
-        assert_eq!(answer.status(), status);
-        assert_eq!(answer.headers()["retry-after"], "2");
-        let body = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap();
+        let response = server.post(&[PROTOBUF], "x").await;
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers()["retry-after"], "2");
+        let body = RpcStatus::decode(response.bytes().await.unwrap()).unwrap();
         assert_eq!((body.code, body.message.as_str()), (code, "why \u{e4}"));
-        let answer = server.post(&[JSON], r#"{"resourceSpans":[{"schemaUrl":"u"}]}"#).await;
+        let response = server.post(&[JSON], r#"{"resourceSpans":[{"schemaUrl":"u"}]}"#).await;
         assert_eq!(
-            answer.json::<Value>().await.unwrap(),
+            response.json::<Value>().await.unwrap(),
             json!({"code": code, "message": "why \u{e4}", "details": [
                 {"@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": "1.5s"}]})
         );

@@ -1,4 +1,4 @@
-//! OTLP/JSON at ingest.
+//! Tests the OTLP/JSON receiver.
 
 use serde_json::{Value, json};
 
@@ -11,12 +11,12 @@ async fn json_becomes_protobuf() {
     let server = open("").await;
     let body = r#"{"resourceSpans": [{"scopeSpans": [{"spans": [{
         "traceId": "0102030405060708090a0b0c0d0e0f10", "spanId": "0102030405060708", "name": "n"}]}]}]}"#;
-    let answer = server
+    let response = server
         .post(&[("content-type", "application/json; charset=utf-8")], body)
         .await;
-    assert_eq!(answer.status(), 200);
-    assert_eq!(answer.headers()["content-type"], "application/json");
-    assert_eq!(answer.json::<Value>().await.unwrap(), json!({}));
+    assert_eq!(response.status(), 200);
+    assert_eq!(response.headers()["content-type"], "application/json");
+    assert_eq!(response.json::<Value>().await.unwrap(), json!({}));
     let expected = [
         &[0x0a, 35, 0x12, 33, 0x12, 31, 0x0a, 16][..],
         &[1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16],
@@ -39,10 +39,10 @@ async fn bad_json_is_400_in_json() {
         r#"{"resourceSpans": [{"scopeSpans": [{"spans": [{"startTimeUnixNano": NaN}]}]}]}"#,
         r#"{"resourceSpans": []} trailing"#,
     ] {
-        let answer = server.post(&[JSON], body).await;
-        assert_eq!(answer.status(), 400, "{body}");
-        assert_eq!(answer.headers()["content-type"], "application/json");
-        let status = answer.json::<Value>().await.unwrap();
+        let response = server.post(&[JSON], body).await;
+        assert_eq!(response.status(), 400, "{body}");
+        assert_eq!(response.headers()["content-type"], "application/json");
+        let status = response.json::<Value>().await.unwrap();
         assert_eq!(status["code"], 3, "{body}");
         assert!(status["message"].as_str().unwrap().contains("JSON"), "{status}");
     }

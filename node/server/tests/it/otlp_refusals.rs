@@ -1,5 +1,5 @@
-//! The exact words that senders see when they are refused, over HTTP and over gRPC: which quantity was exceeded, by how
-//! much, and the setting that says so.
+//! Tests the exact messages of refusals, over HTTP and gRPC: which quantity was exceeded, by how much, and the setting
+//! that limits it.
 
 use std::time::Duration;
 
@@ -12,16 +12,17 @@ use tokio::sync::Notify;
 
 use crate::test_server::{RpcStatus, TestServer, compressed, framed, noise, open};
 
-/// Status and words over HTTP, then code and words over gRPC. The tenant is `team`, where there are tenants.
-async fn told(server: &TestServer, encoding: &str, body: &[u8]) -> ((u16, String), (String, String)) {
+/// Sends `body` over both transports. Returns the HTTP status and message, and the gRPC code and message. With
+/// multitenancy the tenant is `team`.
+async fn refusals(server: &TestServer, encoding: &str, body: &[u8]) -> ((u16, String), (String, String)) {
     let headers = [
         ("content-type", "application/x-protobuf"),
         ("content-encoding", encoding),
         ("x-scope-orgid", "team"),
     ];
-    let answer = server.post(&headers, Bytes::copy_from_slice(body)).await;
-    let status = answer.status().as_u16();
-    let message = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap().message;
+    let response = server.post(&headers, Bytes::copy_from_slice(body)).await;
+    let status = response.status().as_u16();
+    let message = RpcStatus::decode(response.bytes().await.unwrap()).unwrap().message;
     let headers = [("grpc-encoding", encoding), ("x-scope-orgid", "team")];
     let call = server.call(&headers, framed(encoding != "identity", body)).await;
     ((status, message), (call.code, call.message))
@@ -32,7 +33,7 @@ async fn sizes_are_named_with_their_limits() {
     let zeros = compressed("gzip", &vec![0; 60 << 20]);
     let many = compressed("gzip", &vec![b'a'; 70_000]);
     // Each row: settings, encoding, body, expected message.
-    for (settings, encoding, body, words) in [
+    for (settings, encoding, body, expected) in [
         (
             "listen: {request_wire_bytes_max: 32KiB}",
             "identity",
@@ -40,7 +41,7 @@ async fn sizes_are_named_with_their_limits() {
             "the request body has 40000 bytes as sent; listen.request_wire_bytes_max is 32KiB: send smaller batches",
         ),
         (
-            // Written for the former default of the other.
+            // Only the decompressed limit is set, below the default of the wire limit.
             "listen: {request_bytes_max: 32KiB}",
             "identity",
             noise(40_000),
@@ -73,25 +74,25 @@ async fn sizes_are_named_with_their_limits() {
         ),
     ] {
         let server = open(settings).await;
-        let (over_http, over_grpc) = told(&server, encoding, &body).await;
-        assert_eq!(over_http, (413, words.to_owned()));
+        let (over_http, over_grpc) = refusals(&server, encoding, &body).await;
+        assert_eq!(over_http, (413, expected.to_owned()));
         // A call has a prefix of five bytes.
         let (code, message) = over_grpc;
         let message = message.replace("40005", "40000").replace("2000005", "2000000");
-        assert_eq!((code.as_str(), message.as_str()), ("8", words));
+        assert_eq!((code.as_str(), message.as_str()), ("8", expected));
         assert_eq!(server.receiver.in_flight_bytes(), 0);
     }
 }
 
 #[tokio::test]
-async fn a_body_of_unknown_length_is_refused_in_the_same_words() {
+async fn a_body_of_unknown_length_gets_the_same_message() {
     let server = open("listen: {request_wire_bytes_max: 32KiB}").await;
     let chunks = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::from(noise(40_000)))]);
     let body = reqwest::Body::wrap_stream(chunks);
-    let answer = server.post(&[("content-type", "application/json")], body).await;
-    assert_eq!(answer.status(), 413);
+    let response = server.post(&[("content-type", "application/json")], body).await;
+    assert_eq!(response.status(), 413);
     assert_eq!(
-        answer.json::<serde_json::Value>().await.unwrap()["message"],
+        response.json::<serde_json::Value>().await.unwrap()["message"],
         "the request body has over 32768 bytes as sent; listen.request_wire_bytes_max is 32KiB: send smaller batches"
     );
 }
@@ -103,15 +104,15 @@ async fn rates_are_named_with_their_limits() {
         .post(&[("content-type", "application/x-protobuf")], noise(3000))
         .await;
     assert_eq!(full.status(), 200);
-    let words = "the request has 2500 bytes after decompression; the part of ingest_rate that tenant single-tenant has at this \
+    let expected = "the request has 2500 bytes after decompression; the part of ingest_rate that tenant single-tenant has at this \
                  node is 1000 bytes per second: send it again";
-    let (over_http, over_grpc) = told(&server, "identity", &noise(2500)).await;
-    assert_eq!(over_http, (429, words.to_owned()));
-    assert_eq!(over_grpc, ("8".to_owned(), words.to_owned()));
+    let (over_http, over_grpc) = refusals(&server, "identity", &noise(2500)).await;
+    assert_eq!(over_http, (429, expected.to_owned()));
+    assert_eq!(over_grpc, ("8".to_owned(), expected.to_owned()));
 }
 
 #[tokio::test]
-async fn requests_under_way_are_named_with_their_budget() {
+async fn the_in_flight_budget_is_named_in_its_refusal() {
     let server = open("memory: {in_flight: 1MiB, in_flight_per_shard: 1MiB}").await;
     let gate = std::sync::Arc::new(Notify::new());
     *server.recorder.gate.lock() = Some(gate.clone());
@@ -121,22 +122,22 @@ async fn requests_under_way_are_named_with_their_budget() {
         while server.taken().is_empty() {
             tokio::task::yield_now().await;
         }
-        let told = told(&server, "identity", &noise(600_000)).await;
+        let both = refusals(&server, "identity", &noise(600_000)).await;
         gate.notify_one();
-        told
+        both
     };
     let (first, (over_http, (code, message))) = tokio::join!(first, second);
     assert_eq!(first.status(), 200);
-    let words =
+    let expected =
         "requests under way on this node have 1200000 bytes with this one; memory.in_flight is 1MiB: send it again";
-    assert_eq!(over_http, (429, words.to_owned()));
+    assert_eq!(over_http, (429, expected.to_owned()));
     assert_eq!(
         (code.as_str(), message.replace("1200005", "1200000").as_str()),
-        ("8", words)
+        ("8", expected)
     );
 }
 
-/// OTLP says that 408 must not be repeated, and 503 may.
+/// OTLP forbids retrying after 408 and allows it after 503.
 #[tokio::test]
 async fn a_body_that_stalls_may_be_sent_again() {
     let server = open("listen: {body_rate_grace: 200ms}").await;
@@ -144,57 +145,57 @@ async fn a_body_that_stalls_may_be_sent_again() {
         let first = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::from_static(b"ab"))]);
         reqwest::Body::wrap_stream(futures::StreamExt::chain(first, futures::stream::pending()))
     };
-    let words = "the request body brought 2 bytes in 200ms; listen.body_rate_min is 1KiB per second: send it again";
-    let answer = server
+    let expected = "the request body brought 2 bytes in 200ms; listen.body_rate_min is 1KiB per second: send it again";
+    let response = server
         .post(&[("content-type", "application/x-protobuf")], stalls())
         .await;
-    assert_eq!(answer.status(), 503);
-    let status = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap();
-    assert_eq!(status.message, words);
+    assert_eq!(response.status(), 503);
+    let status = RpcStatus::decode(response.bytes().await.unwrap()).unwrap();
+    assert_eq!(status.message, expected);
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
     let path = "opentelemetry.proto.collector.trace.v1.TraceService/Export";
     let call = client
         .post(format!("http://{}/{path}", server.grpc))
         .header("content-type", "application/grpc")
         .body(stalls());
-    let answer = call.send().await.unwrap();
-    // DEADLINE_EXCEEDED, which may be repeated too.
+    let response = call.send().await.unwrap();
+    // DEADLINE_EXCEEDED, which is retryable too.
     assert_eq!(
-        (&answer.headers()["grpc-status"], &answer.headers()["grpc-message"]),
-        (&"4".parse().unwrap(), &words.parse().unwrap())
+        (&response.headers()["grpc-status"], &response.headers()["grpc-message"]),
+        (&"4".parse().unwrap(), &expected.parse().unwrap())
     );
 }
 
 #[tokio::test]
-async fn what_is_told_to_come_again_says_when() {
+async fn a_throttled_request_gets_retry_after() {
     let server = open("").await;
     server.answer(Err(ApiError::throttled("later", Duration::from_millis(1500))));
-    let answer = server.post(&[("content-type", "application/x-protobuf")], "x").await;
+    let response = server.post(&[("content-type", "application/x-protobuf")], "x").await;
     assert_eq!(
-        (answer.status().as_u16(), &answer.headers()["retry-after"]),
+        (response.status().as_u16(), &response.headers()["retry-after"]),
         (429, &"2".parse().unwrap())
     );
 }
 
 /// Python's exporter prints the reason phrase, not the body.
 #[tokio::test]
-async fn the_words_stand_beside_the_status_too() {
+async fn the_message_is_also_the_reason_phrase() {
     let server = open("listen: {request_wire_bytes_max: 1KiB}").await;
     let big = "the request body has 2000 bytes as sent; listen.request_wire_bytes_max is 1KiB: send smaller batches";
     let wrong_port = format!(
         "this port is for queries: send OTLP over HTTP to port {}",
         server.http.port()
     );
-    for (address, status, words) in [(server.http, 413, big), (server.api, 421, &wrong_port)] {
+    for (address, status, expected) in [(server.http, 413, big), (server.api, 421, &wrong_port)] {
         let mut stream = TcpStream::connect(address).await.unwrap();
         let head = "POST /v1/traces HTTP/1.1\r\nhost: x\r\ncontent-type: application/json\r\nconnection: close\r\n";
         let request = format!("{head}content-length: 2000\r\n\r\n{}", " ".repeat(2000));
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
         assert_eq!(
-            answer.lines().next(),
-            Some(format!("HTTP/1.1 {status} {words}").as_str())
+            response.lines().next(),
+            Some(format!("HTTP/1.1 {status} {expected}").as_str())
         );
     }
 }

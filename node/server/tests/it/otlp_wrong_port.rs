@@ -1,4 +1,4 @@
-//! Senders and askers at the wrong port: the right one, in the form that each of them shows.
+//! Tests requests to the wrong port: the error names the right port, in a form that the client displays.
 
 use std::net::SocketAddr;
 
@@ -19,10 +19,10 @@ async fn export(address: SocketAddr, is_http2: bool, content_type: &str) -> (u16
         client
     };
     let request = client.build().unwrap().post(format!("http://{address}/v1/traces"));
-    let answer = request.header("content-type", content_type).body("{}").send();
-    let answer = answer.await.unwrap();
-    let status = answer.status().as_u16();
-    let body = answer.bytes().await.unwrap();
+    let response = request.header("content-type", content_type).body("{}").send();
+    let response = response.await.unwrap();
+    let status = response.status().as_u16();
+    let body = response.bytes().await.unwrap();
     let text = match content_type {
         "application/x-protobuf" => RpcStatus::decode(body).map(|status| status.message).ok(),
         _ => serde_json::from_slice::<serde_json::Value>(&body)
@@ -34,14 +34,14 @@ async fn export(address: SocketAddr, is_http2: bool, content_type: &str) -> (u16
 
 /// The code and message for a gRPC call to `address`.
 async fn call(address: SocketAddr, path: &str) -> (String, String) {
-    let answer = grpc_call(address, path, &[], framed(false, b"x")).await;
-    assert_eq!(answer.status, 200);
-    (answer.code, answer.message)
+    let response = grpc_call(address, path, &[], framed(false, b"x")).await;
+    assert_eq!(response.status, 200);
+    (response.code, response.message)
 }
 
 async fn page(address: SocketAddr, path: &str) -> (u16, String) {
-    let answer = strict::get(format!("http://{address}{path}")).await.unwrap();
-    (answer.status().as_u16(), answer.text().await.unwrap())
+    let response = strict::get(format!("http://{address}{path}")).await.unwrap();
+    (response.status().as_u16(), response.text().await.unwrap())
 }
 
 fn ports(server: &TestServer) -> (u16, u16, u16) {
@@ -52,21 +52,21 @@ fn ports(server: &TestServer) -> (u16, u16, u16) {
 async fn http_at_the_grpc_port() {
     let server = open("").await;
     let (_, http, queries) = ports(&server);
-    let words = format!("this port is for OTLP over gRPC: send OTLP over HTTP to port {http}");
+    let expected = format!("this port is for OTLP over gRPC: send OTLP over HTTP to port {http}");
     for is_http2 in [false, true] {
         for content_type in ["application/json", "application/x-protobuf"] {
             assert_eq!(
                 export(server.grpc, is_http2, content_type).await,
-                (421, words.clone()),
+                (421, expected.clone()),
                 "{is_http2} {content_type}"
             );
         }
     }
     let (status, text) = page(server.grpc, "/").await;
-    assert!(status == 421 && text.contains(&words), "{status} {text}");
+    assert!(status == 421 && text.contains(&expected), "{status} {text}");
     let (status, text) = page(server.grpc, "/api/search").await;
-    let words = format!("this port is for OTLP over gRPC: send queries to port {queries}");
-    assert!(status == 421 && text.contains(&words), "{status} {text}");
+    let expected = format!("this port is for OTLP over gRPC: send queries to port {queries}");
+    assert!(status == 421 && text.contains(&expected), "{status} {text}");
     assert!(server.taken().is_empty());
 }
 
@@ -75,12 +75,12 @@ async fn grpc_at_the_other_ports() {
     let server = open("").await;
     let (grpc, _, queries) = ports(&server);
     for (address, here) in [(server.http, "OTLP over HTTP"), (server.api, "queries")] {
-        let words = format!("this port is for {here}: send OTLP over gRPC to port {grpc}");
-        assert_eq!(call(address, EXPORT).await, ("12".to_owned(), words));
+        let expected = format!("this port is for {here}: send OTLP over gRPC to port {grpc}");
+        assert_eq!(call(address, EXPORT).await, ("12".to_owned(), expected));
     }
     for (address, here) in [(server.http, "OTLP over HTTP"), (server.grpc, "OTLP over gRPC")] {
-        let words = format!("this port is for {here}: send queries to port {queries}");
-        assert_eq!(call(address, SEARCH).await, ("12".to_owned(), words));
+        let expected = format!("this port is for {here}: send queries to port {queries}");
+        assert_eq!(call(address, SEARCH).await, ("12".to_owned(), expected));
     }
     assert!(server.taken().is_empty());
 }
@@ -90,20 +90,20 @@ async fn http_at_the_query_port_and_queries_at_the_http_port() {
     let server = open("").await;
     let (_, http, queries) = ports(&server);
     let client = reqwest::Client::new();
-    let answer = client
+    let response = client
         .post(format!("http://{}/v1/traces", server.api))
         .body("{}")
         .send();
-    let answer = answer.await.unwrap();
-    assert_eq!(answer.status(), 421);
+    let response = response.await.unwrap();
+    assert_eq!(response.status(), 421);
     assert_eq!(
-        answer.text().await.unwrap(),
+        response.text().await.unwrap(),
         format!("this port is for queries: send OTLP over HTTP to port {http}")
     );
     for path in ["/api/search?q={}", "/ready", "/metrics", "/tempo/api/echo"] {
         let (status, text) = page(server.http, path).await;
-        let words = format!("this port is for OTLP over HTTP: send queries to port {queries}");
-        assert!(status == 421 && text.contains(&words), "{path}: {status} {text}");
+        let expected = format!("this port is for OTLP over HTTP: send queries to port {queries}");
+        assert!(status == 421 && text.contains(&expected), "{path}: {status} {text}");
     }
 }
 
@@ -111,46 +111,47 @@ async fn http_at_the_query_port_and_queries_at_the_http_port() {
 #[tokio::test]
 async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
     let server = open("").await;
-    let ends_it = |said: &str| said.contains("OTEL_METRICS_EXPORTER=none") && said.contains("OTEL_LOGS_EXPORTER=none");
+    let names_remedy =
+        |message: &str| message.contains("OTEL_METRICS_EXPORTER=none") && message.contains("OTEL_LOGS_EXPORTER=none");
     for (signal, service) in [
         ("metrics", "metrics.v1.MetricsService"),
         ("logs", "logs.v1.LogsService"),
     ] {
         let request = reqwest::Client::new().post(format!("http://{}/v1/{signal}", server.http));
-        let answer = request
+        let response = request
             .header("content-type", "application/x-protobuf")
             .send()
             .await
             .unwrap();
-        assert_eq!(answer.status(), 404);
-        let said = RpcStatus::decode(answer.bytes().await.unwrap()).unwrap().message;
+        assert_eq!(response.status(), 404);
+        let message = RpcStatus::decode(response.bytes().await.unwrap()).unwrap().message;
         assert!(
-            said.starts_with(&format!("no {signal} are taken")) && ends_it(&said),
-            "{said}"
+            message.starts_with(&format!("no {signal} are taken")) && names_remedy(&message),
+            "{message}"
         );
-        let (code, said) = call(server.grpc, &format!("/opentelemetry.proto.collector.{service}/Export")).await;
-        assert!(code == "12" && ends_it(&said), "{code} {said}");
+        let (code, message) = call(server.grpc, &format!("/opentelemetry.proto.collector.{service}/Export")).await;
+        assert!(code == "12" && names_remedy(&message), "{code} {message}");
     }
     assert!(server.taken().is_empty());
 }
 
 /// A gRPC call as it arrives through a proxy that speaks HTTP/1.1 to its backend.
 #[tokio::test]
-async fn grpc_over_http1_is_told_what_it_lacks() {
+async fn grpc_over_http1_gets_an_error_that_names_http2() {
     let server = open("").await;
     let request = reqwest::Client::new().post(format!("http://{}{EXPORT}", server.grpc));
-    let answer = request
+    let response = request
         .header("content-type", "application/grpc")
         .body(framed(false, b"x"))
         .send()
         .await
         .unwrap();
     assert_eq!(
-        (answer.status().as_u16(), answer.headers()["grpc-status"].as_bytes()),
+        (response.status().as_u16(), response.headers()["grpc-status"].as_bytes()),
         (200, &b"12"[..])
     );
     assert_eq!(
-        answer.headers()["grpc-message"],
+        response.headers()["grpc-message"],
         "gRPC needs HTTP/2, and this call came over HTTP/1.1: a proxy before this port must pass HTTP/2 on"
     );
     assert!(server.taken().is_empty());

@@ -1,4 +1,4 @@
-//! The page for browsers and what it asks of the server: `/`, `/ui/REVISION/FILE`, `/api/status/ingest`.
+//! Tests the web UI's routes and the API that it uses: `/`, `/ui/REVISION/FILE`, `/api/status/ingest`.
 
 use serde_json::{Value, json};
 use server::api_error::{ApiError, Kind};
@@ -9,7 +9,7 @@ use crate::test_server::open;
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 
 #[tokio::test]
-async fn browsers_get_a_document_whose_files_may_be_kept_for_ever() {
+async fn ui_files_are_cached_by_revision() {
     let server = open("{}").await;
     let document = server.get("/?trace=1", &[]).await;
     assert_eq!(
@@ -46,7 +46,7 @@ async fn browsers_get_a_document_whose_files_may_be_kept_for_ever() {
 }
 
 #[tokio::test]
-async fn the_page_is_behind_the_prefix_and_can_be_turned_off() {
+async fn the_ui_follows_the_path_prefix_and_can_be_disabled() {
     let server = open("query: {path_prefix: /tempo}").await;
     for path in ["/", "/tempo/", "/tempo", "/tempo?status"] {
         let (status, text) = server.page(path).await;
@@ -66,11 +66,11 @@ async fn the_page_is_behind_the_prefix_and_can_be_turned_off() {
 }
 
 #[tokio::test]
-async fn a_tenant_is_told_what_arrived_and_what_did_not() {
+async fn ingest_status_reports_a_tenants_accepted_and_refused_spans() {
     let server = open("tenancy: {multitenancy_enabled: true}").await;
-    let of = async |tenant: &str| -> Value {
-        let answer = server.get("/api/status/ingest", &[("x-scope-orgid", tenant)]).await;
-        serde_json::from_str(&answer.text().await.unwrap()).unwrap()
+    let status_of = async |tenant: &str| -> Value {
+        let response = server.get("/api/status/ingest", &[("x-scope-orgid", tenant)]).await;
+        serde_json::from_str(&response.text().await.unwrap()).unwrap()
     };
     let acme = [("x-scope-orgid", "acme"), PROTOBUF];
     server.answer(Ok(IngestOutcome {
@@ -84,31 +84,31 @@ async fn a_tenant_is_told_what_arrived_and_what_did_not() {
     server.answer(Err(ApiError::new(Kind::Throttled, "come back later")));
     assert_eq!(server.post(&acme, vec![1_u8; 10]).await.status(), 429);
 
-    let told = of("acme").await;
+    let ingest = status_of("acme").await;
     let now = 1_700_000_000_000_u64;
     assert_eq!(
-        told["received"],
+        ingest["received"],
         json!({"requests": 1, "spans": 3, "bytes": 10, "last_unix_ms": now})
     );
-    assert_eq!(told["receivers"][1]["spans"], 3);
-    assert_eq!(told["receivers"][1]["address"], server.http.to_string());
+    assert_eq!(ingest["receivers"][1]["spans"], 3);
+    assert_eq!(ingest["receivers"][1]["address"], server.http.to_string());
     let refused = |reason: &str, unit: &str, count: u64, message: &str| json!({"reason": reason, "unit": unit, "count": count, "last_unix_ms": now, "message": message});
     assert_eq!(
-        told["refused"],
+        ingest["refused"],
         json!([
             refused("too_old", "spans", 2, "2 spans are too old"),
             refused("throttled", "requests", 1, "come back later"),
         ])
     );
-    // They may name other tenants.
-    assert_eq!(told["notices"], Value::Null);
-    assert_eq!(of("other").await["received"]["requests"], 0);
-    assert_eq!(of("acme|other").await["received"]["spans"], 3);
+    // Notices are hidden, because they may name other tenants.
+    assert_eq!(ingest["notices"], Value::Null);
+    assert_eq!(status_of("other").await["received"]["requests"], 0);
+    assert_eq!(status_of("acme|other").await["received"]["spans"], 3);
     assert_eq!(server.page("/api/status/ingest").await.0, 401);
 }
 
 #[tokio::test]
-async fn the_page_gets_its_settings() {
+async fn the_ui_gets_its_settings() {
     let server = open("query: {ui_logs_url: 'https://logs.example/{trace_id}'}").await;
     let settings: Value = serde_json::from_str(&server.page("/api/status/ui").await.1).unwrap();
     let expected = json!({

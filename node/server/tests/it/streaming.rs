@@ -1,4 +1,4 @@
-//! Streams: what is said before the end, what at the end, and what happens when nobody listens any more.
+//! Tests streaming queries over gRPC: previews, final messages, trailers and cancellation.
 
 use std::sync::Arc;
 
@@ -11,16 +11,16 @@ use server::backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 use tokio::sync::Notify;
 use wire::tempopb;
 
-use crate::test_server::{GrpcAnswer, TestServer, compressed, framed, grpc_call, open};
+use crate::test_server::{GrpcResponse, TestServer, compressed, framed, grpc_call, open};
 
 const SECOND: u64 = 1_000_000_000;
 
-async fn call(server: &TestServer, method: &str, request: &impl prost::Message) -> GrpcAnswer {
+async fn call(server: &TestServer, method: &str, request: &impl prost::Message) -> GrpcResponse {
     let path = format!("/tempopb.StreamingQuerier/{method}");
     grpc_call(server.api, &path, &[], framed(false, &request.encode_to_vec())).await
 }
 
-fn searched(traces: &[u8], jobs_done: u32) -> SearchAnswer {
+fn search_answer(traces: &[u8], jobs_done: u32) -> SearchAnswer {
     let found = |id: &u8| TraceMatch {
         trace_id: TraceId([*id; 16]),
         start_unix_nanos: u64::from(*id) * SECOND,
@@ -41,13 +41,17 @@ fn searched(traces: &[u8], jobs_done: u32) -> SearchAnswer {
 }
 
 #[tokio::test]
-async fn a_search_says_what_is_new_as_it_goes() {
+async fn a_search_streams_only_new_traces() {
     let server = open("").await;
-    *server.script.search_previews.lock() = vec![searched(&[9, 8], 3), searched(&[9, 8], 5), searched(&[9, 8, 7], 6)];
-    *server.script.search.lock() = searched(&[9, 8, 7, 5], 9);
-    let answer = call(&server, "Search", &tempopb::SearchRequest::default()).await;
-    assert_eq!(answer.code, "0");
-    let said: Vec<_> = answer
+    *server.script.search_previews.lock() = vec![
+        search_answer(&[9, 8], 3),
+        search_answer(&[9, 8], 5),
+        search_answer(&[9, 8, 7], 6),
+    ];
+    *server.script.search.lock() = search_answer(&[9, 8, 7, 5], 9);
+    let response = call(&server, "Search", &tempopb::SearchRequest::default()).await;
+    assert_eq!(response.code, "0");
+    let streamed: Vec<_> = response
         .messages
         .iter()
         .map(|message| {
@@ -62,7 +66,7 @@ async fn a_search_says_what_is_new_as_it_goes() {
         .collect();
     let ids = |ids: &[&str]| ids.iter().map(|id| (*id).to_owned()).collect::<Vec<_>>();
     assert_eq!(
-        said,
+        streamed,
         [
             (ids(&["09", "08"]), 3),
             (ids(&[]), 5),
@@ -72,7 +76,7 @@ async fn a_search_says_what_is_new_as_it_goes() {
     );
 }
 
-fn measured(samples: &[u64], unfinished_to: Option<u64>) -> MetricsAnswer {
+fn metrics_answer(samples: &[u64], unfinished_to: Option<u64>) -> MetricsAnswer {
     MetricsAnswer {
         series: vec![Series {
             labels: vec![("__name__".into(), Static::str("rate"))],
@@ -85,15 +89,15 @@ fn measured(samples: &[u64], unfinished_to: Option<u64>) -> MetricsAnswer {
 }
 
 #[tokio::test]
-async fn samples_are_said_when_they_are_certain_and_all_at_the_end() {
+async fn samples_are_streamed_when_final_and_repeated_at_the_end() {
     let server = open("").await;
     let all = [110, 120, 130, 140, 150];
     *server.script.metrics_previews.lock() = vec![
-        measured(&all, Some(u64::MAX / SECOND)),
-        measured(&all, Some(135)),
-        measured(&all, Some(110)),
+        metrics_answer(&all, Some(u64::MAX / SECOND)),
+        metrics_answer(&all, Some(135)),
+        metrics_answer(&all, Some(110)),
     ];
-    *server.script.metrics.lock() = measured(&all, None);
+    *server.script.metrics.lock() = metrics_answer(&all, None);
     let request = tempopb::QueryRangeRequest {
         query: "{ } | rate()".into(),
         start: 100 * SECOND,
@@ -101,9 +105,9 @@ async fn samples_are_said_when_they_are_certain_and_all_at_the_end() {
         step: 10 * SECOND,
         ..Default::default()
     };
-    let answer = call(&server, "MetricsQueryRange", &request).await;
-    assert_eq!(answer.code, "0", "{}", answer.message);
-    let said: Vec<Vec<i64>> = answer
+    let response = call(&server, "MetricsQueryRange", &request).await;
+    assert_eq!(response.code, "0", "{}", response.message);
+    let streamed: Vec<Vec<i64>> = response
         .messages
         .iter()
         .map(|message| {
@@ -113,14 +117,14 @@ async fn samples_are_said_when_they_are_certain_and_all_at_the_end() {
         })
         .collect();
     assert_eq!(
-        said,
+        streamed,
         [vec![], vec![150], vec![120, 130, 140], vec![110, 120, 130, 140, 150]]
     );
-    let asked = server.script.measured.lock();
+    let received = server.script.metrics_queries.lock();
     assert_eq!(
         (
-            asked[0].plan.intervals().count(),
-            asked[0].plan.intervals().step_nanos()
+            received[0].plan.intervals().count(),
+            received[0].plan.intervals().step_nanos()
         ),
         (6, 10 * SECOND)
     );
@@ -129,15 +133,15 @@ async fn samples_are_said_when_they_are_certain_and_all_at_the_end() {
 #[tokio::test]
 async fn an_instant_query_streams_its_progress_and_then_its_values() {
     let server = open("").await;
-    *server.script.metrics_previews.lock() = vec![measured(&[150], Some(0))];
-    *server.script.metrics.lock() = measured(&[150], None);
+    *server.script.metrics_previews.lock() = vec![metrics_answer(&[150], Some(0))];
+    *server.script.metrics.lock() = metrics_answer(&[150], None);
     let request = tempopb::QueryInstantRequest {
         query: "{ } | rate()".into(),
         start: 100 * SECOND,
         end: 150 * SECOND,
     };
-    let answer = call(&server, "MetricsQueryInstant", &request).await;
-    let said: Vec<usize> = answer
+    let response = call(&server, "MetricsQueryInstant", &request).await;
+    let streamed: Vec<usize> = response
         .messages
         .iter()
         .map(|message| {
@@ -147,8 +151,8 @@ async fn an_instant_query_streams_its_progress_and_then_its_values() {
                 .len()
         })
         .collect();
-    assert_eq!(said, [0, 1]);
-    // One that is no metrics query is refused before anything is streamed.
+    assert_eq!(streamed, [0, 1]);
+    // A query that is not a metrics query is refused before anything is streamed.
     let request = tempopb::QueryInstantRequest {
         query: "{ }".into(),
         ..request
@@ -157,17 +161,17 @@ async fn an_instant_query_streams_its_progress_and_then_its_values() {
 }
 
 #[tokio::test]
-async fn large_answers_are_cut_into_messages_that_clients_take() {
+async fn large_results_are_split_into_messages() {
     let server = open("").await;
-    let mut answer = searched(&[9], 9);
-    answer.traces[0].root = Some(query::answer::Root {
+    let mut result = search_answer(&[9], 9);
+    result.traces[0].root = Some(query::answer::Root {
         service: "x".repeat(400_000),
         name: String::new(),
     });
-    answer.traces = vec![answer.traces[0].clone(); 9];
-    *server.script.search.lock() = answer;
-    let answer = call(&server, "Search", &tempopb::SearchRequest::default()).await;
-    let traces: Vec<_> = answer
+    result.traces = vec![result.traces[0].clone(); 9];
+    *server.script.search.lock() = result;
+    let response = call(&server, "Search", &tempopb::SearchRequest::default()).await;
+    let traces: Vec<_> = response
         .messages
         .iter()
         .map(|message| tempopb::SearchResponse::decode(&message[..]).unwrap().traces.len())
@@ -175,14 +179,14 @@ async fn large_answers_are_cut_into_messages_that_clients_take() {
     assert_eq!(traces, [2, 2, 2, 2, 1]);
 }
 
-/// As over HTTP, where these are headers.
+/// Over HTTP these are headers.
 #[tokio::test]
-async fn what_was_not_read_and_where_the_next_page_begins_are_in_the_trailers() {
+async fn missing_data_and_the_cursor_are_in_the_trailers() {
     let server = open("").await;
-    let said = |answer: &GrpcAnswer| {
-        assert_eq!(answer.code, "0", "{answer:?}");
+    let trailers = |response: &GrpcResponse| {
+        assert_eq!(response.code, "0", "{response:?}");
         ["x-vivace-partial", "x-vivace-cursor"].map(|name| {
-            let value = answer.headers.get(name)?;
+            let value = response.headers.get(name)?;
             Some(value.to_str().unwrap().to_owned())
         })
     };
@@ -195,16 +199,16 @@ async fn what_was_not_read_and_where_the_next_page_begins_are_in_the_trailers() 
         tag_name: "span.a".into(),
         ..Default::default()
     };
-    *server.script.search.lock() = searched(&[9, 8], 9);
-    assert_eq!(said(&call(&server, "Search", &search(3)).await), [None, None]);
-    server.script.search.lock().next = Some(searched(&[8], 9).traces[0].place());
+    *server.script.search.lock() = search_answer(&[9, 8], 9);
+    assert_eq!(trailers(&call(&server, "Search", &search(3)).await), [None, None]);
+    server.script.search.lock().next = Some(search_answer(&[8], 9).traces[0].place());
     let cursor = format!("8000000000-{}", "08".repeat(16));
     assert_eq!(
-        said(&call(&server, "Search", &search(2)).await),
+        trailers(&call(&server, "Search", &search(2)).await),
         [None, Some(cursor.clone())]
     );
-    assert_eq!(said(&call(&server, "SearchTags", &tags).await), [None, None]);
-    assert_eq!(said(&call(&server, "SearchTagValues", &values).await), [None, None]);
+    assert_eq!(trailers(&call(&server, "SearchTags", &tags).await), [None, None]);
+    assert_eq!(trailers(&call(&server, "SearchTagValues", &values).await), [None, None]);
 
     let missing = vec!["block 7".to_owned()];
     server.script.search.lock().stats.missing = missing.clone();
@@ -213,19 +217,19 @@ async fn what_was_not_read_and_where_the_next_page_begins_are_in_the_trailers() 
     server.script.tag_values.lock().is_cut = true;
     let partial = |reason: &str| [Some(reason.to_owned()), None];
     assert_eq!(
-        said(&call(&server, "Search", &search(2)).await),
+        trailers(&call(&server, "Search", &search(2)).await),
         [Some("block 7".to_owned()), Some(cursor)]
     );
     for method in ["SearchTags", "SearchTagsV2"] {
         assert_eq!(
-            said(&call(&server, method, &tags).await),
+            trailers(&call(&server, method, &tags).await),
             partial("block 7"),
             "{method}"
         );
     }
     for method in ["SearchTagValues", "SearchTagValuesV2"] {
         let expected = partial("there are more values than fit");
-        assert_eq!(said(&call(&server, method, &values).await), expected, "{method}");
+        assert_eq!(trailers(&call(&server, method, &values).await), expected, "{method}");
     }
     let request = tempopb::QueryRangeRequest {
         query: "{ } | rate()".into(),
@@ -234,13 +238,13 @@ async fn what_was_not_read_and_where_the_next_page_begins_are_in_the_trailers() 
         ..Default::default()
     };
     assert_eq!(
-        said(&call(&server, "MetricsQueryRange", &request).await),
+        trailers(&call(&server, "MetricsQueryRange", &request).await),
         partial("block 7")
     );
 }
 
 #[tokio::test]
-async fn a_listener_that_goes_away_gives_up_its_turn() {
+async fn a_client_that_disconnects_from_a_stream_releases_its_query_permit() {
     let server = open("limits: {defaults: {queries_concurrent_max: 1, queries_queued_max: 0}}").await;
     *server.script.gate.lock() = Some(Arc::new(Notify::new()));
     let api = server.api;
@@ -252,17 +256,17 @@ async fn a_listener_that_goes_away_gives_up_its_turn() {
         tokio::task::yield_now().await;
     }
     let refused = call(&server, "Search", &tempopb::SearchRequest::default()).await;
-    assert_eq!(refused.code, "8", "the turn is taken");
+    assert_eq!(refused.code, "8", "the only permit is held");
     listening.abort();
     *server.script.gate.lock() = None;
-    // Until the server has seen it.
+    // The permit is held until the server notices the disconnect.
     while call(&server, "Search", &tempopb::SearchRequest::default()).await.code == "8" {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn what_is_not_a_call_is_refused() {
+async fn malformed_calls_are_refused() {
     let server = open("").await;
     let search = tempopb::SearchRequest {
         query: "{ }".into(),
@@ -282,16 +286,16 @@ async fn what_is_not_a_call_is_refused() {
         "MetricsQueryRange",
         "MetricsQueryInstant",
     ] {
-        let answer = call(method, &[], framed(false, b"garbage")).await;
-        assert_eq!(answer.code, "3", "{method} {answer:?}");
+        let response = call(method, &[], framed(false, b"garbage")).await;
+        assert_eq!(response.code, "3", "{method} {response:?}");
         assert!(
-            answer.message.starts_with("not a message of this method"),
+            response.message.starts_with("not a message of this method"),
             "{}",
-            answer.message
+            response.message
         );
     }
     let long = format!("/tempopb.StreamingQuerier/{}", "M".repeat(4_000));
-    for (path, says) in [
+    for (path, expected) in [
         (
             "/tempopb.StreamingQuerier/SearchBlock",
             "tempopb.StreamingQuerier/SearchBlock;",
@@ -302,15 +306,15 @@ async fn what_is_not_a_call_is_refused() {
         ("/tempopb.Querier/FindTraceByID", "tempopb.Querier/FindTraceByID;"),
         (&long, "MMM;"),
     ] {
-        let answer = grpc_call(server.api, path, &[], framed(false, &search)).await;
-        assert_eq!((answer.status, answer.code.as_str()), (200, "12"), "{path}");
-        let message = &answer.message;
+        let response = grpc_call(server.api, path, &[], framed(false, &search)).await;
+        assert_eq!((response.status, response.code.as_str()), (200, "12"), "{path}");
+        let message = &response.message;
         assert!(
-            message.starts_with("unknown method ") && message.contains(says),
+            message.starts_with("unknown method ") && message.contains(expected),
             "{path}: {message}"
         );
         assert!(message.len() < 400, "{message}");
-        assert!(answer.messages.is_empty());
+        assert!(response.messages.is_empty());
     }
     for (headers, body, code) in [
         (&[][..], framed(true, &search), "13"),
@@ -325,12 +329,12 @@ async fn what_is_not_a_call_is_refused() {
             "8",
         ),
     ] {
-        let answer = call("Search", headers, body).await;
-        assert_eq!(answer.code, code, "{headers:?} {answer:?}");
-        assert!(!answer.message.is_empty());
+        let response = call("Search", headers, body).await;
+        assert_eq!(response.code, code, "{headers:?} {response:?}");
+        assert!(!response.message.is_empty());
         if code == "12" {
             assert_eq!(
-                answer.headers["grpc-accept-encoding"],
+                response.headers["grpc-accept-encoding"],
                 "identity,gzip,zstd,deflate,snappy"
             );
         }

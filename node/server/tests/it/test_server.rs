@@ -1,4 +1,5 @@
-//! A server on free ports with a recorder behind it, and clients that speak to it without our own code.
+//! The test server: the real listeners on free ports with a fake backend, and clients that are independent of Vivace's
+//! own protocol code.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,14 +35,14 @@ use tokio_util::task::TaskTracker;
 
 use crate::strict;
 
-/// A fake that records ingested requests and gives a scripted answer.
+/// A fake [`Ingest`] that records requests and returns a scripted result.
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) taken: Mutex<Vec<(String, Bytes)>>,
     pub(crate) answer: Mutex<Option<Result<IngestOutcome, ApiError>>>,
-    /// When set, every ingest waits here until it is told to go on.
+    /// When set, every ingest waits until it is notified.
     pub(crate) gate: Mutex<Option<Arc<Notify>>>,
-    /// Nodes that take requests in beside this one.
+    /// The number of other nodes that accept writes.
     pub(crate) other_gateways: AtomicUsize,
 }
 
@@ -65,7 +66,7 @@ impl Ingest for Recorder {
     }
 }
 
-/// The stats of an answer that lacks a part.
+/// The stats of a result for which `part` could not be read.
 pub(crate) fn unread(part: &str) -> ScanStats {
     ScanStats {
         missing: vec![part.to_owned()],
@@ -73,12 +74,12 @@ pub(crate) fn unread(part: &str) -> ScanStats {
     }
 }
 
-/// A fake that records queries and gives scripted answers.
+/// A fake [`Querier`] that records queries and returns scripted answers.
 #[derive(Default)]
 pub(crate) struct Script {
     pub(crate) traces: Mutex<Vec<TraceQuery>>,
     pub(crate) searches: Mutex<Vec<SearchQuery>>,
-    pub(crate) measured: Mutex<Vec<MetricsQuery>>,
+    pub(crate) metrics_queries: Mutex<Vec<MetricsQuery>>,
     pub(crate) tags: Mutex<Vec<TagsQuery>>,
     pub(crate) values: Mutex<Vec<ValuesQuery>>,
     pub(crate) trace: Mutex<TraceAnswer>,
@@ -90,7 +91,7 @@ pub(crate) struct Script {
     pub(crate) tag_names: Mutex<TagsAnswer>,
     pub(crate) tag_values: Mutex<ValuesAnswer>,
     pub(crate) refusal: Mutex<Option<ApiError>>,
-    /// When set, every answer waits for it.
+    /// When set, every query waits until it is notified.
     pub(crate) gate: Mutex<Option<Arc<Notify>>>,
 }
 
@@ -106,19 +107,19 @@ impl Script {
         }
     }
 
-    /// Shows each preview when it is wanted.
-    async fn show<T>(&self, previews: &Mutex<Vec<T>>, watching: OnProgress<T>) {
-        let Some(watching) = watching else { return };
+    /// Publishes each preview when the consumer requests one.
+    async fn show<T>(&self, previews: &Mutex<Vec<T>>, on_progress: OnProgress<T>) {
+        let Some(on_progress) = on_progress else { return };
         let previews = std::mem::take(&mut *previews.lock());
-        let is_watched = !previews.is_empty();
+        let has_previews = !previews.is_empty();
         for preview in previews {
-            while !watching.is_wanted() {
+            while !on_progress.is_wanted() {
                 tokio::task::yield_now().await;
             }
-            watching.show(preview);
+            on_progress.show(preview);
         }
-        // The last was looked at when the next is wanted.
-        while is_watched && !watching.is_wanted() {
+        // The consumer has read the last preview once it requests another.
+        while has_previews && !on_progress.is_wanted() {
             tokio::task::yield_now().await;
         }
     }
@@ -135,22 +136,22 @@ impl Querier for Script {
     fn search(
         &self,
         query: SearchQuery,
-        watching: OnProgress<SearchAnswer>,
+        on_progress: OnProgress<SearchAnswer>,
     ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
         self.searches.lock().push(query);
         Box::pin(async move {
-            self.show(&self.search_previews, watching).await;
+            self.show(&self.search_previews, on_progress).await;
             self.answer(&self.search).await
         })
     }
     fn metrics(
         &self,
         query: MetricsQuery,
-        watching: OnProgress<MetricsAnswer>,
+        on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
-        self.measured.lock().push(query);
+        self.metrics_queries.lock().push(query);
         Box::pin(async move {
-            self.show(&self.metrics_previews, watching).await;
+            self.show(&self.metrics_previews, on_progress).await;
             self.answer(&self.metrics).await
         })
     }
@@ -190,7 +191,7 @@ pub(crate) struct TestServer {
     pub(crate) tasks: TaskTracker,
 }
 
-/// Opens a server with these settings.
+/// Starts a server with these settings.
 pub(crate) async fn open(yaml: &str) -> TestServer {
     let mut settings = settings::parse(yaml).unwrap();
     let loopback = "127.0.0.1:0".parse().unwrap();
@@ -256,11 +257,12 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
 }
 
 impl TestServer {
-    /// The recorded requests, as tenant and body.
+    /// The recorded ingest requests, as tenant and body.
     pub(crate) fn taken(&self) -> Vec<(String, Bytes)> {
         self.recorder.taken.lock().clone()
     }
 
+    /// Sets the result of every later ingest request.
     pub(crate) fn answer(&self, answer: Result<IngestOutcome, ApiError>) {
         *self.recorder.answer.lock() = Some(answer);
     }
@@ -288,7 +290,7 @@ impl TestServer {
     }
 
     /// `POST` of JSON on the query port.
-    pub(crate) async fn ask(&self, path: &str, body: &serde_json::Value) -> reqwest::Response {
+    pub(crate) async fn post_json(&self, path: &str, body: &serde_json::Value) -> reqwest::Response {
         let url = format!("http://{}{path}", self.api);
         reqwest::Client::new()
             .post(url)
@@ -300,12 +302,12 @@ impl TestServer {
 
     /// Status and text of a `GET` on the query port.
     pub(crate) async fn page(&self, path: &str) -> (u16, String) {
-        let answer = self.get(path, &[]).await;
-        (answer.status().as_u16(), answer.text().await.unwrap())
+        let response = self.get(path, &[]).await;
+        (response.status().as_u16(), response.text().await.unwrap())
     }
 
     /// One unary call; `body` is all that is sent, prefix included.
-    pub(crate) async fn call(&self, headers: &[(&str, &str)], body: Bytes) -> GrpcAnswer {
+    pub(crate) async fn call(&self, headers: &[(&str, &str)], body: Bytes) -> GrpcResponse {
         let path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
         grpc_call(self.grpc, path, headers, body).await
     }
@@ -313,12 +315,12 @@ impl TestServer {
 
 /// The response to a gRPC call.
 #[derive(Debug)]
-pub(crate) struct GrpcAnswer {
+pub(crate) struct GrpcResponse {
     /// The HTTP status.
     pub(crate) status: u16,
     pub(crate) code: String,
     pub(crate) message: String,
-    /// Head and trailers together.
+    /// Headers and trailers together.
     pub(crate) headers: HeaderMap,
     /// The first message without its prefix; empty for errors.
     pub(crate) body: Bytes,
@@ -327,18 +329,18 @@ pub(crate) struct GrpcAnswer {
 }
 
 /// A gRPC call by plain HTTP/2.
-pub(crate) async fn grpc_call(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: Bytes) -> GrpcAnswer {
+pub(crate) async fn grpc_call(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: Bytes) -> GrpcResponse {
     let stream = TcpStream::connect(address).await.unwrap();
     grpc_call_over(stream, &format!("http://{address}{path}"), headers, body).await
 }
 
-/// The same over a connection that is there.
+/// As [`grpc_call`], over an existing connection.
 pub(crate) async fn grpc_call_over(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     url: &str,
     headers: &[(&str, &str)],
     body: Bytes,
-) -> GrpcAnswer {
+) -> GrpcResponse {
     let executor = hyper_util::rt::TokioExecutor::new();
     let io = hyper_util::rt::TokioIo::new(stream);
     let (mut sender, connection) = hyper::client::conn::http2::handshake(executor, io).await.unwrap();
@@ -375,7 +377,7 @@ pub(crate) async fn grpc_call_over(
         messages.push(rest.slice(5..5 + length));
         rest = rest.slice(5 + length..);
     }
-    GrpcAnswer {
+    GrpcResponse {
         status,
         code,
         message,
@@ -424,7 +426,7 @@ pub(crate) fn compressed(encoding: &str, data: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Bytes that do not compress away.
+/// Incompressible bytes.
 pub(crate) fn noise(length: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let next = |_| {

@@ -1,4 +1,4 @@
-//! X-Ray's two ports on a whole node with tenants and tokens.
+//! Tests X-Ray's two ports on a complete node with tenants and tokens.
 
 use std::time::Duration;
 
@@ -31,10 +31,10 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
             .json(body)
     };
     let call = async |request, status: u16| -> Value {
-        let answer = strict::send(request).await.unwrap();
-        assert_eq!(answer.status(), status);
-        assert_eq!(answer.headers().contains_key("x-amzn-errortype"), status != 200);
-        serde_json::from_str(&answer.text().await.unwrap()).unwrap()
+        let response = strict::send(request).await.unwrap();
+        assert_eq!(response.status(), status);
+        assert_eq!(response.headers().contains_key("x-amzn-errortype"), status != 200);
+        serde_json::from_str(&response.text().await.unwrap()).unwrap()
     };
 
     let rules = call(post("/GetSamplingRules", &json!({})), 200).await;

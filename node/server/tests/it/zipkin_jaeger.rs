@@ -1,4 +1,5 @@
-//! Zipkin's and Jaeger's ports on a whole node: spans in by every protocol, out by every API, and who may do either.
+//! Tests Zipkin's and Jaeger's ports on a complete node: every ingest protocol, every query API, and their access
+//! control.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use settings::receivers::SamplingSettings;
 use tokio::sync::Notify;
 
 use crate::access::{READ, READ_SHA256, WRITE, WRITE_SHA256, basic};
-use crate::test_server::{GrpcAnswer, compressed, framed, grpc_call, open};
+use crate::test_server::{GrpcResponse, compressed, framed, grpc_call, open};
 use crate::whole::{Running, start_with};
 
 const JSON: &str = "application/json";
@@ -20,7 +21,7 @@ const THRIFT: &str = "application/x-thrift";
 const POST_SPANS: &str = "/jaeger.api_v2.CollectorService/PostSpans";
 const REPORT: &str = "/zipkin.proto3.SpanService/Report";
 const STRATEGY: &str = "/jaeger.api_v2.SamplingManager/GetSamplingStrategy";
-/// The examples are of this second.
+/// The timestamp of the example spans, in microseconds.
 const MICROS: u64 = 1_700_000_000_000_000;
 const END_TS: &str = "endTs=1700000010000";
 
@@ -51,7 +52,7 @@ async fn start(settings: &str) -> Node {
     }
 }
 
-async fn answer(request: RequestBuilder) -> (u16, String) {
+async fn status_and_text(request: RequestBuilder) -> (u16, String) {
     let response = request.send().await.unwrap();
     (response.status().as_u16(), response.text().await.unwrap())
 }
@@ -101,18 +102,18 @@ impl Node {
     }
 
     async fn json(&self, url: &str) -> Value {
-        let (status, text) = answer(self.get(url)).await;
+        let (status, text) = status_and_text(self.get(url)).await;
         assert_eq!(status, 200, "{url}: {text}");
         serde_json::from_str(&text).unwrap()
     }
 
-    async fn call(&self, port: &str, path: &str, message: &[u8]) -> GrpcAnswer {
+    async fn call(&self, port: &str, path: &str, message: &[u8]) -> GrpcResponse {
         grpc_call(self.running.addresses[port], path, &[], framed(false, message)).await
     }
 
     async fn send(&self, spans: impl Into<Vec<u8>>) {
         assert_eq!(
-            answer(self.post("zipkin/api/v2/spans", JSON, spans)).await,
+            status_and_text(self.post("zipkin/api/v2/spans", JSON, spans)).await,
             (202, String::new())
         );
     }
@@ -138,7 +139,7 @@ async fn every_receiver_stores_its_example() {
     ] {
         let request = node.post(url, content_type, compressed("gzip", &example(name)));
         assert_eq!(
-            answer(request.header("content-encoding", "gzip")).await,
+            status_and_text(request.header("content-encoding", "gzip")).await,
             (202, String::new()),
             "{name}"
         );
@@ -162,7 +163,7 @@ async fn every_receiver_stores_its_example() {
         }
     }
     until(async || node.json("http/api/status/ingest").await["received"]["spans"] == 10).await;
-    let (_, metrics) = answer(node.get("http/metrics")).await;
+    let (_, metrics) = status_and_text(node.get("http/metrics")).await;
     assert!(metrics.contains("dropped_datagrams_total{transport=\"jaeger_udp_binary\",reason=\"malformed\"} 1\n"));
     let found = node
         .running
@@ -222,7 +223,7 @@ async fn shared_ids_are_separated_for_jaeger_and_kept_for_zipkin() {
 }
 
 #[tokio::test]
-async fn bad_requests_get_their_protocols_answer() {
+async fn bad_requests_get_errors_in_their_own_protocol() {
     let node = start(SETTINGS).await;
     let v2 = |body: &str| node.post("zipkin/api/v2/spans", JSON, body);
     let page = |origin: &str| {
@@ -290,7 +291,7 @@ async fn bad_requests_get_their_protocols_answer() {
         (node.post("jaeger-query/api/archive/7", JSON, ""), 501, "not supported"),
         (node.get("zipkin/api/v2/trace/ff"), 404, "00000000000000ff not found"),
     ] {
-        let got = answer(request).await;
+        let got = status_and_text(request).await;
         assert!(
             got.0 == status && got.1.contains(expected),
             "{status} {expected}: {got:?}"
@@ -401,7 +402,7 @@ async fn jaeger_queries() {
         node.running.addresses["jaeger-compact"],
         &example("jaeger_thrift/compact-datagram"),
     );
-    until(async || answer(node.get("jaeger-query/api/traces/1111")).await.0 == 200).await;
+    until(async || status_and_text(node.get("jaeger-query/api/traces/1111")).await.0 == 200).await;
     for (query, expected) in [
         ("Front", "2 1"),
         ("Front&minDuration=1.5ms", "2"),
@@ -485,7 +486,7 @@ async fn jaeger_queries() {
 }
 
 #[tokio::test]
-async fn a_full_answer_has_fewer_traces_and_says_so() {
+async fn an_oversized_response_drops_traces_and_is_marked_partial() {
     let node = start(SETTINGS).await;
     let span = |(trace, bytes)| json!({"traceId": trace, "id": 1, "tags": {"text": "x".repeat(bytes)}});
     node.send(json!([(1, 20_000), (2, 20_000), (3, 20_000), (4, 70_000)].map(span)).to_string())
@@ -499,7 +500,7 @@ async fn a_full_answer_has_fewer_traces_and_says_so() {
     let found: Value = response.json().await.unwrap();
     assert_eq!(ids(&found["data"], "/traceID"), "1 2");
     assert!(found["errors"][0]["msg"].as_str().unwrap().starts_with("2 of 3 traces"));
-    assert_eq!(answer(node.get("zipkin/api/v2/trace/4")).await.0, 422);
+    assert_eq!(status_and_text(node.get("zipkin/api/v2/trace/4")).await.0, 422);
     node.running.stop().await;
 }
 
@@ -544,7 +545,7 @@ async fn every_port_checks_credential_role_and_tenant() {
     ] {
         for (credential, tenant, refusal) in &callers(token)[..count] {
             let sent = request.try_clone().unwrap().header("authorization", credential);
-            let (status, text) = answer(sent.header("x-scope-orgid", *tenant)).await;
+            let (status, text) = status_and_text(sent.header("x-scope-orgid", *tenant)).await;
             assert_eq!(
                 (status > 299).then_some(status),
                 refusal.map(|(status, _)| status),
@@ -576,7 +577,7 @@ async fn every_port_checks_credential_role_and_tenant() {
         &example("jaeger_thrift/binary-datagram"),
     );
     let services = |tenant| {
-        answer(
+        status_and_text(
             node.get("zipkin/api/v2/services")
                 .bearer_auth(READ)
                 .header("x-scope-orgid", tenant),
@@ -584,12 +585,12 @@ async fn every_port_checks_credential_role_and_tenant() {
     };
     until(async || services("agents").await.1 == r#"["shop"]"#).await;
     assert_eq!(services("shop").await.1, r#"["front"]"#);
-    until(async || answer(node.get("zipkin/health")).await.0 == 200).await;
+    until(async || status_and_text(node.get("zipkin/health")).await.0 == 200).await;
     node.running.stop().await;
 }
 
 #[tokio::test]
-async fn query_apis_are_off_unless_named_and_sampling_may_be_anonymous() {
+async fn query_apis_are_off_unless_configured_and_sampling_may_be_anonymous() {
     let node = start(&protected(
         "receivers: {zipkin: {address: 0}, jaeger: {sampling: {http: 0, anonymous: true}}}\n",
     ))
@@ -600,7 +601,7 @@ async fn query_apis_are_off_unless_named_and_sampling_may_be_anonymous() {
         "http/jaeger/api/services",
     ] {
         assert_eq!(
-            answer(node.get(url).bearer_auth(READ).header("x-scope-orgid", "shop"))
+            status_and_text(node.get(url).bearer_auth(READ).header("x-scope-orgid", "shop"))
                 .await
                 .0,
             404,
@@ -628,7 +629,7 @@ fn udp_beyond_this_machine_is_warned_of() {
 }
 
 #[tokio::test]
-async fn the_datagram_queue_is_bounded_and_stored_before_the_stop() {
+async fn the_datagram_queue_is_bounded_and_drained_on_shutdown() {
     const BYTES: usize = 1 << 20;
     let (server, gate) = (open("").await, Arc::new(Notify::new()));
     *server.recorder.gate.lock() = Some(Arc::clone(&gate));

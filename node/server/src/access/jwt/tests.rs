@@ -33,12 +33,12 @@ impl Issuer {
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
-    fn judge(&self, token: &str) -> String {
-        judge(&self.keys, token)
+    fn verdict(&self, token: &str) -> String {
+        verdict(&self.keys, token)
     }
 }
 
-fn judge(keys: &KeySet, token: &str) -> String {
+fn verdict(keys: &KeySet, token: &str) -> String {
     let settings = IssuerSettings {
         audiences: vec!["vivace".to_owned(), "traces".to_owned()],
         ..IssuerSettings::default()
@@ -48,7 +48,7 @@ fn judge(keys: &KeySet, token: &str) -> String {
         Ok(token) => token,
     };
     match token.signature(keys) {
-        Signature::Genuine => match token.check(&settings, Timestamp::from_second(NOW).unwrap()) {
+        Signature::Valid => match token.check(&settings, Timestamp::from_second(NOW).unwrap()) {
             Ok(()) => "good".to_owned(),
             Err(fault) => format!("{fault:?}"),
         },
@@ -56,7 +56,7 @@ fn judge(keys: &KeySet, token: &str) -> String {
     }
 }
 
-/// The public part of a key, as it is published; one of P-256.
+/// The public part of a key as a JWK, labelled as P-256.
 fn jwk(key: &EcdsaKeyPair) -> Value {
     let point = key.public_key().as_ref();
     let (x, y) = point[1..].split_at(point.len() / 2);
@@ -64,7 +64,7 @@ fn jwk(key: &EcdsaKeyPair) -> Value {
     json!({"kty": "EC", "crv": "P-256", "alg": "ES256", "x": x, "y": y})
 }
 
-/// An object with some fields otherwise; `null` takes one away.
+/// `object` with the fields of `changes`; `null` removes a field.
 fn with(mut object: Value, changes: &Value) -> Value {
     for (name, value) in changes.as_object().unwrap() {
         object[name] = value.clone();
@@ -78,7 +78,7 @@ fn with(mut object: Value, changes: &Value) -> Value {
 #[test]
 fn claims_are_checked_by_type_and_time() {
     let issuer = Issuer::new();
-    let usual = json!({"aud": "vivace", "exp": NOW + 3_600, "iat": NOW, "nbf": NOW});
+    let default_claims = json!({"aud": "vivace", "exp": NOW + 3_600, "iat": NOW, "nbf": NOW});
     let unreadable = "JWT: a claim that is a time cannot be read";
     for (changes, expected) in [
         (json!({}), "good"),
@@ -93,24 +93,27 @@ fn claims_are_checked_by_type_and_time() {
         (json!({"nbf": "1"}), unreadable),
         (json!({"iat": [1]}), unreadable),
         (json!({"iat": 1.7e9, "nbf": null}), "good"),
-        // A minute of grace at both ends.
+        // The leeway is a minute at both ends.
         (json!({"exp": NOW - 59, "iat": NOW - 600}), "good"),
         (
             json!({"exp": NOW - 60, "iat": NOW - 600}),
-            "Ended(2023-11-14T22:12:20Z)",
+            "Expired(2023-11-14T22:12:20Z)",
         ),
         (json!({"nbf": NOW + 60}), "good"),
         (json!({"nbf": NOW + 61}), "Early"),
         (json!({"iat": NOW + 600}), "Early"),
         (json!({"nbf": NOW + 601}), "Future"),
-        // Made for a day at most.
+        // The lifetime is at most a day.
         (json!({"exp": NOW + 86_400}), "good"),
-        (json!({"exp": NOW + 86_401}), "Life"),
-        (json!({"exp": NOW + 60, "iat": NOW - 86_400}), "Life"),
-        (json!({"exp": NOW + 86_401, "iat": null, "nbf": null}), "Life"),
+        (json!({"exp": NOW + 86_401}), "Lifetime"),
+        (json!({"exp": NOW + 60, "iat": NOW - 86_400}), "Lifetime"),
+        (json!({"exp": NOW + 86_401, "iat": null, "nbf": null}), "Lifetime"),
     ] {
-        let token = issuer.sign(&json!({"alg": "ES256", "kid": "one"}), &with(usual.clone(), &changes));
-        assert_eq!(issuer.judge(&token), expected, "{changes}");
+        let token = issuer.sign(
+            &json!({"alg": "ES256", "kid": "one"}),
+            &with(default_claims.clone(), &changes),
+        );
+        assert_eq!(issuer.verdict(&token), expected, "{changes}");
     }
 }
 
@@ -124,9 +127,9 @@ fn the_key_and_not_the_token_chooses_the_algorithm() {
         (json!({"alg": "ES256", "kid": "one", "typ": "at+jwt"}), &issuer, "good"),
         (json!({"alg": "ES256"}), &issuer, "good"),
         (json!({"alg": "ES256", "kid": "two"}), &issuer, "UnknownKey"),
-        (json!({"alg": "ES256", "kid": "one"}), &other, "Wrong"),
+        (json!({"alg": "ES256", "kid": "one"}), &other, "Invalid"),
         (json!({"alg": "ES256"}), &other, "UnknownKey"),
-        (json!({"alg": "RS256", "kid": "one"}), &issuer, "Wrong"),
+        (json!({"alg": "RS256", "kid": "one"}), &issuer, "Invalid"),
         (
             json!({"alg": "ES256", "jwk": own_key, "jku": "https://a.example"}),
             &other,
@@ -151,19 +154,19 @@ fn the_key_and_not_the_token_chooses_the_algorithm() {
             "JWT: its header asks for an extension",
         ),
     ] {
-        assert_eq!(issuer.judge(&signer.sign(&header, &claims)), expected, "{header}");
+        assert_eq!(issuer.verdict(&signer.sign(&header, &claims)), expected, "{header}");
     }
     let verified = issuer.sign(&json!({"alg": "ES256", "kid": "one"}), &claims);
     let (message, signature) = verified.rsplit_once('.').unwrap();
     let printed = format!("{:?}", UnverifiedJwt::parse(&verified).unwrap());
     assert!(!printed.contains(message) && !printed.contains(signature), "{printed}");
-    assert_eq!(issuer.judge(&format!("{message}.")), "Wrong");
-    assert_eq!(issuer.judge(&format!("{message}.{signature}=")), "Wrong");
-    assert_eq!(issuer.judge("ey.ey.ey"), "JWT: its header cannot be read");
+    assert_eq!(issuer.verdict(&format!("{message}.")), "Invalid");
+    assert_eq!(issuer.verdict(&format!("{message}.{signature}=")), "Invalid");
+    assert_eq!(issuer.verdict("ey.ey.ey"), "JWT: its header cannot be read");
 }
 
 #[test]
-fn each_family_of_algorithms_is_taken() {
+fn every_algorithm_family_is_supported() {
     let (rsa, edwards) = (RsaKeyPair::generate(KeySize::Rsa2048), Ed25519KeyPair::generate());
     let (rsa, edwards) = (rsa.unwrap(), edwards.unwrap());
     let p256 = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
@@ -183,7 +186,7 @@ fn each_family_of_algorithms_is_taken() {
             _ => edwards.sign(message).as_ref().to_vec(),
         }
     };
-    // Two heads and a zero stand before the modulus of 256 bytes, another head before the exponent.
+    // In DER, two headers and a zero precede the 256-byte modulus, and another header precedes the exponent.
     let public = rsa.public_key().as_ref();
     let [n, e, x] =
         [&public[9..265], &public[267..], edwards.public_key().as_ref()].map(|part| URL_SAFE_NO_PAD.encode(part));
@@ -199,18 +202,18 @@ fn each_family_of_algorithms_is_taken() {
         let parts = [json!({"alg": algorithm}), json!({"aud": "vivace", "exp": NOW + 3_600})];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
         let signature = URL_SAFE_NO_PAD.encode(sign(algorithm, message.as_bytes()));
-        assert_eq!(judge(&keys, &format!("{message}.{signature}")), "good", "{algorithm}");
+        assert_eq!(verdict(&keys, &format!("{message}.{signature}")), "good", "{algorithm}");
     }
 }
 
 #[test]
-fn grants_ask_for_subjects_and_claims() {
+fn grants_match_on_subject_and_claims() {
     let claims = json!({
         "sub": "system:serviceaccount:shop:app", "groups": ["dev", "ops"], "team": "shop", "a.b": "whole", "number": 1,
         "kubernetes.io": {"namespace": "shop", "pod": {"name": "app-1"}}, "realm_access": {"roles": ["reader"]},
     });
     let claims = claims.as_object().unwrap();
-    let fits = |subject: Option<&str>, wanted: &[(&str, &str)]| {
+    let matches = |subject: Option<&str>, wanted: &[(&str, &str)]| {
         let proof = JwtProof {
             issuer: "sso".to_owned(),
             subject: subject.map(str::to_owned),
@@ -219,8 +222,8 @@ fn grants_ask_for_subjects_and_claims() {
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
         };
-        assert!(!fits(&proof, "another", claims));
-        fits(&proof, "sso", claims)
+        assert!(!matches(&proof, "another", claims));
+        matches(&proof, "sso", claims)
     };
     for (subject, expected) in [
         (None, true),
@@ -230,7 +233,7 @@ fn grants_ask_for_subjects_and_claims() {
         (Some("system:serviceaccount:shop:app:*"), false),
         (Some("*"), true),
     ] {
-        assert_eq!(fits(subject, &[]), expected, "{subject:?}");
+        assert_eq!(matches(subject, &[]), expected, "{subject:?}");
     }
     for (name, value, expected) in [
         ("groups", "ops", true),
@@ -244,8 +247,8 @@ fn grants_ask_for_subjects_and_claims() {
         ("nothing", "", false),
         ("kubernetes.io", "namespace", false),
     ] {
-        assert_eq!(fits(None, &[(name, value)]), expected, "{name}");
-        assert_eq!(fits(None, &[("team", "shop"), (name, value)]), expected, "{name}");
+        assert_eq!(matches(None, &[(name, value)]), expected, "{name}");
+        assert_eq!(matches(None, &[("team", "shop"), (name, value)]), expected, "{name}");
     }
     assert_eq!(texts(claims, "groups").collect::<Vec<_>>(), ["dev", "ops"]);
 }

@@ -1,4 +1,4 @@
-//! Files of keys in, whether a key that is not among them never will be out.
+//! Tests when a key file rules out that an unknown key is a new one.
 
 use model::ManualClock;
 use settings::NodeSettings;
@@ -20,12 +20,12 @@ fn an_unreadable_key_file_does_not_rule_out_new_keys() {
     };
     let issuer = IssuerKeys::new("sso", &settings, &access);
     let now = access.now();
-    let begins = Some(now - SignedDuration::from_hours(25));
-    let is_settled = || issuer.with_keys(now, |known| issuer.is_settled(known, begins, now));
-    assert_eq!(is_settled(), Some(true));
+    let not_before = Some(now - SignedDuration::from_hours(25));
+    let rules_out_new_key = || issuer.with_keys(now, |known| issuer.rules_out_new_key(known, not_before, now));
+    assert_eq!(rules_out_new_key(), Some(true));
     for (text, expected) in [(&b"nonsense"[..], false), (&keys[..], true)] {
         std::fs::write(&file, text).unwrap();
         issuer.read_jwks_file(now);
-        assert_eq!(is_settled(), Some(expected));
+        assert_eq!(rules_out_new_key(), Some(expected));
     }
 }

@@ -1,4 +1,4 @@
-//! Headers in, tenants or a refusal out.
+//! Tests the parsing of `X-Scope-OrgID` and the admission of new tenants.
 
 use http::HeaderValue;
 
@@ -31,7 +31,7 @@ fn read(values: &[&[u8]]) -> Result<Vec<String>, Kind> {
 }
 
 #[test]
-fn without_multitenancy_the_header_is_not_looked_at() {
+fn without_multitenancy_the_header_is_ignored() {
     let tenancy = tenancy("");
     for values in [
         &[][..],
@@ -92,7 +92,7 @@ fn a_header_may_be_repeated_but_not_contradicted() {
 }
 
 #[test]
-fn a_read_may_name_several() {
+fn a_read_may_name_several_tenants() {
     assert_eq!(read(&[b"b|a|b"]), Ok(vec!["a".into(), "b".into()]));
     assert_eq!(read(&[b"a|"]), Err(Kind::Unauthenticated));
     assert_eq!(read(&[b"|"]), Err(Kind::Unauthenticated));
@@ -103,7 +103,7 @@ fn a_read_may_name_several() {
 }
 
 #[test]
-fn tenants_that_come_into_being_are_capped() {
+fn auto_created_tenants_are_capped() {
     let tenancy =
         tenancy("{tenancy: {multitenancy_enabled: true, tenants_auto_max: 2}, limits: {tenants: {known: {}}}}");
     let admit = |name: &str| {
@@ -114,12 +114,16 @@ fn tenants_that_come_into_being_are_capped() {
     assert_eq!(admit("a"), Ok(()));
     assert_eq!(admit("b"), Ok(()));
     assert_eq!(admit("c"), Err(Kind::Forbidden));
-    assert_eq!(admit("a"), Ok(()), "known ones stay welcome");
-    assert_eq!(admit("known"), Ok(()), "configured ones do not count");
+    assert_eq!(admit("a"), Ok(()), "existing tenants are still admitted");
+    assert_eq!(
+        admit("known"),
+        Ok(()),
+        "configured tenants do not count against the cap"
+    );
 }
 
 #[test]
-fn without_auto_tenants_only_configured_ones_write() {
+fn without_auto_tenants_only_configured_tenants_may_write() {
     let tenancy =
         tenancy("{tenancy: {multitenancy_enabled: true, tenants_auto: false}, limits: {tenants: {known: {}}}}");
     assert!(tenancy.admit(&TenantId::new("known").unwrap()).is_ok());
@@ -130,7 +134,7 @@ fn without_auto_tenants_only_configured_ones_write() {
 }
 
 #[test]
-fn settings_and_model_agree_on_what_a_tenant_is() {
+fn settings_and_model_accept_the_same_tenant_ids() {
     let long = "x".repeat(151);
     for name in [
         "a",

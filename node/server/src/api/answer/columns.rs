@@ -1,8 +1,9 @@
 //! Gives the attributes of a search answer one type per key, as table columns need.
 //!
-//! Grafana makes a column of each attribute that a search shows and takes its type from one of the values. Its data source
-//! panics at a value of another type, which happens when services use one key for different things, and at every
-//! list. So all values of one key have one type in such an answer: where they differ, and where there are lists, they are text.
+//! Grafana creates a column for each attribute that a search returns, and takes the column's type from one of the
+//! values. Its data source panics on a value of another type, which happens when services use one key for different
+//! things, and on every list. So if the values of a key differ in type or include a list, they are all converted to
+//! text.
 
 use std::collections::{HashMap, HashSet};
 
@@ -41,8 +42,8 @@ pub(crate) fn unify_types(traces: &mut [TraceSearchMetadata]) {
         set.attributes.iter().chain(of_spans)
     }) {
         let column = value.as_ref().and_then(Column::of);
-        let is_held = column.is_some_and(|column| *columns.entry(key).or_insert(column) == column);
-        if !is_held && !mixed.contains(key) {
+        let fits_column = column.is_some_and(|column| *columns.entry(key).or_insert(column) == column);
+        if !fits_column && !mixed.contains(key) {
             mixed.insert(key.clone());
         }
     }
@@ -62,7 +63,7 @@ pub(crate) fn unify_types(traces: &mut [TraceSearchMetadata]) {
     }
 }
 
-/// The value as text; a list as JSON, as Grafana shows those of a trace.
+/// The value as text; a list as JSON, as Grafana shows lists in a trace.
 pub(crate) fn as_text(value: &AnyValue) -> AnyValue {
     let text = match plain(value) {
         serde_json::Value::String(text) => text,
@@ -142,8 +143,8 @@ mod tests {
                 ],
             ),
         ];
-        let mut settled = sent;
-        unify_types(&mut settled);
-        assert_eq!(settled, expected);
+        let mut unified = sent;
+        unify_types(&mut unified);
+        assert_eq!(unified, expected);
     }
 }

@@ -1,6 +1,6 @@
-//! Compact answers for language models (LLMs): no repetition and no needless nesting.
+//! Compact responses for language models (LLMs): no repetition and no needless nesting.
 //!
-//! Tempo has this form for traces and values and promises nothing of its shape; ours is one object per span.
+//! Tempo has such a format for traces and tag values, but does not specify its shape. Vivace's has one object per span.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use super::intrinsic_tags;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{TagsAnswer, TraceAnswer};
 
-/// One object per span, by start; absent fields are omitted.
+/// One object per span, ordered by start time; absent fields are omitted.
 pub(crate) fn trace(answer: &TraceAnswer) -> Result<Vec<u8>, ApiError> {
     let trace = Trace::decode(&answer.trace[..])
         .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
@@ -124,7 +124,7 @@ fn plain_map(attributes: &[KeyValue]) -> Map<String, Value> {
     attributes.iter().map(pair).collect()
 }
 
-/// The value as JSON has it.
+/// Converts an OTLP value to plain JSON.
 pub(super) fn plain(value: &AnyValue) -> Value {
     match &value.value {
         None => Value::Null,

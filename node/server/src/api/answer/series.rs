@@ -1,7 +1,7 @@
-//! Metrics answers in Tempo's format.
+//! Responses of metrics queries in Tempo's format.
 //!
-//! Labels keep the type of the value they are grouped by, but for lists, which no client shows. An answer that lacks
-//! something says PARTIAL and why; its body has a place for that.
+//! A label keeps the type of its group-by value, except that lists become text, because no client shows them. An
+//! incomplete result has the status PARTIAL and the reason in its body.
 
 use query::metrics::{Series, SeriesExemplar};
 use query::value::Static;
@@ -11,43 +11,46 @@ use wire::tempopb::{
     Exemplar, InstantSeries, PartialStatus, QueryInstantResponse, QueryRangeResponse, Sample, TimeSeries, table,
 };
 
-use super::{EncodedAnswer, ResponseFormat, any_value, columns, encode_body, search_metrics, too_large, within};
+use super::{
+    EncodedAnswer, ResponseFormat, any_value, columns, encode_body, encode_bounded, search_metrics, too_large,
+};
 use crate::api_error::ApiError;
 use crate::backend::querier::MetricsAnswer;
 
-const MILLI: u64 = 1_000_000;
-/// A sample without a value, as short as it gets: tag, length, and the tag and varint of a time of our days.
+const NANOS_PER_MILLI: u64 = 1_000_000;
+/// The minimum size of an encoded sample: tag, length, and the tag and varint of a present-day timestamp, with no
+/// value.
 const SAMPLE_BYTES_MIN: u64 = 9;
 
 /// `tempopb.QueryRangeResponse`.
 pub(crate) fn range(
     answer: &MetricsAnswer,
     series_max: u32,
-    form: ResponseFormat,
+    format: ResponseFormat,
     bytes_max: ByteSize,
 ) -> Result<EncodedAnswer, ApiError> {
     let samples: usize = answer.series.iter().map(|series| series.samples.len()).sum();
     if samples as u64 * SAMPLE_BYTES_MIN > bytes_max.bytes() {
         return Err(too_large(bytes_max));
     }
-    let message = within(range_message(answer, series_max), bytes_max)?;
-    encode_body(&table::QUERY_RANGE_RESPONSE, message, form, &answer.stats.missing)
+    let message = encode_bounded(range_message(answer, series_max), bytes_max)?;
+    encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)
 }
 
 /// `tempopb.QueryInstantResponse`, always JSON.
 pub(crate) fn instant(
     answer: &MetricsAnswer,
     series_max: u32,
-    form: ResponseFormat,
+    format: ResponseFormat,
     bytes_max: ByteSize,
 ) -> Result<EncodedAnswer, ApiError> {
-    let form = if form == ResponseFormat::Protobuf {
+    let format = if format == ResponseFormat::Protobuf {
         ResponseFormat::Json
     } else {
-        form
+        format
     };
-    let message = within(instant_message(answer, series_max), bytes_max)?;
-    encode_body(&table::QUERY_INSTANT_RESPONSE, message, form, &answer.stats.missing)
+    let message = encode_bounded(instant_message(answer, series_max), bytes_max)?;
+    encode_body(&table::QUERY_INSTANT_RESPONSE, message, format, &answer.stats.missing)
 }
 
 pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRangeResponse {
@@ -136,5 +139,5 @@ fn label((key, value): &(String, Static)) -> KeyValue {
 }
 
 fn millis(unix_nanos: u64) -> i64 {
-    i64::try_from(unix_nanos / MILLI).unwrap_or(i64::MAX)
+    i64::try_from(unix_nanos / NANOS_PER_MILLI).unwrap_or(i64::MAX)
 }

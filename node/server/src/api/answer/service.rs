@@ -1,8 +1,7 @@
-//! A service for every span of an answer.
+//! Fills in a missing `service.name` in query responses.
 //!
-//! Grafana groups the spans of a trace by `service.name` and shows none of a resource without attributes, so a resource
-//! whose sender gave it no name has [`UNKNOWN_SERVICE`] in answers. Storage and queries see the resource as it was
-//! sent.
+//! Grafana groups the spans of a trace by `service.name` and hides the spans of a resource without attributes, so an
+//! unnamed resource gets [`UNKNOWN_SERVICE`] in responses. Storage and queries see the resource as it was sent.
 
 use bytes::Bytes;
 use model::proto::{Field, Fields, Malformed, write_bytes};
@@ -20,12 +19,12 @@ const ATTRIBUTE_KEY: u32 = 1;
 const ATTRIBUTE_VALUE: u32 = 2;
 const STRING_VALUE: u32 = 1;
 
-/// The service to show for one that may be empty.
+/// The service name to show: [`UNKNOWN_SERVICE`] if `service` is empty.
 pub(crate) fn or_unknown(service: &str) -> &str {
     if service.is_empty() { UNKNOWN_SERVICE } else { service }
 }
 
-/// The `Trace` with a `service.name` in every resource. Copied only where one has none.
+/// The `Trace` with a `service.name` in every resource. Copies the trace only if a resource lacks the name.
 pub(crate) fn named(trace: Bytes) -> Result<Bytes, Malformed> {
     if all_named(&trace)? {
         return Ok(trace);
@@ -53,7 +52,7 @@ fn all_named(trace: &[u8]) -> Result<bool, Malformed> {
     Ok(true)
 }
 
-/// Whether the resource of these `ResourceSpans` has a name that says something.
+/// Whether the resource of these `ResourceSpans` has a non-empty `service.name`.
 fn is_named(resource_spans: &[u8]) -> Result<bool, Malformed> {
     let mut fields = Fields::new(resource_spans);
     while let Some(field) = fields.next_field()? {
@@ -89,7 +88,7 @@ fn name_of(attribute: &[u8]) -> Result<Option<bool>, Malformed> {
     Ok(Some(value.is_some_and(|entry| !is_empty(entry))))
 }
 
-/// These `ResourceSpans` with the name in their one resource, in place of an empty one.
+/// These `ResourceSpans` with one resource whose `service.name` is [`UNKNOWN_SERVICE`], replacing an empty name.
 fn with_name(resource_spans: &[u8]) -> Result<Vec<u8>, Malformed> {
     let mut value = Vec::new();
     write_bytes(&mut value, STRING_VALUE, UNKNOWN_SERVICE.as_bytes());

@@ -1,7 +1,7 @@
 //! Runs the plan of a Zipkin or Jaeger query.
 //!
-//! Each query of a plan takes the path of one to Tempo's API, with its turn in the queue and the tenant's limits. The plan as a
-//! whole ends at the tenant's `query_time_max`.
+//! Each query of a plan runs like a query to Tempo's API: it waits in the query queue and has the tenant's limits. The
+//! whole plan times out after the tenant's `query_time_max`.
 
 use compat::plan::{Counts, Found, Plan, Search, Selection, TraceEncoder};
 use futures::StreamExt as _;
@@ -18,28 +18,28 @@ use crate::api::params::{
     self, NAMES_UNLIMITED, Params, Shape, TraceParams, ValuesParams, nanos, refuse, text_of_nanos,
 };
 use crate::api::queries::Caller;
-use crate::api::{Api, full};
+use crate::api::{Api, trace_size};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::HeldMemory;
 
-/// Traces that are read at once. Each holds up to four times `trace_bytes_max` of the tenant's `queries_memory_max`.
-const LOOKUPS_AT_ONCE: usize = 4;
-/// Distinct reasons that an incomplete answer names.
+/// Concurrent trace lookups. Each holds up to four times `trace_bytes_max` of the tenant's `queries_memory_max`.
+const CONCURRENT_LOOKUPS: usize = 4;
+/// Maximum number of distinct reasons in a partial response.
 const MISSING_MAX: usize = 16;
-/// Room in `response_bytes_max` for the text around the traces.
+/// The part of `response_bytes_max` that is reserved for the envelope around the traces.
 const ENVELOPE_BYTES: usize = 16 << 10;
-/// JSON of one point of a series, at most.
+/// Upper bound on the JSON size of one point of a series.
 const POINT_BYTES: usize = 100;
 
 struct Executor<'a> {
     api: &'a Api,
     caller: &'a Caller,
     missing: &'a mut Vec<String>,
-    /// The budget of the first query, which also counts the encoded answer.
+    /// The memory budget of the first query, to which the encoded response is charged too.
     held: Option<HeldMemory>,
 }
 
-/// Adds to `missing` the reasons why the answer, or the absence of one, is incomplete.
+/// Runs `plan`, and adds to `missing` the reasons why its result may be incomplete, even if the result is an error.
 pub(super) async fn run(
     api: &Api,
     headers: &HeaderMap,
@@ -66,7 +66,7 @@ pub(super) async fn run(
     })
 }
 
-/// Runs an encoder off the threads that receive spans.
+/// Runs an encoder on the encoding pool, so that it does not block the threads that receive spans.
 pub(super) async fn encode(
     api: &Api,
     work: impl FnOnce() -> compat::Result<Vec<u8>> + Send + 'static,
@@ -124,8 +124,8 @@ impl Executor<'_> {
         encode(self.api, work).await
     }
 
-    /// Records why an answer is incomplete: the data that was not read, and the limit that cut it.
-    fn note(&mut self, unread: Vec<String>, cut: Option<&str>) {
+    /// Records why a result is partial: the data that was not read, and the limit that truncated it.
+    fn record_missing(&mut self, unread: Vec<String>, cut: Option<&str>) {
         for reason in unread.into_iter().chain(cut.map(str::to_owned)) {
             if self.missing.len() < MISSING_MAX && !self.missing.contains(&reason) {
                 self.missing.push(reason);
@@ -133,11 +133,11 @@ impl Executor<'_> {
         }
     }
 
-    /// The lookups run side by side, so together they take `query.tag_timeout` at most.
+    /// The lookups run concurrently, so together they take at most `query.tag_timeout`.
     async fn values(&mut self, lookups: Vec<(Field, String)>) -> Result<Vec<Vec<String>>, ApiError> {
         let mut running = Vec::new();
         for (field, query) in lookups {
-            // A window would hide services that have been quiet.
+            // A time window would hide services without recent spans.
             let params = ValuesParams {
                 query,
                 window: Some(TimeRange::ALWAYS),
@@ -148,7 +148,7 @@ impl Executor<'_> {
         let mut lists = Vec::new();
         for answer in futures::future::try_join_all(running).await? {
             let cut = answer.is_cut.then_some("the list exceeds tag_values_bytes_max");
-            self.note(answer.stats.missing, cut);
+            self.record_missing(answer.stats.missing, cut);
             let texts = answer.values.iter().filter(|(_, text)| !text.is_empty());
             lists.push(
                 texts
@@ -170,7 +170,7 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// Jaeger's UI asks for a week of dependencies, so the window is counted in slices of `metrics_range_max`.
+    /// Jaeger's UI requests a week of dependencies, so the window is counted in slices of `metrics_range_max`.
     async fn counts(&mut self, query: &str, window: TimeRange) -> Result<Counts, ApiError> {
         self.check_range(window)?;
         let (mut counts, mut end_unix_nanos) = (Counts::new(), window.end_unix_nanos);
@@ -196,7 +196,7 @@ impl Executor<'_> {
         Ok(counts)
     }
 
-    /// A range query, or without a step an instant one.
+    /// Runs a range query, or an instant query if there is no step.
     async fn series(
         &mut self,
         query: &str,
@@ -215,7 +215,7 @@ impl Executor<'_> {
         let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
         let answer = api.run_metrics(caller, params.plan()?, params.series_max, None).await?;
         let cut = answer.is_cut.then_some("the answer exceeds metrics_series_max");
-        self.note(answer.stats.missing, cut);
+        self.record_missing(answer.stats.missing, cut);
         let bytes = POINT_BYTES * answer.series.iter().map(|series| series.samples.len()).sum::<usize>();
         let bytes_max = api.settings.query.response_bytes_max;
         if bytes > bytes_max.as_usize() {
@@ -236,7 +236,7 @@ impl Executor<'_> {
         let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(&caller.limits))?;
         params.window = search.window;
         let answer = api.run_search(caller, params.plan()?, None).await?;
-        self.note(answer.stats.missing, None);
+        self.record_missing(answer.stats.missing, None);
         self.held = Some(answer.held);
         let found = answer.traces.iter().map(|trace| {
             let window = TimeRange {
@@ -248,26 +248,29 @@ impl Executor<'_> {
         Ok(found.collect())
     }
 
-    /// Reads and encodes traces in order, until the answer is full.
+    /// Reads and encodes traces in order, until the response reaches its size limit.
     async fn traces(&mut self, ids: Vec<TraceId>, each: TraceEncoder) -> Result<Found, ApiError> {
         let (api, caller, wanted) = (self.api, self.caller, ids.len());
         let bytes_max = api.settings.query.response_bytes_max;
         let lookup = |id| async move { (id, api.run_trace(caller, id, TraceParams::anywhere()).await) };
-        let mut lookups = futures::stream::iter(ids).map(lookup).buffered(LOOKUPS_AT_ONCE).boxed();
-        let (mut found, mut room) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
+        let mut lookups = futures::stream::iter(ids)
+            .map(lookup)
+            .buffered(CONCURRENT_LOOKUPS)
+            .boxed();
+        let (mut found, mut bytes_left) = (Found::default(), bytes_max.as_usize().saturating_sub(ENVELOPE_BYTES));
         while let Some((id, answer)) = lookups.next().await {
             let answer = answer?;
-            let too_large = || full::too_large(caller.limits.trace_bytes_max.bytes());
-            self.note(answer.stats.missing, answer.is_cut.then(too_large).as_deref());
+            let too_large = || trace_size::too_large(caller.limits.trace_bytes_max.bytes());
+            self.record_missing(answer.stats.missing, answer.is_cut.then(too_large).as_deref());
             if answer.trace.is_empty() {
                 found.absent.push(id);
                 continue;
             }
             let trace = answer.trace;
-            match api.encoding_pool.run(move || each(&trace, room)).await? {
-                Ok(encoded) if encoded.len() < room => {
-                    room -= encoded.len() + 1;
-                    // Once as it is, and once in the joined answer.
+            match api.encoding_pool.run(move || each(&trace, bytes_left)).await? {
+                Ok(encoded) if encoded.len() < bytes_left => {
+                    bytes_left -= encoded.len() + 1;
+                    // Charged twice: for the encoded trace, and for its copy in the joined response.
                     self.held.get_or_insert(answer.held).grow(2 * encoded.len())?;
                     found.traces.push(encoded);
                 }

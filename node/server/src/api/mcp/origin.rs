@@ -1,9 +1,9 @@
 //! Origin checks of the MCP endpoint, against DNS rebinding.
 //!
-//! A browser says in `Origin` which page a request comes from; other programs send none and are let in. A page's name can be
-//! made to point here after the page was loaded (DNS rebinding), and then its requests are to the same host as far as the
-//! browser is concerned. So a page is let in only if its origin is one of `query.mcp_origins`, or if it was loaded from this
-//! very address and that is an IP address or `localhost`, which nobody can point elsewhere.
+//! A browser sends the origin of the requesting page in `Origin`; other clients send none and are allowed. With DNS
+//! rebinding, a page's host name is pointed at this node after the page has loaded, so the browser treats its requests
+//! as same-origin. A page is therefore allowed only if its origin is in `query.mcp_origins`, or if it was loaded from
+//! the request's own host and that host is an IP address or `localhost`, which cannot be rebound.
 
 use std::net::IpAddr;
 
@@ -11,14 +11,14 @@ use ::http::header::{HOST, ORIGIN};
 use ::http::uri::Authority;
 use ::http::{HeaderMap, Uri};
 
-/// Whether a request that a browser has added a password to by itself comes from this node's own page, or from one that is
-/// named. A name that was pointed here after its page was loaded has no password: browsers keep them by name.
-pub(in crate::api) fn is_own_or_named(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
+/// The CSRF check for a request with an ambient credential: whether it comes from this node's own page or from an
+/// allowed origin. DNS rebinding is no risk here, because browsers store passwords by host name.
+pub(in crate::api) fn is_same_or_allowed_origin(uri: &Uri, headers: &HeaderMap, allowed: &[String]) -> bool {
     is_allowed_origin(uri, headers, allowed) || {
         let origin = headers.get(ORIGIN).and_then(|origin| origin.to_str().ok());
         let host = host(uri, headers);
         origin
-            .and_then(host_of_page)
+            .and_then(host_of_origin)
             .zip(host)
             .is_some_and(|(page, host)| page.eq_ignore_ascii_case(host))
     }
@@ -43,7 +43,7 @@ fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
     uri.authority().map(Authority::as_str).or(host)
 }
 
-fn host_of_page(origin: &str) -> Option<&str> {
+fn host_of_origin(origin: &str) -> Option<&str> {
     ["http://", "https://"]
         .into_iter()
         .find_map(|scheme| origin.strip_prefix(scheme))
@@ -51,7 +51,7 @@ fn host_of_page(origin: &str) -> Option<&str> {
 
 /// Whether the origin is this host, and the host is `localhost` or an IP address, which DNS rebinding cannot affect.
 fn is_own_address(origin: &str, host: &str) -> bool {
-    let is_same = host_of_page(origin).is_some_and(|page| page.eq_ignore_ascii_case(host));
+    let is_same = host_of_origin(origin).is_some_and(|page| page.eq_ignore_ascii_case(host));
     let Ok(host) = host.parse::<Authority>() else {
         return false;
     };
@@ -68,9 +68,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn passwords_that_browsers_add_count_for_the_own_page_alone() {
+    fn ambient_credentials_need_the_same_or_an_allowed_origin() {
         let host = "traces.example";
-        for (origin, is_good) in [
+        for (origin, expected) in [
             (None, true),
             (Some("https://traces.example"), true),
             (Some("https://tools.example"), true),
@@ -83,11 +83,15 @@ mod tests {
             headers.extend(origin.map(|origin| (ORIGIN, origin.parse().unwrap())));
             let uri = Uri::from_static("/api/search");
             let allowed = ["https://tools.example".to_owned()];
-            assert_eq!(is_own_or_named(&uri, &headers, &allowed), is_good, "{origin:?}");
+            assert_eq!(
+                is_same_or_allowed_origin(&uri, &headers, &allowed),
+                expected,
+                "{origin:?}"
+            );
         }
     }
 
-    fn lets_in(origins: &[&str], host: &str, allowed: &[&str]) -> bool {
+    fn is_allowed(origins: &[&str], host: &str, allowed: &[&str]) -> bool {
         let mut headers = HeaderMap::new();
         for origin in origins {
             headers.append(ORIGIN, origin.parse().unwrap());
@@ -107,11 +111,11 @@ mod tests {
 
     #[test]
     fn requests_without_an_origin_are_allowed() {
-        assert!(lets_in(&[], "tempo.example:3200", &[]));
+        assert!(is_allowed(&[], "tempo.example:3200", &[]));
     }
 
     #[test]
-    fn a_page_from_this_address_is_let_in_unless_it_is_a_name() {
+    fn the_same_origin_is_allowed_only_for_an_ip_address_or_localhost() {
         for host in [
             "127.0.0.1:3200",
             "10.1.2.3",
@@ -119,21 +123,21 @@ mod tests {
             "localhost:3200",
             "LOCALHOST",
         ] {
-            assert!(lets_in(&[&format!("http://{host}")], host, &[]), "{host}");
-            assert!(lets_in(&[&format!("https://{host}")], host, &[]), "{host}");
+            assert!(is_allowed(&[&format!("http://{host}")], host, &[]), "{host}");
+            assert!(is_allowed(&[&format!("https://{host}")], host, &[]), "{host}");
         }
-        // DNS rebinding: the browser takes it for the same host.
+        // After DNS rebinding the browser treats these hosts as same-origin.
         for host in [
             "evil.example:3200",
             "localhost.evil.example:3200",
             "127.0.0.1.evil.example",
         ] {
-            assert!(!lets_in(&[&format!("http://{host}")], host, &[]), "{host}");
+            assert!(!is_allowed(&[&format!("http://{host}")], host, &[]), "{host}");
         }
     }
 
     #[test]
-    fn pages_from_elsewhere_are_not_let_in() {
+    fn foreign_origins_are_refused() {
         for origin in [
             "http://evil.example",
             "http://127.0.0.1:80",
@@ -146,21 +150,21 @@ mod tests {
             "null",
             "",
         ] {
-            assert!(!lets_in(&[origin], "127.0.0.1:3200", &[]), "{origin:?}");
+            assert!(!is_allowed(&[origin], "127.0.0.1:3200", &[]), "{origin:?}");
         }
         let own = "http://127.0.0.1:3200";
-        assert!(!lets_in(&[own, own], "127.0.0.1:3200", &[]), "sent twice");
+        assert!(!is_allowed(&[own, own], "127.0.0.1:3200", &[]), "sent twice");
     }
 
     #[test]
-    fn origins_that_are_named_are_let_in_and_no_others() {
+    fn configured_origins_must_match_exactly() {
         let allowed = ["https://tools.example", "vscode-webview://panel"];
         for origin in [
             "https://tools.example",
             "https://TOOLS.example",
             "vscode-webview://panel",
         ] {
-            assert!(lets_in(&[origin], "127.0.0.1:3200", &allowed), "{origin}");
+            assert!(is_allowed(&[origin], "127.0.0.1:3200", &allowed), "{origin}");
         }
         for origin in [
             "http://tools.example",
@@ -168,7 +172,7 @@ mod tests {
             "https://tools.example.evil.example",
             "https://more.tools.example",
         ] {
-            assert!(!lets_in(&[origin], "127.0.0.1:3200", &allowed), "{origin}");
+            assert!(!is_allowed(&[origin], "127.0.0.1:3200", &allowed), "{origin}");
         }
     }
 }

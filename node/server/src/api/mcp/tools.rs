@@ -1,4 +1,4 @@
-//! The tools: names and arguments as Tempo's server has them, so that its clients work here.
+//! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
 
 use ::http::HeaderMap;
 use model::TraceId;
@@ -28,11 +28,15 @@ type Tool = (
 const START: (&str, bool, &str) = (
     "start",
     false,
-    "From here: RFC 3339 or unix seconds. An hour before the end if not given.",
+    "Start of the time range: RFC 3339 or unix seconds. An hour before the end if not given.",
 );
-const END: (&str, bool, &str) = ("end", false, "To here: RFC 3339 or unix seconds. Now if not given.");
+const END: (&str, bool, &str) = (
+    "end",
+    false,
+    "End of the time range: RFC 3339 or unix seconds. Now if not given.",
+);
 
-/// Named as the parameters of `/api/compare`. Tempo has no such tool.
+/// The arguments of `compare-requests`, named like the parameters of `/api/compare`. Tempo has no such tool.
 const COMPARE: &[(&str, bool, &str)] = &[
     ("service", false, "The service whose rollout is judged"),
     (
@@ -40,8 +44,12 @@ const COMPARE: &[(&str, bool, &str)] = &[
         false,
         "A version, image tag, pod-template hash or Deployment; the newest pods if not given",
     ),
-    ("old", false, "The same; all other pods if not given"),
-    ("ago", false, "Compare with the service so much earlier: 7d"),
+    (
+        "old",
+        false,
+        "The baseline, in the same forms as new; all other pods if not given",
+    ),
+    ("ago", false, "Compare with the same service this long ago, such as 7d"),
     (
         "q",
         false,
@@ -162,7 +170,7 @@ impl<'a> Arguments<'a> {
         })
     }
 
-    /// Empty is absent.
+    /// An empty string counts as absent.
     fn get(&self, name: &str) -> Option<String> {
         match self.given?.get(name)? {
             Value::String(text) if !text.is_empty() => Some(text.clone()),
@@ -201,7 +209,7 @@ impl Api {
                 let name = arguments.required("name")?;
                 page(&format!("docs://{folder}/{name}"))
                     .map(str::to_owned)
-                    .ok_or_else(|| refuse(format!("no page {}; there is {pages}", params::shown(&name))))
+                    .ok_or_else(|| refuse(format!("no page {}; there is {pages}", params::excerpt(&name))))
             }
         }
     }

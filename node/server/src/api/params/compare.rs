@@ -1,4 +1,4 @@
-//! Parameters of `/api/compare`. Unknown ones are refused: a misspelt `ok` would let every rollout through.
+//! Parameters of `/api/compare`. Unknown parameters are rejected: a misspelt `ok` would let every rollout pass.
 
 use std::sync::Arc;
 
@@ -11,16 +11,16 @@ use query::{SearchPlan, SearchRequest};
 use serde::Deserialize;
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, nanos, refuse, shown};
+use super::{NANOS, Params, Rules, check_length, excerpt, nanos, refuse};
 use crate::api_error::ApiError;
 use crate::backend::querier::Compared;
 
-const OF_BOTH: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
-const OF_ROLLOUTS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
+const COMMON_PARAMS: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
+const ROLLOUT_PARAMS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
 /// Longer than an hour, so that the window still holds the start of the rollout when the last verdict is due.
-const SINCE_NANOS: u64 = 70 * 60 * NANOS;
+const DEFAULT_SINCE_NANOS: u64 = 70 * 60 * NANOS;
 
-/// The body of Flagger's webhooks, as far as it is used.
+/// The fields of Flagger's webhook payload that are used.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Canary {
     name: String,
@@ -31,7 +31,7 @@ pub(crate) struct Canary {
 pub(crate) struct CompareParams {
     pub(crate) compared: Compared,
     pub(crate) thresholds: Thresholds,
-    /// Verdicts that are answered with 200.
+    /// The verdicts that get status 200.
     pub(crate) ok: Vec<Verdict>,
 }
 
@@ -40,14 +40,14 @@ pub(crate) fn parse_compare(
     canary: Option<Canary>,
     rules: &Rules<'_>,
 ) -> Result<CompareParams, ApiError> {
-    let mut known = OF_BOTH.to_vec();
+    let mut known = COMMON_PARAMS.to_vec();
     if params.get("q").is_none() {
-        known.extend(OF_ROLLOUTS);
+        known.extend(ROLLOUT_PARAMS);
     }
     if let Some((name, _)) = params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
         return Err(refuse(format!(
             "invalid {}: the parameters are {}",
-            shown(name),
+            excerpt(name),
             known.join(", ")
         )));
     }
@@ -109,7 +109,9 @@ fn question(
 fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
     let range_max = rules.limits.metrics_range_max;
     let nanos_max = nanos(range_max);
-    let since = params.duration_nanos("since")?.unwrap_or(SINCE_NANOS.min(nanos_max));
+    let since = params
+        .duration_nanos("since")?
+        .unwrap_or(DEFAULT_SINCE_NANOS.min(nanos_max));
     let end_unix_nanos = instant(params, "end")?.unwrap_or(rules.now_unix_nanos);
     let start_unix_nanos = instant(params, "start")?.unwrap_or(end_unix_nanos.saturating_sub(since));
     if end_unix_nanos <= start_unix_nanos {

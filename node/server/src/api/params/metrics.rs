@@ -6,17 +6,17 @@ use model::cells::INTERVAL_NANOS;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, duration_text, invalid_query, nanos, refuse, shown};
+use super::{NANOS, Params, Rules, check_length, duration_text, excerpt, invalid_query, nanos, refuse};
 use crate::api_error::ApiError;
 
-/// Range of a metrics query that names none, as in Tempo.
-const SINCE_NANOS: u64 = 3600 * NANOS;
+/// The default range of a metrics query, as in Tempo.
+const DEFAULT_SINCE_NANOS: u64 = 3600 * NANOS;
 /// Time for spans to arrive before a scrape counts them.
 const SCRAPE_DELAY_NANOS: u64 = 60 * NANOS;
-/// The page repeats the name for each series.
+/// Bounded because the scrape page repeats the name for each series.
 const METRIC_NAME_BYTES_MAX: usize = 200;
 
-/// A checked metrics query, before it is planned.
+/// A validated metrics query, before it is planned.
 #[derive(Debug, PartialEq)]
 pub(crate) struct MetricsParams {
     pub(crate) query: String,
@@ -26,7 +26,7 @@ pub(crate) struct MetricsParams {
     is_long_range: bool,
 }
 
-/// Which form of metrics query.
+/// Whether a metrics query is a range query or an instant query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Range,
@@ -34,7 +34,7 @@ pub(crate) enum Shape {
 }
 
 pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) -> Result<MetricsParams, ApiError> {
-    // Older versions of Grafana say `query`.
+    // Older versions of Grafana send `query`.
     let query = params.get("q").or(params.get("query")).unwrap_or_default().to_owned();
     if query.is_empty() {
         return Err(refuse("invalid q: a metrics query is expected"));
@@ -68,7 +68,7 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     let exemplars = match params.get("exemplars") {
         None | Some("true") => exemplars_max,
         Some("false") => 0,
-        // Zero means the default; `false` and the hint `exemplars=false` ask for none.
+        // Zero means the default; `false` and the hint `exemplars=false` turn exemplars off.
         Some(_) => capped("exemplars", exemplars_max)?,
     };
     let series_max = capped("maxSeries", rules.limits.metrics_series_max)?;
@@ -118,14 +118,14 @@ fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> 
     )))
 }
 
-/// The name of the gauge and the instant query behind `/metrics/query`, over the `since` that ended `delay` ago.
+/// Parses `/metrics/query`: the gauge's name, and an instant query over a window of `since` that ended `delay` ago.
 pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String, MetricsParams), ApiError> {
     let name = params.get("name").unwrap_or_default();
     let is_letter = |letter: char| letter.is_ascii_alphabetic() || letter == '_' || letter == ':';
     let is_valid =
         name.starts_with(is_letter) && name.chars().all(|letter| is_letter(letter) || letter.is_ascii_digit());
     if !is_valid || name.len() > METRIC_NAME_BYTES_MAX {
-        let name = shown(name);
+        let name = excerpt(name);
         return Err(refuse(format!(
             "invalid name: {name:?} is not a metric name such as checkout_seconds"
         )));
@@ -141,7 +141,7 @@ pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String
 /// `start` and `end`, each with a default: the end is now, the start `since` before the end.
 fn bounds(params: &Params, rules: &Rules<'_>) -> Result<(u64, u64), ApiError> {
     let now = rules.now_unix_nanos;
-    let since = params.duration_nanos("since")?.unwrap_or(SINCE_NANOS);
+    let since = params.duration_nanos("since")?.unwrap_or(DEFAULT_SINCE_NANOS);
     let end = instant(params, "end")?.unwrap_or(now);
     let start = instant(params, "start")?.unwrap_or(end.min(now).saturating_sub(since));
     Ok((start, end))
@@ -166,7 +166,7 @@ fn step(params: &Params) -> Result<Option<u64>, ApiError> {
     if let Ok(seconds) = text.parse::<f64>() {
         let nanos = seconds * 1e9;
         if !(0.0..9.2e18).contains(&nanos) {
-            return Err(refuse(format!("invalid step: {:?} must be positive", shown(text))));
+            return Err(refuse(format!("invalid step: {:?} must be positive", excerpt(text))));
         }
         return Ok(Some(nanos.round() as u64));
     }
@@ -182,7 +182,7 @@ pub(crate) fn flag(params: &Params, name: &'static str) -> Result<Option<bool>, 
         Some(other) => {
             return Err(refuse(format!(
                 "invalid {name}: {:?} is neither true nor false",
-                shown(other)
+                excerpt(other)
             )));
         }
     })

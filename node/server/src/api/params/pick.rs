@@ -1,4 +1,4 @@
-//! Which spans of a trace are wanted: `q` and the levels around its matches, and whether similar ones are folded.
+//! Parameters that filter the spans of a trace: `q`, the levels kept around its matches, and span pruning.
 
 use query::{Levels, SpanPick};
 
@@ -7,7 +7,7 @@ use super::{Params, Rules, check_length, invalid_query, refuse};
 use crate::api::pruning::Pruning;
 use crate::api_error::ApiError;
 
-/// Reads `q`, `keep_hierarchy`, `match_depth` and `ancestor_depth`; each is checked also where it means nothing.
+/// Parses `q`, `keep_hierarchy`, `match_depth` and `ancestor_depth`; each is validated even where it has no effect.
 pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<SpanPick>, ApiError> {
     let keeps_hierarchy = flag(params, "keep_hierarchy")?.unwrap_or(false);
     let below = levels(params, "match_depth")?.unwrap_or(Levels::UpTo(0));
@@ -23,7 +23,7 @@ pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<Sp
     Ok(Some(pick))
 }
 
-/// Reads `span_pruning` and its related parameters; each is checked also where it means nothing.
+/// Parses `span_pruning` and its related parameters; each is validated even where it has no effect.
 pub(crate) fn parse_pruning(params: &Params) -> Result<Option<Pruning>, ApiError> {
     let group_by = params.get("span_pruning_group_by");
     let spans_min = params.number("span_pruning_min_spans")?;

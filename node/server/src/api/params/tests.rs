@@ -1,4 +1,4 @@
-//! Query strings in, queries or sentences out.
+//! Tests the parsing of search, trace and tag parameters, and its error messages.
 
 use settings::NodeSettings;
 
@@ -45,7 +45,7 @@ fn seconds(start: u64, end: u64) -> TimeRange {
 }
 
 #[test]
-fn a_search_without_anything_is_everything_recent() {
+fn a_search_without_parameters_matches_all_recent_traces() {
     let expected = SearchParams {
         query: "{ }".into(),
         window: TimeRange {
@@ -75,7 +75,7 @@ fn search_parameters_are_read() {
 }
 
 #[test]
-fn limits_at_the_limit_and_one_beside_it() {
+fn limit_and_spss_at_their_boundaries() {
     let limit = |text: &str| search(&format!("limit={text}")).map(|search| search.limit);
     assert_eq!(limit("1"), Ok(1));
     assert_eq!(limit("0"), Err("invalid limit: must be a positive number".into()));
@@ -96,7 +96,7 @@ fn limits_at_the_limit_and_one_beside_it() {
 }
 
 #[test]
-fn windows_at_the_limit_and_one_beside_it() {
+fn time_windows_at_their_boundaries() {
     let window = |start: &str, end: &str| search(&format!("start={start}&end={end}")).map(|search| search.window);
     assert_eq!(window("1", "2"), Ok(seconds(1, 2)));
     let before = |start, end| {
@@ -140,13 +140,13 @@ fn windows_at_the_limit_and_one_beside_it() {
 }
 
 #[test]
-fn unknown_parameters_are_passed_over() {
+fn unknown_parameters_are_ignored() {
     fn same<T: PartialEq + std::fmt::Debug>(read: fn(&str) -> Result<T, String>, query: &str) {
         let plain = read(query);
         assert!(plain.is_ok(), "{plain:?}");
         for unknown in ["unheard=of", "unheard", "unheard=", "%C3%A4=%C3%A4", "Limit=x"] {
             assert_eq!(read(&format!("{unknown}&{query}")), plain, "{unknown} before");
-            assert_eq!(read(&format!("{query}&{unknown}")), plain, "{unknown} behind");
+            assert_eq!(read(&format!("{query}&{unknown}")), plain, "{unknown} after");
         }
     }
     same(search, "q={}&limit=7");
@@ -154,11 +154,15 @@ fn unknown_parameters_are_passed_over() {
     same(values, "q={}");
     same(trace, "start=1&end=2");
     let twice = search("unheard=1&unheard=2");
-    assert_eq!(twice, Err("invalid unheard: given twice".into()), "of any parameter");
+    assert_eq!(
+        twice,
+        Err("invalid unheard: given twice".into()),
+        "even an unknown parameter may not repeat"
+    );
 }
 
 #[test]
-fn one_search_language_at_a_time() {
+fn q_excludes_tags_and_is_limited_in_length() {
     assert_eq!(
         search("q={}&tags=a=b"),
         Err("invalid request: can't specify tags and q in the same query".into())
@@ -188,7 +192,7 @@ fn tags_become_a_query_that_parses() {
             "tags=error%3Dtrue",
             r#"{ ."error" =~ "(?i).*true.*" && ."error" > "" || ."error" = true }"#,
         ),
-        // A string ends with its line, a name does not.
+        // A string literal cannot hold a raw line break, but an attribute name can.
         ("tags=a%3D%22b%5Cnc%22", r#"{ ."a" =~ "(?i).*b\nc.*" }"#),
         ("tags=name%3DGET%20%2Fa", r#"invalid"#),
         ("tags=name%3D%22GET%20%2Fa.b%22", r#"{ name =~ "(?i).*GET /a\\.b.*" }"#),
@@ -223,14 +227,14 @@ fn tags_become_a_query_that_parses() {
             assert!(search(query).is_ok());
             continue;
         }
-        let made = search(query).unwrap().query;
-        assert_eq!(made, expected, "{query}");
-        query::parse(&made).unwrap_or_else(|error| panic!("{made}: {error}"));
+        let generated = search(query).unwrap().query;
+        assert_eq!(generated, expected, "{query}");
+        query::parse(&generated).unwrap_or_else(|error| panic!("{generated}: {error}"));
     }
 }
 
 #[test]
-fn tags_that_come_apart_may_hold_anything() {
+fn grpc_tags_may_hold_any_text() {
     let tags = [
         ("a b=c", "é\u{7f}"),
         ("quo\"ted", "new\nline"),
@@ -239,19 +243,19 @@ fn tags_that_come_apart_may_hold_anything() {
     ];
     let tags = tags.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let params = Params::from_pairs(vec![("start", "1".into()), ("end", "2".into())]).with_tags(tags.to_vec());
-    let made = with_rules(|rules| parse_search(&params, rules)).unwrap().query;
+    let generated = with_rules(|rules| parse_search(&params, rules)).unwrap().query;
     let expected = [
         "{ .\"a b=c\" =~ \"(?i).*é\u{7f}.*\" }",
         "{ .\"quo\\\"ted\" =~ \"(?i).*new\\nline.*\" }",
         "{ .\"limit\" =~ \"(?i).*it's.*\" }",
         r#"{ ."back\\slash" =~ "(?i).*C:\\\\x.*" }"#,
     ];
-    assert_eq!(made, expected.join(" && "));
-    query::parse(&made).unwrap_or_else(|error| panic!("{made}: {error}"));
+    assert_eq!(generated, expected.join(" && "));
+    query::parse(&generated).unwrap_or_else(|error| panic!("{generated}: {error}"));
 }
 
 #[test]
-fn wrong_tags_and_durations_are_named() {
+fn errors_name_invalid_tags_and_durations() {
     for (query, message) in [
         ("tags=a%3D1%20a%3D2", "invalid tags: tag a has been set twice"),
         ("tags=%3D1", "invalid tags: a tag name is expected at pos 1"),
@@ -276,7 +280,7 @@ fn wrong_tags_and_durations_are_named() {
             assert_eq!(search(&format!("q=%7B%7D&{query}")).unwrap_err(), message, "beside q");
         }
     }
-    // As in Tempo, right durations beside a query are of no effect.
+    // As in Tempo, valid durations next to `q` are ignored.
     assert_eq!(search("q=%7B%7D&minDuration=1s&maxDuration=2s"), search("q=%7B%7D"));
 }
 
@@ -341,7 +345,7 @@ fn trace_parameters() {
             "{refused}"
         );
     }
-    // No range limit here: the window only tells where to look.
+    // No range limit applies: the window only narrows the lookup.
     assert!(trace("start=5&end=1700000000").is_ok());
     for (mode, sources) in [
         ("all", TraceSources::All),

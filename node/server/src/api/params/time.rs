@@ -1,25 +1,25 @@
-//! A point in time as clients write it: the one reading of `start` and `end` for every route, gRPC's included.
+//! Parses the timestamps that clients send: `start` and `end` of every route, including gRPC.
 //!
-//! A number has no unit, so its size says which it is: today is 1.8 · 10⁹ in seconds, and a thousand times that in each
-//! finer unit. Times from 1973 to 2500 are unambiguous in every unit.
+//! A number has no unit, so the unit is inferred from its magnitude: today is 1.8 · 10⁹ in seconds, and a thousand
+//! times more in each finer unit. Times from 1973 to 2500 are unambiguous in every unit.
 
-use super::{NANOS, Params, refuse, shown};
+use super::{NANOS, Params, excerpt, refuse};
 use crate::api_error::ApiError;
 
-/// Numbers below are in a unit of so many nanoseconds; others are nanoseconds.
+/// Pairs of an exclusive upper bound and the unit, in nanoseconds, of numbers below it. Larger numbers are nanoseconds.
 const UNITS: [(u64, u64); 3] = [
     (100_000_000_000, NANOS),
     (100_000_000_000_000, 1_000_000),
     (100_000_000_000_000_000, 1_000),
 ];
 
-/// The nanoseconds of the unit in which a time has this number.
+/// The unit of a numeric timestamp, in nanoseconds.
 fn unit_of(number: u64) -> u64 {
     let unit = UNITS.iter().find(|(below, _)| number < *below);
     unit.map_or(1, |(_, nanos)| *nanos)
 }
 
-/// A time that came as a number, in nanoseconds. `None`: the time is out of range.
+/// Converts a numeric timestamp to nanoseconds; `None` if it is out of range.
 pub(crate) fn unix_nanos(number: u64) -> Option<u64> {
     number.checked_mul(unit_of(number))
 }
@@ -27,8 +27,8 @@ pub(crate) fn unix_nanos(number: u64) -> Option<u64> {
 /// Seconds of the years 2000 to 2200.
 const PLAUSIBLE_SECONDS: std::ops::Range<u64> = 946_684_800..7_258_118_400;
 
-/// A time of a gRPC message as [`instant`] reads it; empty for 0, which says nothing. The message has nanoseconds, so
-/// another unit is only taken for meant where it gives a time within [`PLAUSIBLE_SECONDS`].
+/// Formats a timestamp of a gRPC message for [`instant`]; empty for 0, which means unset. The field is in nanoseconds,
+/// so another unit is assumed only if it gives a time within [`PLAUSIBLE_SECONDS`].
 pub(crate) fn text_of_nanos(unix_nanos: u64) -> String {
     let units = [1, 1_000, 1_000_000, NANOS];
     match unix_nanos {
@@ -41,15 +41,15 @@ pub(crate) fn text_of_nanos(unix_nanos: u64) -> String {
 /// Unix seconds, milliseconds, microseconds or nanoseconds, with or without a fraction, or RFC 3339; as nanoseconds.
 pub(super) fn instant(params: &Params, name: &'static str) -> Result<Option<u64>, ApiError> {
     let Some(text) = params.get(name) else { return Ok(None) };
-    let wrong = || {
+    let invalid = || {
         refuse(format!(
             "invalid {name}: {:?} is neither a unix time in seconds, milliseconds, microseconds or nanoseconds nor an \
              RFC 3339 time of before the year 2500",
-            shown(text)
+            excerpt(text)
         ))
     };
     if let Ok(number) = text.parse::<u64>() {
-        return unix_nanos(number).map(Some).ok_or_else(wrong);
+        return unix_nanos(number).map(Some).ok_or_else(invalid);
     }
     let fraction = text
         .parse::<f64>()
@@ -57,15 +57,15 @@ pub(super) fn instant(params: &Params, name: &'static str) -> Result<Option<u64>
         .filter(|number| text.contains('.') && *number >= 0.0);
     if let Some(number) = fraction {
         let nanos = number * unit_of(number as u64) as f64;
-        // Microseconds, which is as exact as a double is today.
+        // Rounded to microseconds, the precision of an `f64` for present-day times.
         let micros = (nanos / 1e3).round();
         return if micros * 1e3 < u64::MAX as f64 {
             Ok(Some(micros as u64 * 1_000))
         } else {
-            Err(wrong())
+            Err(invalid())
         };
     }
-    rfc3339_nanos(text).map(Some).ok_or_else(wrong)
+    rfc3339_nanos(text).map(Some).ok_or_else(invalid)
 }
 
 /// A time in any form as unix seconds.
@@ -115,7 +115,7 @@ fn rfc3339_nanos(text: &str) -> Option<u64> {
         .checked_add(u64::try_from(nanos).ok()?)
 }
 
-/// Days from 1970-01-01 in the Gregorian calendar (the usual count of days before March years).
+/// Days since 1970-01-01 in the Gregorian calendar (the usual algorithm, with years that begin in March).
 fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn every_unit_is_told_by_its_size() {
+    fn the_unit_is_inferred_from_the_magnitude() {
         let noon = 1_766_400_000 * NANOS;
         for (text, nanos) in [
             ("1766400000", noon),
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_messages_are_nanoseconds_unless_that_makes_no_sense() {
+    fn grpc_times_are_nanoseconds_unless_another_unit_is_plausible() {
         let noon = 1_766_400_000 * NANOS;
         for (number, nanos) in [
             (noon, Some(noon)),
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_have_a_zone() {
+    fn rfc3339_times_need_a_zone() {
         assert_eq!(rfc3339_nanos("2024-02-29T00:00:00.5Z"), Some(1_709_164_800_500_000_000));
         assert_eq!(rfc3339_nanos("1970-01-01T00:00:00Z"), Some(0));
         for bad in [

@@ -20,7 +20,7 @@ fn text(key: &str, value: &str) -> KeyValue {
     }
 }
 
-/// A span of so many milliseconds that starts at its id.
+/// A span that lasts `millis` and starts at `id` milliseconds.
 fn span(id: u8, parent: u8, name: &str, millis: u64) -> Span {
     let id_of = |id: u8| {
         if id == 0 {
@@ -80,14 +80,14 @@ fn count(span: &Span) -> Option<i64> {
 }
 
 /// The tree as text: names, how many spans a summary stands for, children in brackets.
-fn told(trace: &Trace) -> String {
+fn render(trace: &Trace) -> String {
     let mut below: BTreeMap<&[u8], Vec<&Span>> = BTreeMap::new();
     for span in spans(trace) {
         below.entry(&span.parent_span_id).or_default().push(span);
     }
-    fn tell(of: &[u8], below: &BTreeMap<&[u8], Vec<&Span>>) -> String {
+    fn render_children(of: &[u8], below: &BTreeMap<&[u8], Vec<&Span>>) -> String {
         let spans = below.get(of).map(Vec::as_slice).unwrap_or_default();
-        let mut told: Vec<String> = spans
+        let mut rendered: Vec<String> = spans
             .iter()
             .map(|span| {
                 let error = if span.status.as_ref().is_some_and(|status| status.code == 2) {
@@ -96,26 +96,26 @@ fn told(trace: &Trace) -> String {
                     ""
                 };
                 let times = count(span).map_or(String::new(), |count| format!(" x{count}"));
-                match tell(&span.span_id, below) {
+                match render_children(&span.span_id, below) {
                     inner if inner.is_empty() => format!("{}{error}{times}", span.name),
                     inner => format!("{}{error}{times}({inner})", span.name),
                 }
             })
             .collect();
-        told.sort();
-        told.join(", ")
+        rendered.sort();
+        rendered.join(", ")
     }
-    tell(&[], &below)
+    render_children(&[], &below)
 }
 
 fn pruned(pruning: &Pruning, spans: Vec<Span>) -> String {
     let mut trace = trace(spans);
     pruning.apply(&mut trace);
-    told(&trace)
+    render(&trace)
 }
 
 #[test]
-fn leaves_that_are_alike_become_one_that_says_how_many_and_how_long() {
+fn similar_leaves_become_a_summary_with_count_and_durations() {
     let mut trace = trace(vec![
         span(1, 0, "root", 400),
         span(2, 1, "SELECT", 5),
@@ -126,12 +126,12 @@ fn leaves_that_are_alike_become_one_that_says_how_many_and_how_long() {
         span(7, 1, "INSERT", 9),
     ]);
     assert_eq!(Pruning::new(None, None, None).unwrap().apply(&mut trace), Pruned::Here);
-    assert_eq!(told(&trace), "root(INSERT, SELECT x5)");
+    assert_eq!(render(&trace), "root(INSERT, SELECT x5)");
     let summary = spans(&trace).find(|span| count(span).is_some()).unwrap();
     assert_eq!(
         (summary.start_time_unix_nano, summary.end_time_unix_nano),
         (2_000_000, 153_000_000),
-        "the window of all of them"
+        "the summary covers all spans of its group"
     );
     assert!(spans(&trace).filter(|span| span.span_id == summary.span_id).count() == 1 && summary.span_id.len() == 8);
     let int = |value: i64| Value::IntValue(value);
@@ -184,9 +184,13 @@ fn spans_are_grouped_only_if_their_keys_are_equal() {
     assert_eq!(
         of(|span| with(span, "http.methods", "GET")),
         "root(a x4)",
-        "whole names"
+        "a pattern matches the whole name"
     );
-    assert_eq!(of(|span| with(span, "peer", "x")), "root(a x4)", "not asked for");
+    assert_eq!(
+        of(|span| with(span, "peer", "x")),
+        "root(a x4)",
+        "other attributes are ignored"
+    );
 }
 
 #[test]
@@ -202,7 +206,7 @@ fn groups_below_min_spans_are_not_folded() {
     assert_eq!(of(3, Some(3)), "root(a x3)");
 }
 
-/// Two levels above ten leaves, and parents that must stay: a leaf that is not folded hangs below one of them.
+/// The tree has two levels above its leaves. One parent has a leaf that is not folded, so that parent must stay.
 #[test]
 fn parents_whose_children_are_all_folded_are_folded_level_by_level() {
     let tree = || {
@@ -245,7 +249,7 @@ fn a_trace_that_holds_summaries_is_not_folded_again() {
 }
 
 #[test]
-fn what_is_asked_for_wrongly_is_named() {
+fn errors_name_the_invalid_parameter() {
     for (group_by, spans_min, levels, words) in [
         (Some("db.["), None, None, "span_pruning_group_by"),
         (None, Some(1), None, "span_pruning_min_spans"),
@@ -269,9 +273,9 @@ fn any_spans() -> impl Strategy<Value = Vec<Span>> {
 }
 
 proptest! {
-    /// Ids that stand twice, circles, orphans: whatever the shape, every span is there or counted, once.
+    /// With duplicate ids, cycles or orphans, every span is still kept or counted exactly once.
     #[test]
-    fn every_span_is_there_or_counted(spans in any_spans(), spans_min in 2..5i64, levels in -1..3i64) {
+    fn every_span_is_kept_or_counted_once(spans in any_spans(), spans_min in 2..5i64, levels in -1..3i64) {
         let (mut folded, mut again) = (trace(spans.clone()), trace(spans.clone()));
         let pruning = pruning("", spans_min, levels);
         let pruned = pruning.apply(&mut folded);

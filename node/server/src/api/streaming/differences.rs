@@ -1,7 +1,7 @@
 //! Incremental messages of a streaming query: the results that are new since the last message.
 //!
-//! Each kind of answer tracks the results already sent, which are never retracted: searches and series preview only
-//! certain results ([`crate::backend::querier::Querier`]), and names and values only grow.
+//! Each [`Difference`] tracks the results already sent, which are never retracted: searches and series preview only
+//! final results ([`crate::backend::querier::Querier`]), and lists of names and values only grow.
 
 use std::collections::HashSet;
 
@@ -15,20 +15,20 @@ use super::PIECE_BYTES;
 use crate::api::answer::{self, Ids, series};
 use crate::backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, ValuesAnswer};
 
-/// Turns previews and the final answer into messages.
+/// Turns previews and the final result into messages.
 pub(super) trait Difference<A> {
     type Message;
     /// The messages for a preview.
     fn next(&mut self, so_far: A) -> Vec<Self::Message>;
-    /// The messages for the final answer.
+    /// The messages for the final result.
     fn last(&mut self, answer: A) -> Vec<Self::Message> {
         self.next(answer)
     }
-    /// The trailers: the headers that the same answer has over HTTP.
+    /// The trailers: the headers that the same result has over HTTP.
     fn trailers(&self, answer: &A) -> HeaderMap;
 }
 
-/// Cuts a list into pieces of about [`PIECE_BYTES`]; at least one, which may be empty.
+/// Splits a list into pieces of about [`PIECE_BYTES`]. There is at least one piece, which may be empty.
 fn pieces<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
     let mut pieces = vec![Vec::new()];
     let mut bytes = 0;
@@ -80,7 +80,7 @@ impl Difference<SearchAnswer> for Traces {
     }
 }
 
-/// Samples of series. They become certain from the newest to the oldest; the last message repeats all of them, because
+/// Samples of series. Samples become final from the newest to the oldest. The last message repeats all samples, because
 /// a series that is found late has samples in intervals that were already sent.
 pub(super) struct RangeSeries {
     intervals: Intervals,
@@ -117,14 +117,14 @@ impl Difference<MetricsAnswer> for RangeSeries {
 
     fn next(&mut self, mut so_far: MetricsAnswer) -> Vec<Self::Message> {
         let (step, unfinished_to) = (self.intervals.step_nanos(), so_far.unfinished_to.unwrap_or(0));
-        let is_certain = |at: u64| at.saturating_sub(step) >= unfinished_to;
+        let is_final = |at: u64| at.saturating_sub(step) >= unfinished_to;
         let sent_from = self.sent_from;
         for series in &mut so_far.series {
-            series.samples.retain(|(at, _)| is_certain(*at) && *at < sent_from);
+            series.samples.retain(|(at, _)| is_final(*at) && *at < sent_from);
             let sample_time = |at: u64| self.intervals.index(at).map(|i| self.intervals.timestamp_unix_nanos(i));
             series
                 .exemplars
-                .retain(|exemplar| sample_time(exemplar.unix_nanos).is_some_and(|at| is_certain(at) && at < sent_from));
+                .retain(|exemplar| sample_time(exemplar.unix_nanos).is_some_and(|at| is_final(at) && at < sent_from));
         }
         so_far.series.retain(|series| !series.samples.is_empty());
         let sent = so_far.series.iter().filter_map(|series| series.samples.first());
@@ -141,7 +141,7 @@ impl Difference<MetricsAnswer> for RangeSeries {
     }
 }
 
-/// The one sample of series: before the end there is only progress.
+/// An instant query: previews carry only progress, and the final messages each series' one sample.
 pub(super) struct Instant(pub(super) RangeSeries);
 
 impl Difference<MetricsAnswer> for Instant {
@@ -153,9 +153,9 @@ impl Difference<MetricsAnswer> for Instant {
     }
 
     fn last(&mut self, answer: MetricsAnswer) -> Vec<Self::Message> {
-        let whole = series::instant_message(&answer, self.0.series_max);
-        let (metrics, status, message) = (whole.metrics, whole.status, whole.message);
-        let pieces = pieces(whole.series);
+        let complete = series::instant_message(&answer, self.0.series_max);
+        let (metrics, status, message) = (complete.metrics, complete.status, complete.message);
+        let pieces = pieces(complete.series);
         let last = pieces.len() - 1;
         let piece = |(at, series)| tempopb::QueryInstantResponse {
             series,
@@ -174,7 +174,7 @@ impl Difference<MetricsAnswer> for Instant {
 /// Attribute names, in messages of type `M`.
 pub(super) struct Names<M> {
     sent: HashSet<(Scope, String)>,
-    /// Its second argument says whether to add the intrinsics.
+    /// The encoder's second argument is whether to add the intrinsics.
     encoder: fn(&TagsAnswer, bool) -> M,
     with_intrinsics: bool,
 }
@@ -210,7 +210,7 @@ impl<M> Difference<TagsAnswer> for Names<M> {
     }
 
     fn trailers(&self, answer: &TagsAnswer) -> HeaderMap {
-        answer::partial(&answer::cut(answer))
+        answer::partial(&answer::partial_tags_reasons(answer))
     }
 }
 
@@ -233,7 +233,7 @@ impl<M> Difference<ValuesAnswer> for Values<M> {
     type Message = M;
 
     fn next(&mut self, mut so_far: ValuesAnswer) -> Vec<M> {
-        // With their types, because the number 1 and the text "1" are two.
+        // The key includes the type, because the number 1 and the string "1" are different values.
         so_far
             .values
             .retain(|kind, text| self.sent.insert((kind, text.to_vec())));
@@ -241,7 +241,7 @@ impl<M> Difference<ValuesAnswer> for Values<M> {
     }
 
     fn trailers(&self, answer: &ValuesAnswer) -> HeaderMap {
-        answer::partial(&answer::cut_values(answer))
+        answer::partial(&answer::partial_values_reasons(answer))
     }
 }
 

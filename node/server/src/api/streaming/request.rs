@@ -1,8 +1,8 @@
-//! The one message of a call, checked before the call begins.
+//! Validates the request message of a streaming call before the call starts.
 //!
-//! The generated service answers bytes that are no message with INTERNAL, which reads like a fault of ours, and waits for
-//! them as long as it takes. So the message is read first, within the bounds of every other query in a body, checked
-//! here, and passed on whole and decompressed.
+//! The generated service reports a malformed message as INTERNAL, which suggests a server fault, and waits for the
+//! message without a timeout. So the message is read first, with the same limits as any other query body, validated
+//! here, and passed on complete and decompressed.
 
 use prost::{DecodeError, Message};
 use wire::tempopb;
@@ -11,13 +11,14 @@ use crate::api::params::Params;
 use crate::api_error::{ApiError, Kind};
 
 const SERVICE: &str = "/tempopb.StreamingQuerier/";
-/// How much of the name of an unknown method is echoed; several times the longest that there is.
-const NAMED_CHARS_MAX: usize = 128;
+/// Maximum length of an unknown method's name in an error; several times the longest real name.
+const METHOD_CHARS_MAX: usize = 128;
 
 /// Decodes a method's request message, only to validate it.
 type Decode = fn(&[u8]) -> Result<(), DecodeError>;
 
-/// The method at `path`. For an unknown one the generated service gives no message, so the error is made here.
+/// The decoder for the method at `path`. The error for an unknown method is built here, because the generated service's
+/// error has no message.
 pub(in crate::api) fn method(path: &str) -> Result<Decode, ApiError> {
     let method = path.strip_prefix(SERVICE).unwrap_or_default();
     Ok(match method {
@@ -28,9 +29,9 @@ pub(in crate::api) fn method(path: &str) -> Result<Decode, ApiError> {
         "MetricsQueryInstant" => decode::<tempopb::QueryInstantRequest>,
         _ => {
             // As gRPC names methods: `package.Service/Method`.
-            let asked: String = path.trim_start_matches('/').chars().take(NAMED_CHARS_MAX).collect();
+            let requested: String = path.trim_start_matches('/').chars().take(METHOD_CHARS_MAX).collect();
             let message = format!(
-                "unknown method {asked}; tempopb.StreamingQuerier has Search, SearchTags, SearchTagsV2, \
+                "unknown method {requested}; tempopb.StreamingQuerier has Search, SearchTags, SearchTagsV2, \
                  SearchTagValues, SearchTagValuesV2, MetricsQueryRange and MetricsQueryInstant"
             );
             return Err(ApiError::new(Kind::WrongMethod, message));
@@ -48,7 +49,7 @@ fn decode<M: Message + Default>(message: &[u8]) -> Result<(), DecodeError> {
     M::decode(message).map(drop)
 }
 
-/// A search as its query string, for the fuzzer. `None`: it is no search.
+/// Converts a search request to query parameters, for the fuzzer. `None` if it cannot be decoded.
 pub(crate) fn search_params(message: &[u8]) -> Option<Params> {
     tempopb::SearchRequest::decode(message).ok().map(super::search_params)
 }

@@ -1,4 +1,4 @@
-//! A trace as a list of spans in the order of its tree, each with its position and identity.
+//! Flattens a trace into a list of spans in depth-first order, each with its position and identity.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -24,13 +24,13 @@ pub(super) struct Identity {
 #[derive(Debug, Clone)]
 pub(super) struct FlatSpan {
     pub(super) identity: Identity,
-    /// None for roots and spans whose parent is not there.
+    /// `None` for roots and orphans.
     pub(super) parent: Option<Identity>,
-    /// Numbers among siblings, from the root down.
+    /// The index among its siblings of each span on the path from the root.
     pub(super) path: Vec<usize>,
     pub(super) start: u64,
     pub(super) end: u64,
-    /// None where start or end are missing or the wrong way round.
+    /// `None` if a timestamp is missing or the span ends before it starts.
     pub(super) duration_nanos: Option<i64>,
     pub(super) status: &'static str,
     pub(super) attributes: BTreeMap<String, Value>,
@@ -152,7 +152,7 @@ fn warnings(spans: &[(&str, &Span)], side: &str, duplicates: usize) -> Vec<Warni
     warnings
 }
 
-/// A word of the name is a long number or looks like a hash or UUID.
+/// Whether a word of the name is a long number or looks like a hash or UUID.
 fn contains_id(name: &str) -> bool {
     let mut words = name.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
     words.any(|word| {
@@ -212,7 +212,7 @@ fn plain(value: &AnyValue) -> Value {
         Some(Any::StringValue(text)) => text.as_str().into(),
         Some(Any::BoolValue(value)) => (*value).into(),
         Some(Any::IntValue(value)) => (*value).into(),
-        // JSON has no NaN and no infinities; their text is better than nothing.
+        // JSON has no NaN or infinities, so they become strings.
         Some(Any::DoubleValue(value)) => {
             serde_json::Number::from_f64(*value).map_or_else(|| value.to_string().into(), Value::Number)
         }

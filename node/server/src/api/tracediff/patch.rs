@@ -1,7 +1,7 @@
 //! The list of changes of a trace diff: `trace-patch-v0`.
 //!
-//! Durations differ from run to run, so only a change of more than a fifth and a millisecond counts; attributes that
-//! measure sizes and tokens may differ by a twentieth. Everything else counts as soon as it differs.
+//! Durations vary between runs, so only a change of more than 20 % plus 1 ms is reported. Attributes that measure sizes
+//! and token counts have a tolerance of 5 %. Every other difference is reported.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,7 +14,7 @@ use super::flatten::{FlatSpan, FlatTrace, Identity, Side};
 const DURATION_RELATIVE: f64 = 0.2;
 const DURATION_NANOS: f64 = 1e6;
 const SIZE_RELATIVE: f64 = 0.05;
-/// Attributes that measure: the ends of their keys in OpenTelemetry's conventions.
+/// Key suffixes of measurement attributes in OpenTelemetry's semantic conventions.
 const SIZES: [&str; 9] = [
     ".body.size",
     ".size",
@@ -56,7 +56,7 @@ pub(super) struct Stats {
     truncated: bool,
 }
 
-/// A span that is in both and differs.
+/// A span that is in both traces and differs.
 #[derive(Debug, Serialize)]
 pub(super) struct Modified {
     pub(super) span: Place,
@@ -91,7 +91,7 @@ struct Target {
     key: String,
 }
 
-/// A span that is in one of the two.
+/// A span that is in only one of the traces.
 #[derive(Debug, Serialize)]
 pub(super) struct UnmatchedSpan {
     target: UnmatchedTarget,
@@ -119,7 +119,7 @@ pub(super) struct Snapshot {
 }
 
 impl Modified {
-    /// Whether the span was changed to an error (1), from one (-1), or neither.
+    /// 1 if the span's status changed to an error, -1 if it changed from an error, otherwise 0.
     pub(super) fn error_change(&self) -> i32 {
         let status = self.changes.iter().find(|change| change.target.name == "status");
         match status.map(|change| (change.before == "error", change.after == "error")) {
@@ -186,8 +186,8 @@ pub(super) fn compare(base: &FlatTrace, compared: &FlatTrace) -> Patch {
             });
         }
     }
-    let gone = base.spans.iter().zip(is_matched).filter(|(_, is_matched)| !is_matched);
-    patch.removed = gone
+    let unmatched = base.spans.iter().zip(is_matched).filter(|(_, is_matched)| !is_matched);
+    patch.removed = unmatched
         .map(|(span, _)| UnmatchedSpan {
             target: UnmatchedTarget {
                 r#type: "span",
@@ -209,17 +209,20 @@ pub(super) fn compare(base: &FlatTrace, compared: &FlatTrace) -> Patch {
     patch
 }
 
-/// For each span of `compared` the number of its partner in `base`.
+/// For each span of `compared`, the index of its match in `base`.
 fn pair_up(base: &FlatTrace, compared: &FlatTrace) -> Vec<Option<usize>> {
-    let mut alike: HashMap<&Identity, Vec<usize>> = HashMap::new();
+    let mut by_identity: HashMap<&Identity, Vec<usize>> = HashMap::new();
     for (at, span) in base.spans.iter().enumerate() {
-        alike.entry(&span.identity).or_default().push(at);
+        by_identity.entry(&span.identity).or_default().push(at);
     }
     let pair = |span: &FlatSpan| {
-        let left = alike.get_mut(&span.identity)?;
+        let candidates = by_identity.get_mut(&span.identity)?;
         let same_parent = |at: &usize| span.parent.is_some() && base.spans[*at].parent == span.parent;
-        let chosen = left.iter().position(same_parent).or((!left.is_empty()).then_some(0))?;
-        Some(left.remove(chosen))
+        let chosen = candidates
+            .iter()
+            .position(same_parent)
+            .or((!candidates.is_empty()).then_some(0))?;
+        Some(candidates.remove(chosen))
     };
     compared.spans.iter().map(pair).collect()
 }
@@ -293,7 +296,7 @@ fn attribute_changes(before: &FlatSpan, after: &FlatSpan) -> Vec<Change> {
 fn differs(key: &str, old: &Value, new: &Value) -> bool {
     match (old.as_f64(), new.as_f64()) {
         (Some(a), Some(b)) if SIZES.iter().any(|end| key.ends_with(end)) => !is_close(a, b, SIZE_RELATIVE, 0.0),
-        // The number is the same whether it was sent as an integer or not.
+        // An integer equals a float of the same value.
         (Some(a), Some(b)) if old.is_f64() || new.is_f64() => a != b,
         _ => old != new,
     }

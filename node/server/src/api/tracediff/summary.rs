@@ -1,7 +1,7 @@
 //! The summary of a trace diff: `trace-summary-v0-native`.
 //!
-//! Counts come from the patch; times from whole traces, so that many small changes which no single span shows still add
-//! up here. Directions are named without saying which is good.
+//! Counts come from the patch. Durations come from the complete traces, so that many changes below the tolerance of a
+//! single span still add up. Changes are reported as increases or decreases, not as good or bad.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use super::Warning;
 use super::flatten::{FlatTrace, Identity};
 use super::patch::Patch;
 
-/// A service whose spans take this much more or less together has drifted: a millisecond, and a twentieth.
+/// A service has drifted if the total duration of its spans changed by at least 1 ms and at least a twentieth.
 const DRIFT_NANOS: i64 = 1_000_000;
 const DRIFT_PART: i64 = 20;
 const UNKNOWN_SERVICE: &str = "unknown";
@@ -55,7 +55,7 @@ struct Signals {
     structure: &'static str,
 }
 
-/// How far the two can be compared at all.
+/// How comparable the two traces are.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Trust {
@@ -108,24 +108,24 @@ impl TraceTotals {
         let valid = || trace.spans.iter().filter(|span| span.duration_nanos.is_some());
         let start = valid().map(|span| span.start).min().unwrap_or(0);
         let end = valid().map(|span| span.end).max().unwrap_or(0);
-        let mut whole = Self {
+        let mut totals = Self {
             latency: i64::try_from(end.saturating_sub(start)).unwrap_or(i64::MAX),
             by_service: BTreeMap::new(),
             errors: trace.spans.iter().filter(|span| span.status == "error").count(),
             shape: BTreeMap::new(),
         };
         for span in &trace.spans {
-            let sum = whole
+            let sum = totals
                 .by_service
                 .entry(service_of(&span.identity.service).to_owned())
                 .or_default();
             *sum = sum.saturating_add(span.duration_nanos.unwrap_or(0));
-            *whole
+            *totals
                 .shape
                 .entry((span.identity.clone(), span.parent.clone()))
                 .or_default() += 1;
         }
-        whole
+        totals
     }
 
     fn sum(&self) -> i64 {

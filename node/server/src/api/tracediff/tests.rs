@@ -1,4 +1,4 @@
-//! Two traces in, a document out.
+//! Tests the diff documents for pairs of traces.
 
 use serde_json::{Value, json};
 use wire::tempopb::common::v1::any_value::Value as Any;
@@ -185,12 +185,12 @@ fn differences_within_the_tolerances_are_ignored() {
     assert_ne!(
         changes(&sized(100, 1000, 101)),
         json!([]),
-        "what does not measure is compared exactly"
+        "attributes other than measurements are compared exactly"
     );
 }
 
 #[test]
-fn a_patch_that_is_too_large_is_left_out_and_says_so() {
+fn an_oversized_patch_is_omitted_with_a_reason() {
     let wide = |extra: u8| {
         let spans = (0..200u8)
             .map(|id| span(id, 250, &format!("{} {} {extra}", "long ".repeat(20), id % 100), 0, 10))
@@ -207,7 +207,7 @@ fn a_patch_that_is_too_large_is_left_out_and_says_so() {
 }
 
 #[test]
-fn odd_traces_are_warned_of() {
+fn malformed_traces_get_warnings() {
     let codes = |other: &Trace| -> Vec<String> {
         let warnings = diff(&base(), other, "trace-patch-v0")["warnings"].clone();
         warnings

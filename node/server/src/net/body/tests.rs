@@ -1,4 +1,4 @@
-//! Bodies by frame and by clock; the clock is tokio's paused one.
+//! Tests the size and rate limits of bodies, with tokio's paused clock.
 
 use std::convert::Infallible;
 
@@ -39,7 +39,7 @@ fn frames(each: Vec<(Duration, usize)>) -> impl Body<Data = Bytes, Error = Infal
 }
 
 #[tokio::test(start_paused = true)]
-async fn sizes_at_the_limit_and_one_beside_it() {
+async fn body_sizes_around_the_limit() {
     for (length, expected) in [
         (0, Ok(0)),
         (9_999, Ok(9_999)),
@@ -78,7 +78,7 @@ async fn frames_are_joined_in_order() {
 #[tokio::test(start_paused = true)]
 async fn a_body_below_the_minimum_rate_is_refused() {
     let second = Duration::from_secs(1);
-    // 100 bytes a second for a minute: just enough. 99: not. Silence: not.
+    // 100 bytes per second for a minute is just enough; 99 bytes per second or a long silence is too slow.
     assert_eq!(collected(frames(vec![(second, 100); 60]), 1 << 20).await, Ok(6000));
     assert_eq!(
         collected(frames(vec![(second, 99); 60]), 1 << 20).await,
@@ -88,7 +88,7 @@ async fn a_body_below_the_minimum_rate_is_refused() {
         collected(frames(vec![(Duration::ZERO, 5000), (second * 21, 1)]), 1 << 20).await,
         Err(Kind::TooSlow)
     );
-    // A small body that comes within the window needs no rate at all.
+    // A small body that arrives within the first window has no minimum rate.
     assert_eq!(collected(frames(vec![(second * 9, 1)]), 1 << 20).await, Ok(1));
 }
 

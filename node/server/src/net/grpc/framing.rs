@@ -1,7 +1,7 @@
-//! gRPC message framing: five bytes of prefix, a compression flag among them, and the encoding that a header names.
+//! gRPC message framing: the five-byte prefix with its compression flag, and the `grpc-encoding` header.
 //!
-//! Owns [`declared`] and [`open`], for every gRPC port. Only calls of one message come here, so exactly one is
-//! expected. A violation of gRPC's own rules is [`Kind::Protocol`], which no other request can be.
+//! Owns [`declared`] and [`open`], for every gRPC port. Only calls with a single request message are supported. A
+//! violation of gRPC's own rules is [`Kind::Protocol`], which no other request produces.
 
 use bytes::{Buf as _, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -22,8 +22,8 @@ pub(crate) fn declared(headers: &HeaderMap) -> Result<Encoding, ApiError> {
     Ok(Encoding::from_header(name)?)
 }
 
-/// Takes the prefix off `body` and checks that exactly one message is in it. Returns how that message is encoded: a
-/// client may name an encoding and still send a message as it is.
+/// Strips the prefix from `body` and checks that it holds exactly one message. Returns that message's encoding: a
+/// client may declare an encoding and still send a message uncompressed.
 pub(crate) fn open(body: &mut Bytes, declared: Encoding) -> Result<Encoding, ApiError> {
     if body.len() < PREFIX_BYTES {
         return Err(ApiError::new(Kind::Rejected, "the call has no complete message"));
@@ -56,7 +56,7 @@ pub(crate) fn open(body: &mut Bytes, declared: Encoding) -> Result<Encoding, Api
 
 #[cfg(test)]
 mod tests {
-    //! Bodies in, encodings or refusals out.
+    //! Tests the validation of message prefixes.
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Query strings in, metrics queries or sentences out.
+//! Tests the parsing of metrics query parameters, and its error messages.
 
 use settings::NodeSettings;
 
@@ -23,7 +23,7 @@ fn range(query: &str) -> Result<MetricsParams, String> {
     metrics(Shape::Range, query)
 }
 
-/// First and last instant asked about, and the step.
+/// The first and last timestamps of the query, and its step.
 fn times(query: &str) -> (u64, u64, u64) {
     let intervals = range(query).unwrap().request.intervals;
     let last = intervals.timestamp_unix_nanos(intervals.count() - 1);
@@ -31,7 +31,7 @@ fn times(query: &str) -> (u64, u64, u64) {
 }
 
 #[test]
-fn without_times_it_is_the_last_hour() {
+fn the_default_range_is_the_last_hour() {
     assert_eq!(
         times("q=x"),
         (NOW - 3600 * NANOS - 5 * NANOS, NOW + 10 * NANOS, 15 * NANOS)
@@ -51,7 +51,7 @@ fn without_times_it_is_the_last_hour() {
 }
 
 #[test]
-fn times_come_in_many_forms() {
+fn times_are_accepted_in_every_format() {
     let expected = (1_699_999_980 * NANOS, 1_700_000_000 * NANOS, 10 * NANOS);
     for form in [
         "start=1699999980&end=1700000000",
@@ -91,7 +91,7 @@ fn exemplars_and_series_are_capped() {
 }
 
 #[test]
-fn unknown_parameters_are_passed_over() {
+fn unknown_parameters_are_ignored() {
     assert_eq!(range("unheard=of&q=x&Step=no"), range("q=x"));
 }
 
@@ -118,8 +118,7 @@ fn errors_name_the_invalid_parameter() {
         let message = range(query).unwrap_err();
         assert!(message.contains(words), "{query}: {message}");
     }
-    // At the limits themselves.
-    // Also where they mean nothing.
+    // `instant` and `step` are validated even where they have no effect.
     assert!(
         metrics(Shape::Instant, "q=x&instant=maybe")
             .unwrap_err()
@@ -130,6 +129,7 @@ fn errors_name_the_invalid_parameter() {
             .unwrap_err()
             .contains("invalid step")
     );
+    // Exactly at the limits.
     assert!(range("q=x&start=0&end=86400&step=60").is_ok());
     assert!(range("q=x&start=1000&end=10999&step=1").is_ok());
 }

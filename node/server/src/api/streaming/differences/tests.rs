@@ -1,4 +1,4 @@
-//! Tests the messages for previews and final answers.
+//! Tests the messages for previews and final results.
 
 use query::value::Static;
 
@@ -12,20 +12,20 @@ fn values(values: &[Static]) -> ValuesAnswer {
 }
 
 #[test]
-fn a_value_is_said_once() {
-    let mut said = Values::new(answer::values_v2_message);
-    let mut say = |answer| -> Vec<String> {
-        let message = said.next(answer).remove(0);
+fn a_value_is_sent_once() {
+    let mut difference = Values::new(answer::values_v2_message);
+    let mut send = |answer| -> Vec<String> {
+        let message = difference.next(answer).remove(0);
         message
             .tag_values
             .into_iter()
             .map(|value| format!("{} {}", value.r#type, value.value))
             .collect()
     };
-    assert_eq!(say(values(&[Static::str("1")])), ["string 1"]);
-    // The number is another value than the text.
-    assert_eq!(say(values(&[Static::Int(1), Static::str("1")])), ["int 1"]);
-    assert!(say(values(&[Static::Int(1), Static::str("1")])).is_empty());
+    assert_eq!(send(values(&[Static::str("1")])), ["string 1"]);
+    // The number 1 differs from the string "1".
+    assert_eq!(send(values(&[Static::Int(1), Static::str("1")])), ["int 1"]);
+    assert!(send(values(&[Static::Int(1), Static::str("1")])).is_empty());
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_name_is_sent_once_per_scope_and_intrinsics_at_the_end() {
         ],
         ..TagsAnswer::default()
     };
-    let mut said = Names::new(answer::tags_v2_message, true);
+    let mut difference = Names::new(answer::tags_v2_message, true);
     let scopes = |messages: Vec<tempopb::SearchTagsV2Response>| -> Vec<String> {
         let scopes = messages.into_iter().flat_map(|message| message.scopes);
         scopes
@@ -47,9 +47,12 @@ fn a_name_is_sent_once_per_scope_and_intrinsics_at_the_end() {
             })
             .collect()
     };
-    assert_eq!(scopes(said.next(names(&["a"]))), ["span a", "resource a"]);
-    assert_eq!(scopes(said.next(names(&["a", "b"]))), ["span b"]);
-    assert_eq!(scopes(said.last(names(&["a", "b", "c"]))), ["span c", "intrinsic"]);
+    assert_eq!(scopes(difference.next(names(&["a"]))), ["span a", "resource a"]);
+    assert_eq!(scopes(difference.next(names(&["a", "b"]))), ["span b"]);
+    assert_eq!(
+        scopes(difference.last(names(&["a", "b", "c"]))),
+        ["span c", "intrinsic"]
+    );
     let mut first = Names::new(answer::tags_v1_message, false);
     assert_eq!(first.next(names(&["a"]))[0].tag_names, ["a"]);
 }

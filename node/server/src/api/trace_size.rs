@@ -1,14 +1,15 @@
-//! Warns the reader of a trace that reached its size limit: later spans were refused, and only their sender was told.
+//! Warns the reader of a trace that reached its size limit. Otherwise only the sender of the refused spans knows of
+//! them.
 //!
-//! Nothing is remembered about refused spans. A trace that had to refuse one holds `trace_spans_max` spans, or so many bytes
-//! that another span as large as its largest does not fit, wherever they are stored by now.
+//! Refused spans are not recorded, so the warning is inferred from the trace, wherever it is stored: it has
+//! `trace_spans_max` spans, or so many bytes that another span as large as its largest would not fit.
 
 use model::otlp;
 use model::{Limit, TraceId};
 use settings::Limits;
 
 /// The warning for `trace`, an OTLP `TracesData`, if it reached a limit.
-pub(super) fn reached(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Option<String> {
+pub(super) fn limit_warning(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Option<String> {
     let (mut spans, mut largest) = (0, 0);
     for span in otlp::spans(trace).map_while(Result::ok) {
         spans += 1;
@@ -27,7 +28,7 @@ pub(super) fn reached(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Optio
     ))
 }
 
-/// The message for a trace that is too large to be answered whole: Tempo's words, and the setting.
+/// The message for a trace that is too large to return in full: Tempo's wording, followed by the setting.
 pub(super) fn too_large(bytes_max: u64) -> String {
     let limit = Limit::new("trace_bytes_max", bytes_max);
     format!("trace exceeds max size (max bytes: {bytes_max}), {limit}")
@@ -40,7 +41,7 @@ mod tests {
 
     use super::*;
 
-    /// A trace of spans of so many bytes each.
+    /// A trace with spans of the given sizes in bytes.
     fn trace(spans: &[usize]) -> Vec<u8> {
         let (mut scope, mut resource, mut trace) = (Vec::new(), Vec::new(), Vec::new());
         for bytes in spans {
@@ -52,22 +53,22 @@ mod tests {
     }
 
     #[test]
-    fn a_trace_at_a_limit_says_so() {
+    fn a_trace_at_a_size_limit_gets_a_warning() {
         let limits = Limits {
             trace_spans_max: 3,
             trace_bytes_max: ByteSize(1000),
             ..Limits::default()
         };
         let id = TraceId([0xab; 16]);
-        let said = |spans: &[usize]| reached(id, &trace(spans), &limits);
-        assert_eq!(said(&[]), None);
-        assert_eq!(said(&[10, 10]), None);
+        let warning = |spans: &[usize]| limit_warning(id, &trace(spans), &limits);
+        assert_eq!(warning(&[]), None);
+        assert_eq!(warning(&[10, 10]), None);
         assert_eq!(
-            said(&[10, 10, 10]).unwrap(),
+            warning(&[10, 10, 10]).unwrap(),
             "trace abababababababababababababababab has reached the size limit of a live trace, limit trace_spans_max 3: spans \
              that came later may have been refused"
         );
-        assert_eq!(said(&[400, 100]), None);
-        assert!(said(&[400, 400]).unwrap().contains("limit trace_bytes_max 1,000: "));
+        assert_eq!(warning(&[400, 100]), None);
+        assert!(warning(&[400, 400]).unwrap().contains("limit trace_bytes_max 1,000: "));
     }
 }
