@@ -1,13 +1,14 @@
-//! The cost of a flush, a merge, a search and a look-up beside ten billion spans, compared with an empty store.
+//! Benchmark of a flush, a merge, a search and a lookup in a store of ten billion spans, compared with an empty store.
 //!
-//! `cargo bench -p vivace-search --bench full_store`. The store is a catalog of 1,500 blocks over thirty days, each with the
-//! index and the filters of 700,000 traces; all share one object, so that it fits on a small machine. Beside them spans are
-//! received, flushed and merged for real. `VIVACE_BENCH_BLOCKS` changes the number of blocks.
+//! `cargo bench -p vivace-search --bench full_store`. The store is a catalog of 1,500 blocks over thirty days, each
+//! with the index and the filters of 700,000 traces; all share one object, so that the store fits on a small machine.
+//! In addition, real spans are received, flushed and merged. `VIVACE_BENCH_BLOCKS` changes the number of blocks.
 //!
-//! Caches are as small as on a node with 512 MiB. CPU time is this process's; empty and full take turns.
+//! Caches are as small as on a node with 512 MiB. Times are this process's CPU time; runs alternate between the empty
+//! and the full store.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark panics on any error")]
 
 // Inside its own benches the crate has its package name; everywhere else it is `search`.
 extern crate vivace_search as search;
@@ -40,13 +41,13 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// Traces of a block of ten million spans.
 const TRACES: u32 = 700_000;
 const SPANS_OF_TRACE: u8 = 14;
-/// Traces that one flush receives, and flushes of a round.
+/// Traces per flush, and flushes per round.
 const RECEIVED: u32 = 4_000;
 const FLUSHES: u32 = 16;
 const ROUNDS: usize = 3;
 
-fn env(name: &str, otherwise: u64) -> u64 {
-    std::env::var(name).map_or(otherwise, |value| value.parse().unwrap())
+fn env(name: &str, default: u64) -> u64 {
+    std::env::var(name).map_or(default, |value| value.parse().unwrap())
 }
 
 fn cpu_seconds() -> f64 {
@@ -54,7 +55,7 @@ fn cpu_seconds() -> f64 {
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }
 
-/// Spans of traces `first..first + count`, each of so many spans.
+/// Spans of traces `first..first + count`, `spans` per trace.
 fn traces(
     first: u32,
     count: u32,
@@ -67,7 +68,7 @@ fn traces(
         let of_trace = |trace: u32| {
             (0..spans).map(move |n| {
                 let mut span = span(0, n, 0, start_seconds, n);
-                // As random as ids are.
+                // Scatters the ids like random ones.
                 let id = u128::from(trace).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
                 span.trace_id = id.to_be_bytes().to_vec();
                 span
@@ -79,25 +80,25 @@ fn traces(
 
 /// A store with `blocks` blocks and cold caches.
 async fn store(blocks: u64) -> Fixture {
-    let mut world = Fixture::new();
+    let mut fixture = Fixture::new();
     if blocks > 0 {
         for spans in traces(0, TRACES, 1, 0) {
-            world.send(&spans);
+            fixture.send(&spans);
         }
-        world.flush().await;
-        fill(&world, blocks, 30 * DAY / blocks);
+        fixture.flush().await;
+        fill(&fixture, blocks, 30 * DAY / blocks);
     }
-    world
+    fixture
 }
 
-fn compactor(world: &Fixture, dir: &std::path::Path) -> Compactor {
+fn compactor(fixture: &Fixture, dir: &std::path::Path) -> Compactor {
     Compactor::new(CompactorOptions {
         settings: CompactionSettings::default(),
         scratch_dir: dir.join("merge"),
-        store: world.flusher.store.clone(),
-        catalog: Arc::clone(&world.flusher.catalog),
-        blocks: Arc::clone(&world.flusher.blocks),
-        new_block_id: Arc::clone(&world.flusher.new_block_id),
+        store: fixture.flusher.store.clone(),
+        catalog: Arc::clone(&fixture.flusher.catalog),
+        blocks: Arc::clone(&fixture.flusher.blocks),
+        new_block_id: Arc::clone(&fixture.flusher.new_block_id),
         clock: Arc::new(model::ManualClock::at(NOW)),
         retention_of: Arc::new(|_| Duration::from_secs(30 * 24 * 3_600)),
         metrics: Arc::default(),
@@ -112,20 +113,20 @@ struct Received {
 }
 
 /// Receives, flushes and merges.
-async fn receive(world: &mut Fixture, round: usize) -> Received {
+async fn receive(fixture: &mut Fixture, round: usize) -> Received {
     let dir = tempfile::tempdir().unwrap();
-    let reads = count_reads(world);
-    let compactor = compactor(world, dir.path());
+    let reads = count_reads(fixture);
+    let compactor = compactor(fixture, dir.path());
     let (_stop, stopped) = tokio::sync::watch::channel(false);
     let (mut flush_reads, mut merges) = (0, 0);
-    let begun = cpu_seconds();
+    let started = cpu_seconds();
     for flush in 0..FLUSHES {
         let first = (1 + round as u32) * 100_000_000 + flush * RECEIVED;
         for spans in traces(first, RECEIVED, SPANS_OF_TRACE, u64::from(flush) * 120) {
-            world.send(&spans);
+            fixture.send(&spans);
         }
         let before = reads.load(Ordering::Relaxed);
-        world.flush().await;
+        fixture.flush().await;
         flush_reads = flush_reads.max(reads.load(Ordering::Relaxed) - before);
         while let Some(claim) = compactor.next() {
             compactor.run(claim, stopped.clone()).await.unwrap();
@@ -134,41 +135,41 @@ async fn receive(world: &mut Fixture, round: usize) -> Received {
     }
     let spans = f64::from(FLUSHES * RECEIVED) * f64::from(SPANS_OF_TRACE);
     Received {
-        cpu_seconds_per_million: (cpu_seconds() - begun) / spans * 1e6,
+        cpu_seconds_per_million: (cpu_seconds() - started) / spans * 1e6,
         reads_per_flush: flush_reads,
         merges,
     }
 }
 
-/// Makes trace-id indexes for a while.
-async fn index(world: &Fixture) {
+/// Builds some trace-id indexes and prints their cost.
+async fn index(fixture: &Fixture) {
     let dir = tempfile::tempdir().unwrap();
     let indexer = Indexer {
-        store: world.flusher.store.clone(),
-        catalog: Arc::clone(&world.flusher.catalog),
-        blocks: Arc::clone(&world.flusher.blocks),
-        new_block_id: Arc::clone(&world.flusher.new_block_id),
+        store: fixture.flusher.store.clone(),
+        catalog: Arc::clone(&fixture.flusher.catalog),
+        blocks: Arc::clone(&fixture.flusher.blocks),
+        new_block_id: Arc::clone(&fixture.flusher.new_block_id),
         scratch_dir: dir.path().to_owned(),
         memory: 128 << 20,
         metrics: Arc::default(),
         damaged: Arc::default(),
     };
-    let begun = cpu_seconds();
+    let started = cpu_seconds();
     // Enough to show the growth: each run indexes about eight million traces.
     for _ in 0..6 {
-        if indexer.run(&world.tenant).await.unwrap() == Outcome::Nothing {
+        if indexer.run(&fixture.tenant).await.unwrap() == Outcome::Nothing {
             break;
         }
     }
-    let view = world.catalog.view();
-    let indexes = view.trace_indexes_of(&world.tenant);
+    let view = fixture.catalog.view();
+    let indexes = view.trace_indexes_of(&fixture.tenant);
     let sum = |(count, entries, bytes), index: &Arc<TraceIndexRecord>| {
         (count + 1, entries + index.entries, bytes + index.object.bytes)
     };
     let (count, entries, bytes) = indexes.fold((0, 0, 0), sum);
     println!(
         "{count} trace-id indexes with {entries} entries in {bytes} bytes, made in {:.1} CPU-s",
-        cpu_seconds() - begun
+        cpu_seconds() - started
     );
 }
 
@@ -196,17 +197,17 @@ fn main() {
         ratios.sort_by(f64::total_cmp);
         println!("median {:.3}, goal 1.05", ratios[ratios.len() / 2]);
 
-        let mut world = store(blocks).await;
-        let encoded = Catalog::of((*world.catalog.view()).clone()).encode().len();
+        let mut fixture = store(blocks).await;
+        let encoded = Catalog::of((*fixture.catalog.view()).clone()).encode().len();
         println!("the catalog takes {encoded} bytes");
         for (what, days, length) in [("an hour", 10, 3_600), ("a minute", 20, 60), ("thirty days", 30, 30 * 86_400)] {
-            let reads = count_reads(&mut world);
+            let reads = count_reads(&mut fixture);
             let start = NOW - days * DAY;
             let window = TimeRange {
                 start_unix_nanos: start,
                 end_unix_nanos: start + length * SECOND,
             };
-            let answer = world.search("{ span.flavour = \"nowhere\" }", window).await;
+            let answer = fixture.search("{ span.flavour = \"nowhere\" }", window).await;
             println!(
                 "a search of {what}: {} reads, {} blocks in the window, {} spans scanned",
                 reads.load(Ordering::Relaxed),
@@ -214,10 +215,10 @@ fn main() {
                 answer.stats.inspected.spans
             );
         }
-        index(&world).await;
-        let reads = count_reads(&mut world);
-        let blocks: Arc<Blocks> = Arc::clone(&world.blocks);
-        let snapshot = world.snapshot().await;
+        index(&fixture).await;
+        let reads = count_reads(&mut fixture);
+        let blocks: Arc<Blocks> = Arc::clone(&fixture.blocks);
+        let snapshot = fixture.snapshot().await;
         let found = whole_trace(&snapshot, &blocks, model::TraceId([9; 16]), TraceSources::ALL, u64::MAX).await;
         println!(
             "a trace that is nowhere, most blocks without an index: {} reads, {} spans",

@@ -1,19 +1,19 @@
-//! The cost of keeping long attribute values whole: stack traces, SQL and prompts, under several limits for a value.
+//! Benchmark of storing long attribute values (stack traces, SQL, prompts) under several limits on value size.
 //!
-//! `cargo bench -p vivace-search --bench long_values` prints, for each limit, bytes and CPU time per span on the way
-//! into a block and of queries that do not touch these values, as ratios to the smallest limit; `VIVACE_BENCH_SPANS`
-//! for another number of spans than 200,000. The load is the layout's, with a stack trace of 5 to 60 KiB in one span of
-//! 200 (as 0.5 % of errors in a Java program make), SQL of 2 to 20 KiB in one of 400, and the prompt of a conversation
-//! of up to 300 KiB in one of 4,000.
+//! `cargo bench -p vivace-search --bench long_values` prints, for each limit, the bytes and CPU time per span from
+//! ingest to block, and the time of queries that do not read these values as a ratio to the smallest limit.
+//! `VIVACE_BENCH_SPANS` sets the number of spans (default 200,000). The data is that of the `layout` benchmark, with a
+//! stack trace of 5 to 60 KiB in one span of 200 (a Java program with 0.5 % errors), SQL of 2 to 20 KiB in one of 400,
+//! and a conversation prompt of up to 300 KiB in one of 4,000.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark panics on any error")]
 
 // Inside its own benches the crate has its package name; everywhere else it is `search`.
 extern crate vivace_search as search;
 
 use data::Random;
-use fixture::{Ask, Fixture, SECOND, env, time};
+use fixture::{Fixture, QueryKind, SECOND, env, time};
 use model::TraceId;
 use model::proto::{Field, Fields, write_bytes};
 use wire::ingest::IngestLimits;
@@ -31,7 +31,7 @@ const LIMITS: [usize; 5] = [2 << 10, 16 << 10, 64 << 10, 256 << 10, 1 << 20];
 fn main() {
     let mut data = data::generate(env("VIVACE_BENCH_SPANS", 200_000), 42);
     let before: usize = data.requests.iter().map(Vec::len).sum();
-    let mut long = Long {
+    let mut long = LongValues {
         random: Random(7),
         spans: 0,
         conversation: String::new(),
@@ -47,53 +47,56 @@ fn main() {
         before as f64 / n,
         after as f64 / n
     );
-    let questions = [
-        ("name =~ GET.*", Ask::Search("{ name =~ \"GET.*\" }".into())),
+    let queries = [
+        ("name =~ GET.*", QueryKind::Search("{ name =~ \"GET.*\" }".into())),
         (
             "status_code >= 500",
-            Ask::Search("{ span.http.response.status_code >= 500 }".into()),
+            QueryKind::Search("{ span.http.response.status_code >= 500 }".into()),
         ),
         (
             "rate() by service",
-            Ask::Measure("{} | rate() by (resource.service.name)".into(), Some(60 * SECOND)),
+            QueryKind::Metrics("{} | rate() by (resource.service.name)".into(), Some(60 * SECOND)),
         ),
         (
             "errors by service",
-            Ask::Measure(
+            QueryKind::Metrics(
                 "{ status = error } | count_over_time() by (resource.service.name)".into(),
                 None,
             ),
         ),
-        ("trace by id", Ask::Trace(TraceId(*data.trace_ids.first().unwrap()))),
+        (
+            "trace by id",
+            QueryKind::Trace(TraceId(*data.trace_ids.first().unwrap())),
+        ),
     ];
     print!(
         "{:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
         "limit", "log", "live", "block", "receive", "apply", "flush"
     );
-    questions.iter().for_each(|(name, _)| print!(" {name:>19}"));
+    queries.iter().for_each(|(name, _)| print!(" {name:>19}"));
     println!(
         "\n{:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
         "KiB", "B/span", "B/span", "B/span", "ns/span", "ns/span", "ns/span"
     );
-    let worlds = LIMITS.map(|value_bytes_max| {
+    let fixtures = LIMITS.map(|value_bytes_max| {
         let limits = IngestLimits {
             value_bytes_max,
             ..IngestLimits::default()
         };
         Fixture::new(&data.requests, &limits)
     });
-    // Each query in each world in turn, so that background load affects all alike.
+    // Interleaves queries and fixtures, so that background load affects all equally.
     let mut best = [[f64::INFINITY; 5]; LIMITS.len()];
     for _ in 0..env("VIVACE_BENCH_ROUNDS", 15) {
-        for ((world, _), best) in worlds.iter().zip(&mut best) {
-            for ((_, ask), best) in questions.iter().zip(best) {
-                let (nanos, found) = time(|| world.ask(&world.stored, ask));
+        for ((fixture, _), best) in fixtures.iter().zip(&mut best) {
+            for ((_, kind), best) in queries.iter().zip(best) {
+                let (nanos, found) = time(|| fixture.run(&fixture.stored, kind));
                 assert!(found > 0);
                 *best = best.min(nanos);
             }
         }
     }
-    for (((_, costs), limit), nanos) in worlds.iter().zip(LIMITS).zip(best) {
+    for (((_, costs), limit), nanos) in fixtures.iter().zip(LIMITS).zip(best) {
         let per_span = [
             costs.log_bytes as f64,
             costs.live_bytes as f64,
@@ -112,15 +115,15 @@ fn main() {
 }
 
 /// Adds long values to some spans.
-struct Long {
+struct LongValues {
     random: Random,
     spans: u64,
     /// The conversation so far, which each call of the model repeats.
     conversation: String,
 }
 
-impl Long {
-    /// A message whose field `path[0]` holds messages, and so on, down to spans.
+impl LongValues {
+    /// Rewrites `message`, adding long values to its spans. `path` holds the field numbers that lead to the spans.
     fn message(&mut self, message: &[u8], path: &[u32]) -> Vec<u8> {
         let mut out = Vec::with_capacity(message.len());
         let mut fields = Fields::new(message);
@@ -163,8 +166,8 @@ impl Long {
                 if self.conversation.len() > 280 << 10 {
                     self.conversation.clear();
                 }
-                let said = self.between(2, 40);
-                let until = self.conversation.len() + said;
+                let added = self.between(2, 40);
+                let until = self.conversation.len() + added;
                 while self.conversation.len() < until {
                     let word = self.word();
                     self.conversation.push_str(&word);
@@ -181,7 +184,7 @@ impl Long {
         ((from_kib << 10) + self.random.below((to_kib - from_kib) << 10)) as usize
     }
 
-    /// Frames of a framework that repeat, around those of the program; each with its own lines.
+    /// A stack trace of repeating framework and application frames, with varying line numbers.
     fn stack(&mut self, bytes: usize) -> String {
         let mut stack = format!(
             "java.lang.IllegalStateException: order {} is closed",
@@ -204,7 +207,7 @@ impl Long {
         stack
     }
 
-    /// One of some thousand words, the first ones more often.
+    /// A word from a vocabulary of over a thousand, with a skewed distribution.
     fn word(&mut self) -> String {
         let number = self.random.below(64) * self.random.below(64);
         let syllables = ["ka", "to", "mi", "re", "so", "lu", "ne", "vi"];

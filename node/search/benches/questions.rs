@@ -1,27 +1,28 @@
-//! Checks the block layout's scan gates against the production query engine: queries as text, planned, run by one
-//! thread over one block, each as a ratio to reading the same spans' OTLP from memory once.
+//! Query benchmark: checks the block layout's scan gates against the production query engine. Queries are parsed,
+//! planned and run by one thread over one block; each time is a ratio to reading the same spans' OTLP from memory once.
 //!
-//! `cargo bench -p vivace-search --bench questions` prints them for 4 M spans in one block, as merging makes them, in a
-//! minute and with 4 GB of memory; `VIVACE_BENCH_SPANS=1000000` for fewer. The displayed fields of a search's twenty
-//! traces take some 3 ms to read however many spans there are, which is a quarter of it there and most of it in a small
-//! block. `VIVACE_BENCH_QUESTION=rate` asks the query of that name, or those whose names hold it.
+//! `cargo bench -p vivace-search --bench questions` prints the ratios for 4 M spans in one block, the size that merges
+//! produce. It takes a minute and 4 GB of memory; `VIVACE_BENCH_SPANS=1000000` uses fewer spans. Reading the result
+//! fields of a search's twenty traces takes about 3 ms regardless of the number of spans: a quarter of the search's
+//! time at the default size, and most of it in a small block. `VIVACE_BENCH_QUESTION=rate` runs the query with that
+//! name, or else those whose names contain it.
 //!
-//! Times are CPU time of this process, the best of several runs, because the machine is shared; everything takes part
-//! in every round, so that background load affects all alike.
+//! Times are CPU time of this process, the best of several runs, because the machine is shared. Every round runs all
+//! measurements, so that background load affects all equally.
 //!
-//! Each query is asked in two states of a node that has been asked before:
-//! - **stored**: columns are in memory as they are stored, and decoded for each query. The gates are about this one.
-//! - **decoded**: columns are in memory as an earlier query left them.
+//! Each query runs in two warm cache states:
+//! - **stored**: columns are cached in their stored form, and decoded for each query. The gates apply to this state.
+//! - **decoded**: columns are cached in decoded form.
 //!
-//! A gate that fails is marked and makes the run fail with `VIVACE_BENCH_STRICT=1`.
+//! A failed gate is marked in the output. With `VIVACE_BENCH_STRICT=1` it also fails the run.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark panics on any error")]
 
 // Inside its own benches the crate has its package name; everywhere else it is `search`.
 extern crate vivace_search as search;
 
-use fixture::{Ask, Fixture, SECOND, env, time};
+use fixture::{Fixture, QueryKind, SECOND, env, time};
 use model::TraceId;
 use wire::ingest::IngestLimits;
 
@@ -33,11 +34,11 @@ mod fixture;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-struct Question {
+struct Query {
     name: &'static str,
     /// The largest acceptable ratio; `None` if the query has no gate.
     gate: Option<f64>,
-    ask: Ask,
+    kind: QueryKind,
     stored: Best,
     decoded: Best,
 }
@@ -51,13 +52,13 @@ impl Best {
     }
 }
 
-fn questions(data: &data::Data) -> Vec<Question> {
+fn queries(data: &data::Data) -> Vec<Query> {
     let mut all = Vec::new();
-    let mut add = |name, gate, ask| {
-        all.push(Question {
+    let mut add = |name, gate, kind| {
+        all.push(Query {
             name,
             gate,
-            ask,
+            kind,
             stored: Best(f64::INFINITY),
             decoded: Best(f64::INFINITY),
         });
@@ -65,53 +66,57 @@ fn questions(data: &data::Data) -> Vec<Question> {
     let service = format!("resource.service.name = \"{}\"", data::service_name(3));
     let minutes = Some(60 * SECOND);
     let (status, slow) = ("span.http.response.status_code >= 500", "duration > 100ms");
-    add("service = x", Some(0.1), Ask::Search(format!("{{ {service} }}")));
+    add("service = x", Some(0.1), QueryKind::Search(format!("{{ {service} }}")));
     add(
         "service = x, counted",
         Some(0.1),
-        Ask::Measure(format!("{{ {service} }} | count_over_time()"), None),
+        QueryKind::Metrics(format!("{{ {service} }} | count_over_time()"), None),
     );
-    add("status_code >= 500", Some(0.15), Ask::Search(format!("{{ {status} }}")));
+    add(
+        "status_code >= 500",
+        Some(0.15),
+        QueryKind::Search(format!("{{ {status} }}")),
+    );
     add(
         "status_code >= 500, counted",
         Some(0.15),
-        Ask::Measure(format!("{{ {status} }} | count_over_time()"), None),
+        QueryKind::Metrics(format!("{{ {status} }} | count_over_time()"), None),
     );
     add(
         "service = x && duration > 100ms",
         Some(0.45),
-        Ask::Search(format!("{{ {service} && {slow} }}")),
+        QueryKind::Search(format!("{{ {service} && {slow} }}")),
     );
     add(
         "service = x && duration > 100ms, counted",
         Some(0.45),
-        Ask::Measure(format!("{{ {service} && {slow} }} | count_over_time()"), None),
+        QueryKind::Metrics(format!("{{ {service} && {slow} }} | count_over_time()"), None),
     );
     add(
         "rate() by service",
         Some(0.25),
-        Ask::Measure("{} | rate() by (resource.service.name)".into(), minutes),
+        QueryKind::Metrics("{} | rate() by (resource.service.name)".into(), minutes),
     );
     add(
         "rate() by service, with exemplars",
         None,
-        Ask::Show("{} | rate() by (resource.service.name)".into(), 60 * SECOND),
+        QueryKind::MetricsWithExemplars("{} | rate() by (resource.service.name)".into(), 60 * SECOND),
     );
     add(
         "{service = x} >> {status = error}",
         Some(0.4),
-        Ask::Search(format!("{{ {service} }} >> {{ status = error }}")),
+        QueryKind::Search(format!("{{ {service} }} >> {{ status = error }}")),
     );
     add(
         "uuid needle",
         Some(0.15),
-        Ask::Search(format!("{{ span.request.id = \"{}\" }}", data.request_id)),
+        QueryKind::Search(format!("{{ span.request.id = \"{}\" }}", data.request_id)),
     );
-    add("name =~ GET.*", None, Ask::Search("{ name =~ \"GET.*\" }".into()));
+    add("name =~ GET.*", None, QueryKind::Search("{ name =~ \"GET.*\" }".into()));
     add(
         "errors by service",
         None,
-        Ask::Measure(
+        QueryKind::Metrics(
             "{ status = error } | count_over_time() by (resource.service.name)".into(),
             None,
         ),
@@ -119,13 +124,13 @@ fn questions(data: &data::Data) -> Vec<Question> {
     add(
         "p99 by service",
         None,
-        Ask::Measure(
+        QueryKind::Metrics(
             "{} | quantile_over_time(duration, 0.99) by (resource.service.name)".into(),
             minutes,
         ),
     );
     let trace = data.trace_ids.first().unwrap();
-    add("trace by id", None, Ask::Trace(TraceId(*trace)));
+    add("trace by id", None, QueryKind::Trace(TraceId(*trace)));
     let wanted = std::env::var("VIVACE_BENCH_QUESTION").unwrap_or_default();
     let is_one = all.iter().any(|query| query.name == wanted);
     all.retain(|query| query.name == wanted || (!is_one && query.name.contains(&wanted)));
@@ -147,21 +152,21 @@ fn main() {
         env("VIVACE_BENCH_SEED", 42) as u64,
     );
     let n = data.spans as f64;
-    let (world, _) = Fixture::new(&data.requests, &IngestLimits::default());
+    let (fixture, _) = Fixture::new(&data.requests, &IngestLimits::default());
     println!(
         "{} spans, {} traces, {:.0} bytes of OTLP per span, {} blocks",
         data.spans,
         data.traces,
         data.bytes as f64 / n,
-        world.snapshot().blocks().count()
+        fixture.snapshot().blocks().count()
     );
-    let mut questions = questions(&data);
+    let mut queries = queries(&data);
     // The first round fetches the columns and fills the decoded cache.
     let mut found: Vec<usize> = Vec::new();
-    for query in &questions {
-        found.push(world.ask(&world.stored, &query.ask));
+    for query in &queries {
+        found.push(fixture.run(&fixture.stored, &query.kind));
         assert_eq!(
-            world.ask(&world.decoded, &query.ask),
+            fixture.run(&fixture.decoded, &query.kind),
             found[found.len() - 1],
             "{}",
             query.name
@@ -170,9 +175,9 @@ fn main() {
     let mut baseline = Best(f64::INFINITY);
     for _ in 0..env("VIVACE_BENCH_ROUNDS", 9) {
         baseline.take(time(|| read(&data.requests)).0);
-        for query in &mut questions {
-            let stored = time(|| world.ask(&world.stored, &query.ask)).0;
-            let decoded = time(|| world.ask(&world.decoded, &query.ask)).0;
+        for query in &mut queries {
+            let stored = time(|| fixture.run(&fixture.stored, &query.kind)).0;
+            let decoded = time(|| fixture.run(&fixture.decoded, &query.kind)).0;
             query.stored.take(stored);
             query.decoded.take(decoded);
         }
@@ -183,7 +188,7 @@ fn main() {
         "/ reading the OTLP once", "stored", "gate", "decoded", "ns/span", "decoded", "found"
     );
     let mut failed = 0;
-    for (query, found) in questions.iter().zip(found) {
+    for (query, found) in queries.iter().zip(found) {
         assert!(found > 0, "{} finds nothing", query.name);
         let (stored, decoded) = (query.stored.0, query.decoded.0);
         let ratio = stored / baseline.0;

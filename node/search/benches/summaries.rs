@@ -1,10 +1,11 @@
-//! Metrics over thirty days of ten billion spans: `cargo bench -p vivace-search --bench summaries`.
+//! Benchmark of metrics queries over thirty days of ten billion spans: `cargo bench -p vivace-search --bench
+//! summaries`.
 //!
 //! The store is a catalog of 1,500 blocks and their summaries, without rows: 40 services of three kinds, whose durations are
 //! log-normal. Times are medians, on two threads, up to the finished series.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "a benchmark panics on any error")]
 
 extern crate vivace_search as search;
 
@@ -32,10 +33,10 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 const DAY: u64 = 86_400 * SECOND;
 const BLOCKS: u32 = 1_500;
 const GROUPS: u32 = 120;
-/// Intervals of thirty days.
+/// Five-minute intervals in thirty days.
 const INTERVALS: u32 = 8_640;
 const CELL_SPANS: u64 = 10_000_000_000 / (GROUPS * INTERVALS) as u64;
-/// Different histograms of each group; no block has one twice.
+/// Distinct histograms per group; no block has the same one twice.
 const VARIANTS: u32 = 7;
 
 const THINNED: &str = "30 days, 28 of them thinned";
@@ -57,11 +58,11 @@ fn histograms() -> CellTable {
 }
 
 /// Returns the bytes of all summaries. The blocks of the first `thinned_days` are marked as thinned.
-async fn fill(world: &mut Fixture, thinned_days: u32) -> u64 {
-    world.send(&[span(0, 0, 0, 0, 0)]);
-    world.flush().await;
-    let view = world.catalog.view();
-    let template = view.blocks_of(&world.tenant).next().unwrap();
+async fn fill(fixture: &mut Fixture, thinned_days: u32) -> u64 {
+    fixture.send(&[span(0, 0, 0, 0, 0)]);
+    fixture.flush().await;
+    let view = fixture.catalog.view();
+    let template = view.blocks_of(&fixture.tenant).next().unwrap();
     let histograms = histograms();
     let histograms: Vec<Cell<'_>> = histograms.iter().collect();
     let mut total = 0;
@@ -80,12 +81,12 @@ async fn fill(world: &mut Fixture, thinned_days: u32) -> u64 {
                 summary.cells.push(Cell { interval, ..cell });
             }
         }
-        let bytes = summary.encode(&world.tenant).unwrap();
+        let bytes = summary.encode(&fixture.tenant).unwrap();
         let mut object = (**view.object(template.object).unwrap()).clone();
-        object.id = ObjectId((world.flusher.new_block_id)());
+        object.id = ObjectId((fixture.flusher.new_block_id)());
         object.path = format!("summaries/{block}").into();
         let record = BlockRecord {
-            id: (world.flusher.new_block_id)(),
+            id: (fixture.flusher.new_block_id)(),
             object: object.id,
             index: ByteRange {
                 offset: bytes.len() as u64,
@@ -101,9 +102,9 @@ async fn fill(world: &mut Fixture, thinned_days: u32) -> u64 {
             ..(**template).clone()
         };
         total += record.index.offset;
-        world.flusher.store.upload(&object.path, bytes.into()).await.unwrap();
+        fixture.flusher.store.upload(&object.path, bytes.into()).await.unwrap();
         let part = CatalogView::of_object(object, vec![record]);
-        world.catalog.edit(|catalog| catalog.absorb(&part)).unwrap();
+        fixture.catalog.edit(|catalog| catalog.absorb(&part)).unwrap();
     }
     total
 }
@@ -111,8 +112,8 @@ async fn fill(world: &mut Fixture, thinned_days: u32) -> u64 {
 #[tokio::main]
 async fn main() {
     let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
-    let mut world = Fixture::over(Arc::clone(&store) as _);
-    println!("summaries take {} MB", fill(&mut world, 0).await / 1_000_000);
+    let mut fixture = Fixture::over(Arc::clone(&store) as _);
+    println!("summaries take {} MB", fill(&mut fixture, 0).await / 1_000_000);
     let mut thinned = Fixture::new();
     fill(&mut thinned, 28).await;
     println!("{:44} {:>8} {:>8}", "ms, by service", "rate", "p99");
@@ -124,7 +125,7 @@ async fn main() {
         ("30 days, first time, summaries in memory", 30, true, 0, 5),
         ("30 days, first time, 20 ms a read", 30, true, 20, 3),
     ] {
-        let world = if name == THINNED { &mut thinned } else { &mut world };
+        let fixture = if name == THINNED { &mut thinned } else { &mut fixture };
         store.config_mut(|config| config.wait_get_per_call = Duration::from_millis(read_millis));
         let start = NOW - days * DAY;
         let intervals = Intervals::range(start, NOW, Intervals::auto_step_nanos(start, NOW)).unwrap();
@@ -134,11 +135,11 @@ async fn main() {
             let mut times = Vec::new();
             for _ in 0..rounds {
                 if is_first {
-                    world.day_sums = DaySums::new(128 << 20);
+                    fixture.day_sums = DaySums::new(128 << 20);
                 }
-                let begun = Instant::now();
-                let (set, stats) = world.summarised(&plan).await.unwrap();
-                times.push(begun.elapsed());
+                let started = Instant::now();
+                let (set, stats) = fixture.summarised(&plan).await.unwrap();
+                times.push(started.elapsed());
                 assert_eq!((set.series.len(), stats.missing), (41, Vec::new()));
             }
             times.sort();

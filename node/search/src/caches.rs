@@ -20,7 +20,7 @@ pub struct QueryCaches {
 }
 
 impl QueryCaches {
-    /// Keeps at most `decoded_bytes` of decoded columns. Attribute names may take an eighth of `block_cache_bytes`, in
+    /// Caches at most `decoded_bytes` of decoded columns. Attribute names may use an eighth of `block_cache_bytes`, in
     /// addition to the block cache.
     pub fn new(decoded_bytes: u64, block_cache_bytes: u64) -> Self {
         Self {

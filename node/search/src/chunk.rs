@@ -38,7 +38,7 @@ const VALUE_TYPES: [ValueType; 5] = [
     ValueType::Raw,
 ];
 
-/// A table as queries see it.
+/// A span table, adapted to the query engine's [`Chunk`] interface.
 #[derive(Debug, Clone, Copy)]
 pub struct TableChunk<'a> {
     table: &'a SpanTable,
@@ -156,7 +156,7 @@ fn raw_rows(column: &model::table::SparseBytes) -> RawRows<'_> {
 
 fn interned(interner: &model::table::Interner) -> impl Iterator<Item = &[u8]> {
     let DictView::Bytes { offsets, bytes } = interner.view() else {
-        unreachable!("an interner shows bytes")
+        unreachable!("an interner's dictionary holds bytes")
     };
     (0..interner.len()).map(move |id| model::column::slice_at(offsets, bytes, id))
 }

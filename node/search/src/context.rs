@@ -16,7 +16,7 @@ pub struct QueryContext {
     pub caches: Arc<QueryCaches>,
     /// Grants CPU slots.
     pub scheduler: Arc<FairScheduler>,
-    /// Most threads of the query, including those that wait for the object store.
+    /// Maximum number of threads of the query, including those that wait for the object store.
     pub threads: usize,
     pub budget: Budget,
     /// Other nodes that can scan blocks. `None`: scan locally only.

@@ -1,4 +1,4 @@
-//! Why a query over stored spans failed, and how read errors are described to clients.
+//! Query execution errors, and how read errors are described to clients.
 
 use std::sync::Arc;
 
@@ -45,13 +45,13 @@ fn filesystem_reason(cause: &(dyn std::error::Error + 'static)) -> Option<String
     use object_store::Error::{AlreadyExists, Generic, NotFound};
     let shared = cause.downcast_ref::<Arc<object_store::Error>>().map(|error| &**error);
     let error = shared.or_else(|| cause.downcast_ref())?;
-    let is_of_files = match error {
+    let is_filesystem = match error {
         Generic { store, .. } => *store == "LocalFileSystem",
         // Keys never begin with a slash.
         NotFound { path, .. } | AlreadyExists { path, .. } => path.starts_with('/'),
         _ => false,
     };
-    if !is_of_files {
+    if !is_filesystem {
         return None;
     }
     let mut causes = std::iter::successors(std::error::Error::source(error), |&cause| cause.source());
@@ -73,7 +73,7 @@ mod tests {
         std::fs::create_dir(folder.path().join("blocks")).unwrap();
         std::fs::write(folder.path().join("blocks/short"), b"abc").unwrap();
         let reader = StoreReader::new(Arc::new(LocalFileSystem::new_with_prefix(folder.path()).unwrap()));
-        for (key, told) in [
+        for (key, expected) in [
             (
                 "blocks/gone",
                 "block: block blocks/gone: reading bytes 10..20: No such file or directory (os error 2)",
@@ -87,7 +87,7 @@ mod tests {
                 .read(&Arc::from(key), std::slice::from_ref(&(10..20)))
                 .await
                 .unwrap_err();
-            assert_eq!(chain(&shard::Error::from(error)), told);
+            assert_eq!(chain(&shard::Error::from(error)), expected);
         }
     }
 }

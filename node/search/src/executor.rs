@@ -5,8 +5,8 @@
 //! one thread per CPU slot, and another whenever a thread waits for the object store. For cached data, more threads
 //! would only produce more partial results to merge.
 //!
-//! Invariants: a chunk that cannot be read, and a trace that costs too much, are named in [`ScanStats::missing`] and
-//! the rest is scanned; every other error ends the query, and the other threads stop at their next budget check.
+//! Invariants: unreadable chunks and traces that exceed their cost limit are reported in [`ScanStats::missing`], and
+//! the scan continues. Every other error ends the query, and the other threads stop at their next budget check.
 
 mod remote;
 
@@ -22,7 +22,7 @@ use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
-use crate::chunk::joined::Place;
+use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 use crate::chunk::{TableChunk, hidden};
 use crate::context::QueryContext;
@@ -125,7 +125,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
 }
 
 struct Shared<W> {
-    work: Arc<W>,
+    operator: Arc<W>,
     snapshot: Arc<Snapshot>,
     context: QueryContext,
     jobs: Vec<Job>,
@@ -145,26 +145,26 @@ struct Threads {
 }
 
 struct State {
-    open: PendingJobs,
+    pending: PendingJobs,
     in_flight: BTreeSet<usize>,
     stats: ScanStats,
     failure: Option<query::Error>,
 }
 
-/// A thread's context for reading again from row groups that it has scanned.
+/// A thread's context for deferred reads from row groups that it has already scanned.
 pub(crate) struct DeferredReads {
-    fetching: FetchContext,
+    fetch_context: FetchContext,
     cost: ScanStats,
 }
 
 impl DeferredReads {
-    /// Reopens a row group. Its reads are counted once it is handed to [`DeferredReads::done`].
+    /// Reopens a row group. Its reads are counted when it is passed to [`DeferredReads::done`].
     pub(crate) fn row_group(&self, block: &Arc<OpenBlock>, group: usize) -> RowGroupChunk {
-        RowGroupChunk::new(Arc::clone(block), group, self.fetching.clone())
+        RowGroupChunk::new(Arc::clone(block), group, self.fetch_context.clone())
     }
 
     pub(crate) fn budget(&self) -> &Budget {
-        &self.fetching.budget
+        &self.fetch_context.budget
     }
 
     /// Records a row group's read cost. Returns `None` if it was unreadable, which the answer then reports.
@@ -190,25 +190,25 @@ impl DeferredReads {
 pub(crate) async fn run<W: ScanOperator>(
     snapshot: &Arc<Snapshot>,
     context: &QueryContext,
-    work: &Arc<W>,
+    operator: &Arc<W>,
     jobs: Vec<Job>,
     stats: &mut ScanStats,
 ) -> Result<()> {
     stats.jobs = stats.jobs.saturating_add(u32::try_from(jobs.len()).unwrap_or(u32::MAX));
     let count = context.threads.max(1).min(jobs.len());
-    let open = PendingJobs::new(jobs.len());
+    let pending = PendingJobs::new(jobs.len());
     let shared = Arc::new(Shared {
-        work: Arc::clone(work),
+        operator: Arc::clone(operator),
         snapshot: Arc::clone(snapshot),
         context: QueryContext {
-            // Another node may not know all hidden traces yet.
+            // Scan locally during an erasure: another node may not know all hidden traces yet.
             scanners: context.scanners.clone().filter(|_| snapshot.hidden.is_empty()),
             ..context.clone()
         },
         jobs,
         job_events: Notify::new(),
         state: Mutex::new(State {
-            open,
+            pending,
             in_flight: BTreeSet::new(),
             stats: std::mem::take(stats),
             failure: None,
@@ -222,10 +222,10 @@ pub(crate) async fn run<W: ScanOperator>(
     });
     let start = || (0..context.scheduler.at_once().min(count)).for_each(|_| shared.start_thread());
     // With a sharing delay of zero, jobs are assigned to other nodes before local threads can take them.
-    let mut sharing = std::pin::pin!(futures::future::maybe_done(shared.share()));
-    let _ = futures::poll!(sharing.as_mut());
+    let mut distributing = std::pin::pin!(futures::future::maybe_done(shared.distribute()));
+    let _ = futures::poll!(distributing.as_mut());
     start();
-    futures::join!(sharing, shared.join_threads());
+    futures::join!(distributing, shared.join_threads());
     // Wait for the threads that took over jobs returned by other nodes. The last such jobs may have arrived when all
     // threads were exiting.
     shared.join_threads().await;
@@ -252,10 +252,11 @@ pub(crate) async fn run<W: ScanOperator>(
 impl<W: ScanOperator> Shared<W> {
     fn has_pending_jobs(&self) -> bool {
         let state = self.state.lock();
-        state.failure.is_none() && !state.open.is_empty()
+        state.failure.is_none() && !state.pending.is_empty()
     }
 
-    /// A thread starts its replacements before it exits, so no thread is started once the list is empty.
+    /// Joins all threads. A thread starts its replacements before it exits, so no thread starts after the list is
+    /// empty.
     async fn join_threads(&self) {
         while let Some(thread) = { self.threads.lock().running.pop() } {
             thread.await.expect("scanning a chunk does not panic");
@@ -291,7 +292,7 @@ impl<W: ScanOperator> Shared<W> {
         let mut part = W::Part::default();
         while let Some(at) = self.take_job() {
             let job = &self.jobs[at];
-            let outcome = if self.work.can_skip(job) {
+            let outcome = if self.operator.can_skip(job) {
                 Ok(ScanStats::default())
             } else {
                 self.run_job(job, &mut part, &budget, &slot)
@@ -299,10 +300,11 @@ impl<W: ScanOperator> Shared<W> {
             if !self.end_job(at, outcome) {
                 break;
             }
-            if self.work.wants_progress() {
+            if self.operator.wants_progress() {
                 let read = self.read_deferred(&budget, &slot);
-                let shown = read.and_then(|()| self.work.report_progress(&mut part, &budget, &|| self.progress()));
-                if let Err(error) = shown {
+                let reported =
+                    read.and_then(|()| self.operator.report_progress(&mut part, &budget, &|| self.progress()));
+                if let Err(error) = reported {
                     self.fail(error);
                     break;
                 }
@@ -313,24 +315,24 @@ impl<W: ScanOperator> Shared<W> {
         }
         slot.take();
         // No yielding here: the merge holds a lock for which other threads may be waiting.
-        let merged = self.work.merge_part(part, &self.context.budget);
+        let merged = self.operator.merge_part(part, &self.context.budget);
         slot.give_back();
         if let Err(error) = merged {
             self.fail(error);
         }
         self.threads.lock().active -= 1;
-        // Jobs returned meanwhile found only exiting threads, and a remote scan is not abandoned while local jobs
-        // remain, so a new thread is needed.
+        // Jobs that other nodes returned while this thread was exiting have no thread yet. A remote scan is not
+        // abandoned while local jobs remain, so a new thread must run them.
         self.start_thread();
     }
 
     fn read_deferred(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> query::Result<()> {
         let mut deferred = DeferredReads {
-            fetching: self.fetching(budget, slot),
+            fetch_context: self.fetch_context(budget, slot),
             cost: ScanStats::default(),
         };
         slot.take();
-        let read = self.work.read_deferred(&mut deferred);
+        let read = self.operator.read_deferred(&mut deferred);
         slot.give_back();
         self.state.lock().stats.count(deferred.cost);
         read
@@ -341,7 +343,7 @@ impl<W: ScanOperator> Shared<W> {
         if state.failure.is_some() {
             return None;
         }
-        let at = state.open.take()?;
+        let at = state.pending.take()?;
         state.in_flight.insert(at);
         Some(at)
     }
@@ -383,7 +385,12 @@ impl<W: ScanOperator> Shared<W> {
 
     fn progress(&self) -> ScanProgress {
         let state = self.state.lock();
-        let first = state.in_flight.first().copied().into_iter().chain(state.open.first());
+        let first = state
+            .in_flight
+            .first()
+            .copied()
+            .into_iter()
+            .chain(state.pending.first());
         let remaining = first.min().map_or(&[][..], |first| &self.jobs[first..]);
         ScanProgress {
             stats: state.stats.clone(),
@@ -391,7 +398,7 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
-    fn fetching(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> FetchContext {
+    fn fetch_context(&self, budget: &Budget, slot: &Arc<CpuSlot>) -> FetchContext {
         FetchContext {
             runtime: self.runtime.clone(),
             slot: Arc::clone(slot),
@@ -414,34 +421,34 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 let table = chunk.table();
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
-                let (place, budget) = (Place::Table(TableChunk::new(&table)), &self.context.budget);
-                let visit = |chunk: &dyn Chunk| self.work.scan_chunk(job, chunk, part, budget);
-                let seen = hidden::without(&self.snapshot.hidden, place, budget, visit);
+                let (input, budget) = (InputChunk::Table(TableChunk::new(&table)), &self.context.budget);
+                let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
+                let outcome = hidden::without(&self.snapshot.hidden, input, budget, visit);
                 drop(table);
                 slot.give_back();
-                if let ChunkOutcome::Inspected(inspected) = seen? {
+                if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
             }
             Job::RowGroup { block, group, .. } => {
-                let fetching = self.fetching(budget, slot);
-                let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetching.clone());
+                let fetch_context = self.fetch_context(budget, slot);
+                let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetch_context.clone());
                 slot.take();
                 let erased = hidden::in_row_group(&self.snapshot.hidden, block, *group);
                 let is_wanted = match job.outside() {
-                    None => Ok(erased.is_empty() || self.work.may_match(job, &chunk)),
-                    Some(_) if !self.work.may_match(job, &chunk) => Ok(false),
-                    Some(parts) => parts.is_confirmed(&chunk, &fetching),
+                    None => Ok(erased.is_empty() || self.operator.may_match(job, &chunk)),
+                    Some(_) if !self.operator.may_match(job, &chunk) => Ok(false),
+                    Some(parts) => parts.is_confirmed(&chunk, &fetch_context),
                 };
-                let seen = is_wanted.and_then(|is_wanted| match is_wanted {
-                    true => hidden::without(erased, Place::Group(&chunk), budget, |chunk| {
-                        self.work.scan_chunk(job, chunk, part, budget)
+                let outcome = is_wanted.and_then(|is_wanted| match is_wanted {
+                    true => hidden::without(erased, InputChunk::Group(&chunk), budget, |chunk| {
+                        self.operator.scan_chunk(job, chunk, part, budget)
                     }),
                     false => Ok(ChunkOutcome::Skipped),
                 });
                 slot.give_back();
                 chunk.count_reads(&mut cost);
-                match seen? {
+                match outcome? {
                     ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
                     ChunkOutcome::Inspected(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
                 }
@@ -464,25 +471,28 @@ impl<W: ScanOperator> Shared<W> {
                 let held = whole.spans.heap_bytes();
                 budget.hold(held)?;
                 slot.take();
-                let seen = self.work.scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
+                let outcome = self
+                    .operator
+                    .scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
                 slot.give_back();
                 budget.release(held);
-                if let ChunkOutcome::Inspected(inspected) = seen? {
+                if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
             }
-            Job::Whole { traces, places, .. } => {
-                let fetching = self.fetching(budget, slot);
+            Job::Join { traces, places, .. } => {
+                let fetch_context = self.fetch_context(budget, slot);
                 slot.take();
-                let (blocks, missing) = open_places(&self.snapshot, &self.context.blocks, places, traces, &fetching);
+                let (blocks, missing) =
+                    open_places(&self.snapshot, &self.context.blocks, places, traces, &fetch_context);
                 let joiner = Joiner {
                     snapshot: &self.snapshot,
                     blocks: &blocks,
-                    fetching: &fetching,
+                    fetch_context: &fetch_context,
                     at_once: self.threads.lock().max,
                 };
                 let joined = joiner.run(traces, |chunk| {
-                    if let ChunkOutcome::Inspected(inspected) = self.work.scan_chunk(job, chunk, part, budget)? {
+                    if let ChunkOutcome::Inspected(inspected) = self.operator.scan_chunk(job, chunk, part, budget)? {
                         cost.inspected.add(inspected);
                     }
                     Ok(())

@@ -26,7 +26,10 @@ const NOW: RingTime = RingTime {
 pub fn catalog(bytes: &[u8]) {
     let Ok(catalog) = Catalog::decode(bytes) else { return };
     let again = catalog.encode();
-    assert_eq!(Catalog::decode(&again).expect("we wrote it").encode(), again);
+    assert_eq!(
+        Catalog::decode(&again).expect("re-encoded bytes are valid").encode(),
+        again
+    );
     for (tenant, blocks) in catalog.view().tenants() {
         for record in blocks.iter() {
             assert!(record.tenant == *tenant && catalog.view().object(record.object).is_some());
@@ -57,11 +60,21 @@ pub fn catalog_root(bytes: &[u8]) {
 pub fn remote_scan(bytes: &[u8]) {
     if let Ok(remote_scan) = RemoteScanRequest::decode(bytes) {
         let again = remote_scan.encode();
-        assert_eq!(RemoteScanRequest::decode(&again).expect("we wrote it").encode(), again);
+        assert_eq!(
+            RemoteScanRequest::decode(&again)
+                .expect("re-encoded bytes are valid")
+                .encode(),
+            again
+        );
     }
     if let Ok(response) = RemoteScanResponse::decode(bytes) {
         let again = response.encode();
-        assert_eq!(RemoteScanResponse::decode(&again).expect("we wrote it").encode(), again);
+        assert_eq!(
+            RemoteScanResponse::decode(&again)
+                .expect("re-encoded bytes are valid")
+                .encode(),
+            again
+        );
     }
 }
 
@@ -84,7 +97,7 @@ pub fn shard_snapshot(bytes: &[u8]) {
     if shard.install(LogIndex(9), Bytes::copy_from_slice(bytes)).is_ok() {
         let (at, again) = shard.snapshot();
         assert_eq!(at, shard.flushed());
-        shard.install(LogIndex(9), again).expect("we wrote it");
+        shard.install(LogIndex(9), again).expect("re-encoded bytes are valid");
     }
 }
 

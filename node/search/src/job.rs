@@ -26,7 +26,7 @@ pub(crate) enum Job {
     /// A lookup by trace id.
     Trace(TraceId),
     /// Split traces to be joined.
-    Whole {
+    Join {
         traces: Vec<TraceId>,
         /// An upper bound on their start times.
         latest_start: u64,
@@ -45,7 +45,7 @@ impl Job {
                 .get(*group)
                 .map_or(u64::MAX, |fence| fence.max_start),
             Self::Trace(_) => u64::MAX,
-            Self::Whole { latest_start, .. } => *latest_start,
+            Self::Join { latest_start, .. } => *latest_start,
         }
     }
 
@@ -53,7 +53,7 @@ impl Job {
     pub(crate) fn home(&self) -> Option<BlockId> {
         match self {
             Self::RowGroup { id, .. } => *id,
-            Self::Live(_) | Self::Trace(_) | Self::Whole { .. } => None,
+            Self::Live(_) | Self::Trace(_) | Self::Join { .. } => None,
         }
     }
 
@@ -61,13 +61,13 @@ impl Job {
     pub(crate) fn outside(&self) -> Option<&OutsideParts> {
         match self {
             Self::RowGroup { outside, .. } => outside.as_deref(),
-            Self::Live(_) | Self::Trace(_) | Self::Whole { .. } => None,
+            Self::Live(_) | Self::Trace(_) | Self::Join { .. } => None,
         }
     }
 
-    /// Whether the job sees all spans of its traces.
+    /// Whether the job reads all spans of its traces.
     pub(crate) fn is_whole(&self) -> bool {
-        matches!(self, Self::Trace(_) | Self::Whole { .. })
+        matches!(self, Self::Trace(_) | Self::Join { .. })
     }
 }
 
@@ -99,9 +99,9 @@ pub(crate) struct OutsideParts {
     pub(crate) live: HashSet<TraceId>,
     /// Split traces listed in the records of this block and of those inside the window.
     pub(crate) listed: HashSet<TraceId>,
-    /// Whether one of those records has no explicit list, so that any trace may be shared.
+    /// Whether one of these records has no explicit list of split traces, so that any trace may be shared.
     pub(crate) is_unlisted: bool,
-    /// The blocks inside the window that may share them.
+    /// The blocks inside the window that may share these traces.
     pub(crate) inside: Vec<Arc<OpenBlock>>,
 }
 
@@ -111,7 +111,7 @@ impl OutsideParts {
         self.live.contains(trace) || self.listed.contains(trace) || (self.is_unlisted && is_inside())
     }
 
-    /// The row groups that may hold such traces, ascending.
+    /// The row groups of `block` that may hold these traces, ascending.
     pub(crate) fn groups(&self, block: &OpenBlock) -> Vec<usize> {
         if self.is_unlisted {
             return (0..block.index().fences().len()).collect();
@@ -121,9 +121,9 @@ impl OutsideParts {
         groups.into_iter().collect()
     }
 
-    /// Whether the row group holds a trace with spans inside the window, by the trace ids on both sides. Filters and
+    /// Whether the row group holds a trace with spans inside the window, determined by comparing trace ids. Filters and
     /// lists give false positives; this check reads one id column and may save a scan.
-    pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetching: &FetchContext) -> query::Result<bool> {
+    pub(crate) fn is_confirmed(&self, chunk: &RowGroupChunk, fetch_context: &FetchContext) -> query::Result<bool> {
         let mut groups: HashMap<(usize, usize), RowGroupChunk> = HashMap::new();
         for trace in chunk.traces()?.ids.iter().filter(|trace| self.may_be_inside(trace)) {
             if self.live.contains(trace) {
@@ -132,7 +132,7 @@ impl OutsideParts {
             let blocks = self.inside.iter().enumerate();
             for (at, block) in blocks.filter(|(_, block)| block.may_contain_trace(trace)) {
                 for group in block.index().groups_of_trace(trace) {
-                    let open = || RowGroupChunk::new(Arc::clone(block), group, fetching.clone());
+                    let open = || RowGroupChunk::new(Arc::clone(block), group, fetch_context.clone());
                     let inside = groups.entry((at, group)).or_insert_with(open);
                     if inside.traces()?.ids.binary_search(trace).is_ok() {
                         return Ok(true);

@@ -28,7 +28,7 @@ use crate::stats::ScanStats;
 /// The aggregates of a metrics query and its scan statistics.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetricsAnswer {
-    /// To be finished once the parts of all tenants are merged.
+    /// The caller finishes it after merging the partial results of all tenants.
     pub partial: MetricsPartial,
     pub stats: ScanStats,
     /// Spans that start at or before this time may still be added. `None`: the answer is final.
@@ -40,9 +40,9 @@ pub type MetricsObserver = Arc<dyn ProgressObserver<MetricsAnswer>>;
 
 struct MetricsScan {
     plan: Arc<MetricsPlan>,
-    joining: SplitTraceHandling,
+    split_handling: SplitTraceHandling,
     stages: Stages,
-    /// Counted spans that may have a duplicate in another chunk.
+    /// Spans that were counted and may have a duplicate in another chunk.
     seen: Mutex<Counted>,
     sums: Mutex<Sums>,
     observer: Option<MetricsObserver>,
@@ -94,42 +94,42 @@ struct Sums {
 #[derive(Default)]
 struct Part {
     partial: MetricsPartial,
-    /// Bytes charged to the budget. An overestimate, since merging combines equal series; measured again whenever it
-    /// has doubled.
+    /// Bytes charged to the budget. An overestimate, because merging combines equal series; it is measured again
+    /// whenever it has doubled.
     held: usize,
-    held_exactly: usize,
+    held_measured: usize,
     joins: BTreeSet<TraceId>,
 }
 
 /// Runs a metrics query on a snapshot.
 ///
-/// Errors: those of the budget; unreadable data is named in the answer instead.
+/// Errors: budget errors. Unreadable data is reported in the result instead.
 pub async fn measure(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
     context: &QueryContext,
     observer: Option<MetricsObserver>,
 ) -> Result<MetricsAnswer> {
-    let joining = if plan.needs_whole_trace() {
-        SplitTraceHandling::Whole
+    let split_handling = if plan.needs_whole_trace() {
+        SplitTraceHandling::Join
     } else {
-        SplitTraceHandling::Once
+        SplitTraceHandling::Deduplicate
     };
     let window = plan.intervals().window();
     let mut stats = ScanStats::default();
-    let measuring = Arc::new(MetricsScan::new(plan, joining, observer));
-    let mut planner = ScanPlanner::new(snapshot, context, window, joining, &mut stats);
+    let scan = Arc::new(MetricsScan::new(plan, split_handling, observer));
+    let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
-        measuring.stages.enter(stage);
-        executor::run(snapshot, context, &measuring, jobs, &mut stats).await?;
+        scan.stages.enter(stage);
+        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
         planner.check_projected_bytes(&context.budget)?;
     }
     let compared = std::mem::take(&mut planner.compared);
-    let jobs = measuring.joins(context.scheduler.at_once());
+    let jobs = scan.joins(context.scheduler.at_once());
     if !jobs.is_empty() {
-        executor::run(snapshot, context, &measuring, jobs, &mut stats).await?;
+        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
     }
-    let seen = std::mem::take(&mut *measuring.seen.lock());
+    let seen = std::mem::take(&mut *scan.seen.lock());
     context.budget.release(seen.held);
     if stats.missing.is_empty() && stats.row_groups_skipped == 0 && snapshot.hidden.is_empty() {
         context
@@ -138,7 +138,7 @@ pub async fn measure(
             .record_duplicates(&compared, |trace| seen.duplicates.contains(trace));
     }
     stats.missing.extend(snapshot.thinned_note(window));
-    let partial = std::mem::take(&mut measuring.sums.lock().partial);
+    let partial = std::mem::take(&mut scan.sums.lock().partial);
     Ok(MetricsAnswer {
         partial,
         stats,
@@ -146,7 +146,7 @@ pub async fn measure(
     })
 }
 
-/// Aggregates row groups for another node, which joins the traces in `split` itself.
+/// Aggregates row groups for the coordinating node, which joins the traces in `split` itself.
 pub(crate) async fn measure_row_groups(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
@@ -156,17 +156,17 @@ pub(crate) async fn measure_row_groups(
     stats: &mut ScanStats,
 ) -> Result<remote_scan::RemoteMatches> {
     // Row groups with possible duplicates are never sent, so no deduplication is needed here.
-    let joining = match plan.needs_whole_trace() {
-        true => SplitTraceHandling::Whole,
-        false => SplitTraceHandling::Apart,
+    let split_handling = match plan.needs_whole_trace() {
+        true => SplitTraceHandling::Join,
+        false => SplitTraceHandling::Ignore,
     };
-    let measuring = Arc::new(MetricsScan::new(plan, joining, None));
-    measuring.stages.enter(Stage {
+    let scan = Arc::new(MetricsScan::new(plan, split_handling, None));
+    scan.stages.enter(Stage {
         split,
         ..Stage::default()
     });
-    executor::run(snapshot, context, &measuring, jobs, stats).await?;
-    let mut sums = measuring.sums.lock();
+    executor::run(snapshot, context, &scan, jobs, stats).await?;
+    let mut sums = scan.sums.lock();
     let joins = std::mem::take(&mut sums.joins).into_keys().collect();
     Ok(remote_scan::RemoteMatches::Metrics(
         std::mem::take(&mut sums.partial),
@@ -178,23 +178,23 @@ impl Part {
     fn add(&mut self, other: MetricsPartial, held: usize, budget: &Budget) -> query::Result<()> {
         self.partial.merge(other, budget.limits().series_max);
         self.held += held;
-        if self.held > 2 * self.held_exactly.max(64 << 10) {
-            self.held_exactly = self.partial.held_bytes();
+        if self.held > 2 * self.held_measured.max(64 << 10) {
+            self.held_measured = self.partial.held_bytes();
             // The exact size is usually smaller, as equal series were combined, but a grown series may use another
             // representation.
-            budget.release(self.held.saturating_sub(self.held_exactly));
-            budget.hold(self.held_exactly.saturating_sub(self.held))?;
-            self.held = self.held_exactly;
+            budget.release(self.held.saturating_sub(self.held_measured));
+            budget.hold(self.held_measured.saturating_sub(self.held))?;
+            self.held = self.held_measured;
         }
         Ok(())
     }
 }
 
 impl MetricsScan {
-    fn new(plan: &Arc<MetricsPlan>, joining: SplitTraceHandling, observer: Option<MetricsObserver>) -> Self {
+    fn new(plan: &Arc<MetricsPlan>, split_handling: SplitTraceHandling, observer: Option<MetricsObserver>) -> Self {
         Self {
             plan: Arc::clone(plan),
-            joining,
+            split_handling,
             stages: Stages::default(),
             seen: Mutex::default(),
             sums: Mutex::new(Sums {
@@ -209,13 +209,13 @@ impl MetricsScan {
     /// Whether the job's chunk may hold traces that have to be joined or deduplicated.
     fn has_split(&self, job: &Job) -> bool {
         let split = &self.stages.current().split;
-        match (job, self.joining) {
-            (Job::Trace(_) | Job::Whole { .. }, _) | (_, SplitTraceHandling::Apart) => false,
-            (_, SplitTraceHandling::Whole) => job.outside().is_some() || !split.is_empty(),
-            (Job::RowGroup { block, group, id, .. }, SplitTraceHandling::Once) => {
+        match (job, self.split_handling) {
+            (Job::Trace(_) | Job::Join { .. }, _) | (_, SplitTraceHandling::Ignore) => false,
+            (_, SplitTraceHandling::Join) => job.outside().is_some() || !split.is_empty(),
+            (Job::RowGroup { block, group, id, .. }, SplitTraceHandling::Deduplicate) => {
                 split.has_duplicate_candidates(*id, Some((block, *group)))
             }
-            (Job::Live(_), SplitTraceHandling::Once) => split.has_duplicate_candidates(None, None),
+            (Job::Live(_), SplitTraceHandling::Deduplicate) => split.has_duplicate_candidates(None, None),
         }
     }
 
@@ -227,7 +227,7 @@ impl MetricsScan {
             by_stage.entry(stages.first()).or_default().push((trace, stages));
         }
         let jobs = by_stage.into_values().flat_map(|traces| {
-            let job = |traces: &[(TraceId, StageRange)]| Job::Whole {
+            let job = |traces: &[(TraceId, StageRange)]| Job::Join {
                 traces: traces.iter().map(|(trace, _)| *trace).collect(),
                 latest_start: u64::MAX,
                 places: self.stages.places(traces.iter().map(|(_, stages)| *stages)),
@@ -276,9 +276,11 @@ impl ScanOperator for MetricsScan {
         }
         let stage = self.stages.current();
         let elsewhere = Elsewhere {
-            is_split: &|trace| match self.joining {
-                SplitTraceHandling::Whole => stage.may_be_split(trace, job),
-                SplitTraceHandling::Once | SplitTraceHandling::Apart => stage.split.may_have_duplicates(trace, home),
+            is_split: &|trace| match self.split_handling {
+                SplitTraceHandling::Join => stage.may_be_split(trace, job),
+                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => {
+                    stage.split.may_have_duplicates(trace, home)
+                }
             },
             are_first: &|spans| self.seen.lock().insert_all(spans),
         };
@@ -304,13 +306,14 @@ impl ScanOperator for MetricsScan {
     }
 
     fn runs_remotely(&self) -> bool {
-        self.plan.may_travel() && (self.joining != SplitTraceHandling::Whole || self.stages.current().split.is_listed())
+        self.plan.may_travel()
+            && (self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed())
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {
-        match (job, self.joining) {
+        match (job, self.split_handling) {
             // A possibly duplicated span must be counted on the node that sees both copies.
-            (Job::RowGroup { .. }, SplitTraceHandling::Once) => !self.has_split(job),
+            (Job::RowGroup { .. }, SplitTraceHandling::Deduplicate) => !self.has_split(job),
             _ => job.outside().is_none(),
         }
     }
@@ -319,9 +322,9 @@ impl ScanOperator for MetricsScan {
         Some(RemoteQuery {
             plan: RemotePlan::Metrics(Arc::clone(&self.plan)),
             floor: None,
-            split: match self.joining {
-                SplitTraceHandling::Whole => self.stages.current().split.listed_for(blocks)?,
-                SplitTraceHandling::Once | SplitTraceHandling::Apart => Vec::new(),
+            split: match self.split_handling {
+                SplitTraceHandling::Join => self.stages.current().split.listed_for(blocks)?,
+                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => Vec::new(),
             },
         })
     }
@@ -335,7 +338,7 @@ impl ScanOperator for MetricsScan {
         let mut part = Part {
             partial,
             held,
-            held_exactly: held,
+            held_measured: held,
             joins: joins.into_iter().collect(),
         };
         self.merge(&mut part, budget).map(|()| true)
@@ -345,10 +348,12 @@ impl ScanOperator for MetricsScan {
         if let Some(observer) = &self.observer {
             let ScanProgress { stats, horizon } = progress();
             let partial = self.sums.lock().partial.clone();
-            let unfinished_to = match self.joining {
-                SplitTraceHandling::Once | SplitTraceHandling::Apart => horizon.max(self.stages.current().later),
-                // Traces that are still to be joined may be of any time.
-                SplitTraceHandling::Whole => Some(u64::MAX),
+            let unfinished_to = match self.split_handling {
+                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => {
+                    horizon.max(self.stages.current().later)
+                }
+                // Traces that are still to be joined may have any start time.
+                SplitTraceHandling::Join => Some(u64::MAX),
             };
             observer.show(MetricsAnswer {
                 partial,

@@ -6,8 +6,8 @@
 //!                         └► remote scans, by home ───────► the same query on those row groups ─► matches
 //! result ◄─ merged ◄─ split traces joined ◄──────────────────────────────────────────────────────────┘
 //! ```
-//! [`RemoteScanners`] sends them and [`crate::remote_worker`] serves them. `executor::remote` decides which jobs are
-//! sent, and when.
+//! [`RemoteScanners`] sends the requests and [`crate::remote_worker`] serves them. `executor::remote` decides which
+//! jobs are sent, and when.
 //!
 //! Invariants:
 //! - the answer is the same wherever a row group is scanned: the request names the split traces, and the coordinating
@@ -44,8 +44,8 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     ///
     /// Cancel: dropping the future stops the remote work soon after.
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>>;
-    /// Called when the query waits only for this node. Resolves when the wait should end; the node then gets no scans
-    /// for a while.
+    /// Called when the query is waiting only for `node`. Resolves when the wait times out; `node` then receives no
+    /// scans for a while.
     fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()>;
 }
 
@@ -64,7 +64,7 @@ pub struct RemoteScanRequest {
     pub series_max: usize,
     /// Bytes that the query may still read.
     pub bytes_max: u64,
-    /// Traces ranked after this place cannot be in the result.
+    /// Traces ranked after this position cannot be in the result.
     pub floor: Option<Place>,
     /// Row group numbers, by block.
     pub groups: Vec<(BlockId, Vec<usize>)>,

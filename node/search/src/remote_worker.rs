@@ -9,7 +9,7 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::job::row_group_jobs;
 use crate::remote_scan::{RemotePlan, RemoteScanRequest, RemoteScanResponse};
-use crate::scan_plan::OPENED_AT_ONCE;
+use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stats::ScanStats;
@@ -17,7 +17,7 @@ use crate::{metrics_query, search};
 
 /// Scans the row groups of a request.
 ///
-/// Errors: those of the budget; unreadable data is named in [`ScanStats::missing`].
+/// Errors: budget errors. Unreadable data is reported in [`ScanStats::missing`].
 pub async fn run(
     remote_scan: RemoteScanRequest,
     view: Arc<CatalogView>,
@@ -38,7 +38,7 @@ pub async fn run(
             (id, groups, block)
         }
     });
-    let opened: Vec<_> = opening.buffered(OPENED_AT_ONCE).collect().await;
+    let opened: Vec<_> = opening.buffered(CONCURRENT_OPENS).collect().await;
     for (id, groups, block) in opened {
         match block {
             Some(block) if groups.iter().all(|group| *group < block.index().fences().len()) => {

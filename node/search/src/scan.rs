@@ -21,7 +21,7 @@ use crate::stats::ScanStats;
 /// The partial results and statistics of a scan.
 #[derive(Debug, Default)]
 pub struct Scanned<T> {
-    /// In no particular order; more than one may have come from a thread.
+    /// In no particular order; a thread may contribute more than one.
     pub parts: Vec<T>,
     pub stats: ScanStats,
     /// Why the scan ended early: cancellation, or a limit.
@@ -39,8 +39,8 @@ struct Scan<T, F> {
 
 /// Calls `work` for every chunk that overlaps `window`, each thread with its own `T`.
 ///
-/// If the budget runs out, the results so far are returned. Errors: the first one of `work` that is of kind rejected;
-/// unreadable data is named in the result instead.
+/// If the budget runs out, the results so far are returned. Errors: the first error of kind rejected that `work`
+/// returns. Unreadable data is reported in the result instead.
 pub async fn scan<T, F>(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,
@@ -59,7 +59,7 @@ where
         observer,
     });
     let mut cut = None;
-    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Apart, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Ignore, &mut stats);
     while cut.is_none()
         && let Some((jobs, _)) = planner.next(&mut stats).await
     {

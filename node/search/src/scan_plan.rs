@@ -1,7 +1,7 @@
 //! The scan planner: prunes blocks by time range and lists a query's jobs, stage by stage.
 //!
 //! ```text
-//! records of the catalog ─► blocks in the window, newest first ─► some at a time: a stage ─► opened ─► jobs
+//! records of the catalog ─► blocks in the window, newest first ─► a batch of them: a stage ─► opened ─► jobs
 //!                                       └► blocks within an hour that share traces with them ─► jobs for those parts
 //! ```
 //! Invariants:
@@ -32,22 +32,22 @@ use crate::stage::Stage;
 use crate::stats::ScanStats;
 use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_parts};
 
-/// Blocks opened at once. Two small reads each.
-pub(crate) const OPENED_AT_ONCE: usize = 32;
-/// A stage ends with the block that brings it to this size. Their indexes and filters take about two per cent of that.
+/// Blocks opened concurrently. Each takes two small reads.
+pub(crate) const CONCURRENT_OPENS: usize = 32;
+/// A stage ends with the block that brings it to this size. The blocks' indexes and filters take about 2 % of that.
 const STAGE_BYTES: u64 = 2 << 30;
-/// Most blocks of one stage.
+/// Maximum number of blocks per stage.
 const STAGE_BLOCKS_MAX: usize = 1024;
 
-/// How a query treats traces that lie in several places.
+/// How a query treats split traces, whose spans lie in several chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SplitTraceHandling {
     /// The parts of each trace are joined.
-    Whole,
+    Join,
     /// Chunks are scanned independently, but a span stored in two of them counts once.
-    Once,
+    Deduplicate,
     /// Chunks are scanned independently, for queries whose result is not changed by duplicates.
-    Apart,
+    Ignore,
 }
 
 type Opened = (Arc<BlockRecord>, Arc<OpenBlock>);
@@ -58,30 +58,30 @@ pub(crate) struct ScanPlanner<'a> {
     blocks: &'a Blocks,
     shared_traces: &'a SharedTraces,
     window: TimeRange,
-    joining: SplitTraceHandling,
+    split_handling: SplitTraceHandling,
     /// Blocks in the window, newest first.
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
     stages: usize,
-    /// Whether every block within an hour is checked for parts of traces. Older records may lack the times of a third
-    /// block, and a deletion must not depend on them.
+    /// Whether every block within an hour is checked for parts of traces. Older records may not list the times of all
+    /// blocks with which they share traces, and a deletion must not depend on that list.
     checks_all_neighbours: bool,
-    /// Traces in several parts of the tails.
+    /// Traces that lie in several parts of the live tails.
     split_tails: HashSet<TraceId>,
-    /// Blocks outside the window of which something was scanned.
+    /// Blocks outside the window of which at least one row group was scanned.
     scanned_outside: HashSet<BlockId>,
-    /// With [`SplitTraceHandling::Once`]: pairs of blocks that lie wholly in the window, so that the query compares all
-    /// spans of their shared traces.
+    /// With [`SplitTraceHandling::Deduplicate`]: pairs of blocks that lie wholly in the window, so that the query
+    /// compares all spans of their shared traces.
     pub(crate) compared: Vec<Pair>,
 }
 
 impl<'a> ScanPlanner<'a> {
-    /// Opens no block.
+    /// Selects the blocks in `window` from the catalog, without opening any.
     pub(crate) fn new(
         snapshot: &'a Snapshot,
         context: &'a QueryContext,
         window: TimeRange,
-        joining: SplitTraceHandling,
+        split_handling: SplitTraceHandling,
         stats: &mut ScanStats,
     ) -> Self {
         let mut inside: Vec<_> = snapshot.blocks_in(window).cloned().collect();
@@ -96,7 +96,7 @@ impl<'a> ScanPlanner<'a> {
             blocks: &context.blocks,
             shared_traces: &context.caches.shared_traces,
             window,
-            joining,
+            split_handling,
             inside,
             taken: 0,
             stages: 0,
@@ -107,8 +107,8 @@ impl<'a> ScanPlanner<'a> {
         }
     }
 
-    /// The next chunks to scan, newest first; the first stage has the live spans. Blocks that cannot be opened are
-    /// named in [`ScanStats::missing`].
+    /// The jobs of the next stage, newest first; the first stage includes the live spans. Blocks that cannot be opened
+    /// are reported in [`ScanStats::missing`].
     pub(crate) async fn next(&mut self, stats: &mut ScanStats) -> Option<(Vec<Job>, Stage)> {
         let is_first = self.stages == 0;
         let records = self.take();
@@ -129,14 +129,14 @@ impl<'a> ScanPlanner<'a> {
         let mut spooled = Vec::new();
         if is_first {
             spooled = self.add_tails(&mut jobs, &mut missing).await;
-            if self.joining != SplitTraceHandling::Apart {
+            if self.split_handling != SplitTraceHandling::Ignore {
                 self.split_tails = shared_by_parts(self.snapshot);
             }
         }
-        match self.joining {
-            SplitTraceHandling::Apart => {}
-            SplitTraceHandling::Once => stage.split = self.duplicate_candidates(&inside, &mut missing).await,
-            SplitTraceHandling::Whole => {
+        match self.split_handling {
+            SplitTraceHandling::Ignore => {}
+            SplitTraceHandling::Deduplicate => stage.split = self.duplicate_candidates(&inside, &mut missing).await,
+            SplitTraceHandling::Join => {
                 let (split, records, outside) = self.split_traces(&inside, &mut missing).await;
                 for (record, block, parts) in outside {
                     stats.blocks_outside -= u32::from(self.scanned_outside.insert(record.id));
@@ -183,20 +183,20 @@ impl<'a> ScanPlanner<'a> {
         let mut bytes = 0;
         let rest = self.inside.get(self.taken..).unwrap_or_default();
         let fit = rest.iter().take(STAGE_BLOCKS_MAX).take_while(|record| {
-            let has_room = bytes < STAGE_BYTES;
+            let fits = bytes < STAGE_BYTES;
             bytes += record.bytes;
-            has_room
+            fits
         });
         let records: Vec<_> = fit.map(Arc::clone).collect();
         self.taken += records.len();
         records
     }
 
-    /// Adds live tables and spooled blocks that may matter. Returns the latter, opened.
+    /// Adds jobs for the live tables and spooled blocks in or near the window. Returns the spooled blocks, opened.
     async fn add_tails(&self, jobs: &mut Vec<Job>, missing: &mut Vec<String>) -> Vec<Arc<OpenBlock>> {
-        let near = match self.joining {
-            SplitTraceHandling::Whole => JOINED_WITHIN_NANOS,
-            SplitTraceHandling::Once | SplitTraceHandling::Apart => 0,
+        let near = match self.split_handling {
+            SplitTraceHandling::Join => JOINED_WITHIN_NANOS,
+            SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => 0,
         };
         let window = TimeCoverage::of(self.window.start_unix_nanos, self.window.end_unix_nanos);
         let mut open = Vec::new();
@@ -228,8 +228,8 @@ impl<'a> ScanPlanner<'a> {
         (times, live)
     }
 
-    /// Which traces of the opened blocks, and of the tails, may have parts elsewhere; the records of all blocks that
-    /// may hold such parts; and those outside the window, opened, with the traces that they may share.
+    /// Returns the split traces of the opened blocks and of the tails; the records of all blocks that may hold parts of
+    /// them; and those of these blocks that lie outside the window, opened, with the traces that they may share.
     async fn split_traces(
         &self,
         inside: &[Opened],
@@ -357,11 +357,11 @@ impl<'a> ScanPlanner<'a> {
                     }
                     known.of_pair(one, other)
                 });
-                for (id, twin) in [(one.record.id, other), (other.record.id, one)] {
+                for (id, peer) in [(one.record.id, other), (other.record.id, one)] {
                     match &shared {
                         Some(shared) if shared.is_empty() => {}
                         Some(shared) => candidates.entry(id).or_default().listed.extend(shared.iter()),
-                        None => candidates.entry(id).or_default().unlisted.push(twin.clone()),
+                        None => candidates.entry(id).or_default().unlisted.push(peer.clone()),
                     }
                 }
             }
@@ -378,13 +378,13 @@ impl<'a> ScanPlanner<'a> {
         }
     }
 
-    /// Opens these blocks. Those that are unreadable are added to `missing`.
+    /// Opens these blocks. Unreadable blocks are added to `missing`.
     async fn open(&self, records: Vec<Arc<BlockRecord>>, missing: &mut Vec<String>) -> Vec<Opened> {
         let opening = futures::stream::iter(records).map(|record| async move {
             let opened = self.blocks.open(&self.snapshot.view, &record).await;
             (record, opened)
         });
-        readable(opening.buffered(OPENED_AT_ONCE).collect().await, missing).collect()
+        readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
     }
 
     /// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
@@ -393,7 +393,7 @@ impl<'a> ScanPlanner<'a> {
             let filter = self.blocks.trace_filter(&self.snapshot.view, &record).await;
             (record, filter)
         });
-        let read = readable(reading.buffered(OPENED_AT_ONCE).collect().await, missing);
+        let read = readable(reading.buffered(CONCURRENT_OPENS).collect().await, missing);
         read.map(|(record, filter)| FilteredBlock { record, filter }).collect()
     }
 }

@@ -8,9 +8,9 @@
 //! ```
 //! A stage is skipped if the result is already full of newer traces.
 //!
-//! Threads share the top list: a chunk whose spans all start before its last entry is skipped. Result columns are read last,
-//! when most matches have been displaced. An observer sees only final results, traces that start later than anything still
-//! to be scanned, so a streamed result keeps its place.
+//! Threads share the top-N list: a chunk whose spans all start before its last entry is skipped. Result columns are
+//! read last, when most matches have been displaced. An observer receives only final results (traces that start later
+//! than anything still to be scanned), so a streamed result never changes its rank.
 //!
 //! In [`Order::Slowest`] times give no bound: every stage is scanned, every split candidate is joined, and no result is final
 //! before the end.
@@ -43,8 +43,8 @@ use crate::split_set::SplitSet;
 use crate::stage::{Stage, StageRange, Stages};
 use crate::stats::ScanStats;
 
-/// Traces joined by the first job: few, because newer matches often make the rest unnecessary. Each further job takes
-/// three times as many as all before it, which bounds how often a row group is read again.
+/// Traces joined by the first job: few, because newer matches often make the rest unnecessary. Each further job joins
+/// three times as many as all earlier jobs together, which bounds how often a row group is reread.
 const JOINED_FIRST: usize = 16;
 
 /// One tenant's search results.
@@ -62,11 +62,11 @@ pub type SearchObserver = Arc<dyn ProgressObserver<SearchAnswer>>;
 struct Search {
     plan: Arc<SearchPlan>,
     stages: Stages,
-    /// In a remote scan: the floor of the coordinating node.
+    /// In a remote scan: the floor of the coordinating node. See [`Search::floor`].
     floor: Option<Place>,
     found: Mutex<Found>,
     observer: Option<SearchObserver>,
-    /// Whether the fields of a match are read at once instead of deferred.
+    /// Whether the result fields of a match are read immediately instead of deferred.
     reads_eagerly: bool,
 }
 
@@ -89,7 +89,7 @@ struct Candidate {
 
 /// Searches a snapshot.
 ///
-/// Errors: those of the budget; unreadable data is named in the answer instead.
+/// Errors: budget errors. Unreadable data is reported in the result instead.
 pub async fn search(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -121,16 +121,16 @@ async fn search_once(
         executor::run(snapshot, context, &search, vec![Job::Trace(trace)], &mut stats).await?;
     } else {
         let window = plan.request().window;
-        let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Whole, &mut stats);
+        let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
         while let Some((jobs, stage)) = planner.next(&mut stats).await {
             let later = stage.later;
             search.stages.enter(stage);
             executor::run(snapshot, context, &search, jobs, &mut stats).await?;
-            if later.is_some_and(|later| search.is_behind(later)) {
+            if later.is_some_and(|later| search.is_below_floor(later)) {
                 break;
             }
             // A search with matches may end early, so its bytes are not extrapolated.
-            if plan.order() == Order::Slowest || !search.has_found() {
+            if plan.order() == Order::Slowest || !search.has_matches() {
                 planner.check_projected_bytes(&context.budget)?;
             }
         }
@@ -151,7 +151,8 @@ async fn search_once(
     Ok(Some(SearchAnswer { traces, stats }))
 }
 
-/// Searches row groups for another node, which joins the traces in `split` itself and needs no matches behind `floor`.
+/// Searches row groups for the coordinating node, which joins the traces in `split` itself and needs no matches ranked
+/// after `floor`.
 pub(crate) async fn search_row_groups(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<SearchPlan>,
@@ -181,7 +182,7 @@ pub(crate) async fn search_row_groups(
 }
 
 impl Found {
-    /// The place of the last match within the limit; `None` while there are fewer matches.
+    /// The position of the last match within the limit; `None` while there are fewer matches.
     fn floor(&self, plan: &SearchPlan) -> Option<Place> {
         let mut read = self.top.iter().map(|found| plan.order().place(found)).peekable();
         let mut deferred = self.deferred.places().peekable();
@@ -215,19 +216,19 @@ impl Search {
         }
     }
 
-    /// Traces ranked after this place cannot be in the result.
+    /// The top-N threshold: traces ranked after this position cannot be in the result.
     fn floor(&self) -> Option<Place> {
         let here = self.found.lock().floor(&self.plan);
         [here, self.floor].into_iter().flatten().min()
     }
 
-    fn has_found(&self) -> bool {
+    fn has_matches(&self) -> bool {
         let found = self.found.lock();
         !found.top.is_empty() || !found.split.is_empty() || found.deferred.places().next().is_some()
     }
 
     /// Whether traces that start at or before this time can no longer be in the result.
-    fn is_behind(&self, latest_start: u64) -> bool {
+    fn is_below_floor(&self, latest_start: u64) -> bool {
         self.plan.order() == Order::Newest
             && self
                 .floor()
@@ -242,7 +243,8 @@ impl Search {
         }
     }
 
-    /// Jobs that join the split traces, newest first by their scanned parts; a whole trace starts no later.
+    /// Jobs that join the split traces, newest first by their scanned parts. A joined trace starts no later than its
+    /// parts.
     fn joins(&self) -> Vec<Job> {
         let mut found = self.found.lock();
         let mut candidates: Vec<(Place, StageRange)> = std::mem::take(&mut found.split)
@@ -255,12 +257,10 @@ impl Search {
         let (mut rest, mut before) = (candidates.as_slice(), 0);
         while let Some((first, stages)) = rest.first() {
             // Traces of one stage lie in the same few blocks.
-            let together = rest.iter().take(JOINED_FIRST.max(3 * before));
-            let together = together
-                .take_while(|(_, others)| others.first() == stages.first())
-                .count();
-            let (next, later) = rest.split_at(together);
-            jobs.push(Job::Whole {
+            let batch = rest.iter().take(JOINED_FIRST.max(3 * before));
+            let batch = batch.take_while(|(_, others)| others.first() == stages.first()).count();
+            let (next, later) = rest.split_at(batch);
+            jobs.push(Job::Join {
                 traces: next.iter().map(|(place, _)| place.trace_id()).collect(),
                 latest_start: first.start_unix_nanos(),
                 places: self.stages.places(next.iter().map(|(_, stages)| *stages)),
@@ -271,7 +271,7 @@ impl Search {
         jobs
     }
 
-    /// Keeps the matches of a row group, to be read later unless they are displaced.
+    /// Stores the matches of a row group, whose result fields are read later unless better matches displace them.
     fn defer(&self, block: &Arc<OpenBlock>, group: usize, finds: Vec<Find>, budget: &Budget) -> query::Result<()> {
         budget.hold(finds.iter().map(Find::held_bytes).sum())?;
         let mut found = self.found.lock();
@@ -283,9 +283,9 @@ impl Search {
     }
 
     /// Reads the deferred matches of several row groups concurrently.
-    fn read(&self, together: Vec<RowGroupFinds>, later: &mut DeferredReads) -> query::Result<()> {
-        let open = |of: &RowGroupFinds| later.row_group(&of.block, of.group);
-        let chunks: Vec<RowGroupChunk> = together.iter().map(open).collect();
+    fn read(&self, batch: Vec<RowGroupFinds>, reads: &mut DeferredReads) -> query::Result<()> {
+        let open = |of: &RowGroupFinds| reads.row_group(&of.block, of.group);
+        let chunks: Vec<RowGroupChunk> = batch.iter().map(open).collect();
         if chunks.len() > 1 {
             match prefetch_all(chunks.iter(), &query::expected_of_finds()) {
                 // Read errors are reported when the data is used.
@@ -293,12 +293,12 @@ impl Search {
                 Ok(()) | Err(_) => {}
             }
         }
-        for (chunk, RowGroupFinds { finds, .. }) in chunks.iter().zip(together) {
+        for (chunk, RowGroupFinds { finds, .. }) in chunks.iter().zip(batch) {
             let places: Vec<Place> = finds.iter().map(Find::place).collect();
             let held = finds.iter().map(Find::held_bytes).sum();
-            let traces = query::show_finds(&self.plan, chunk, finds, later.budget());
-            let traces = later.done(chunk, traces)?;
-            later.budget().release(held);
+            let traces = query::show_finds(&self.plan, chunk, finds, reads.budget());
+            let traces = reads.done(chunk, traces)?;
+            reads.budget().release(held);
             if traces.is_none() {
                 self.found.lock().has_unreadable = true;
             }
@@ -308,7 +308,7 @@ impl Search {
                 traces,
                 ..ChunkFinds::default()
             };
-            self.merge_read(&places, finds, later.budget())?;
+            self.merge_read(&places, finds, reads.budget())?;
         }
         Ok(())
     }
@@ -317,7 +317,7 @@ impl Search {
         self.merge_read(&[], finds, budget)
     }
 
-    /// Merges matches into the result, and removes the deferred entries at `places` that stood for them.
+    /// Merges matches into the result, and removes their deferred entries at `places`.
     fn merge_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         found.deferred.read(places);
@@ -347,29 +347,29 @@ impl Search {
     /// The matches whose rank can no longer change.
     fn final_results(&self, progress: ScanProgress) -> SearchAnswer {
         let found = self.found.lock();
-        // A trace that is still to be joined starts no later than the piece that was seen.
+        // A trace that is still to be joined starts no later than its scanned part.
         let joined_later = found.split.values().map(|candidate| candidate.start_unix_nanos).max();
         let read_later = found.deferred.places().next().map(|place| place.start_unix_nanos());
         let scanned_later = progress.horizon.max(self.stages.current().later);
         let horizon = scanned_later.max(joined_later).max(read_later);
-        let is_certain = |trace: &&TraceMatch| {
+        let is_final = |trace: &&TraceMatch| {
             self.plan.order() == Order::Newest && horizon.is_none_or(|horizon| trace.start_unix_nanos > horizon)
         };
         SearchAnswer {
-            traces: found.top.iter().take_while(is_certain).cloned().collect(),
+            traces: found.top.iter().take_while(is_final).cloned().collect(),
             stats: progress.stats,
         }
     }
 }
 
 /// Row groups whose deferred matches one thread reads concurrently, since each may wait for the object store.
-const READ_TOGETHER: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
 impl ScanOperator for Search {
     type Part = ();
 
     fn can_skip(&self, job: &Job) -> bool {
-        self.is_behind(job.latest_start())
+        self.is_below_floor(job.latest_start())
     }
 
     fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {
@@ -411,14 +411,14 @@ impl ScanOperator for Search {
         self.observer.as_ref().is_some_and(|observer| observer.wants_progress())
     }
 
-    fn read_deferred(&self, later: &mut DeferredReads) -> query::Result<()> {
+    fn read_deferred(&self, reads: &mut DeferredReads) -> query::Result<()> {
         loop {
-            later.budget().check()?;
-            let together = self.found.lock().deferred.take(READ_TOGETHER);
-            if together.is_empty() {
+            reads.budget().check()?;
+            let batch = self.found.lock().deferred.take(CONCURRENT_READS);
+            if batch.is_empty() {
                 return Ok(());
             }
-            self.read(together, later)?;
+            self.read(batch, reads)?;
         }
     }
 

@@ -1,7 +1,8 @@
-//! Lists every trace that retention rules match, in some blocks or in the live spans: a search without a limit.
+//! Trace selection for thinning and erasure: lists every trace that the rules match, in given blocks or in the live
+//! spans. It is a search without a limit.
 //!
-//! A split trace is evaluated whole, even if its part in these blocks matches nothing. So all blocks that hold parts of
-//! it within an hour of each other get the same verdict.
+//! A split trace is evaluated as a whole, even if its part in these blocks matches nothing. All blocks that hold parts
+//! of it within an hour of each other therefore get the same verdict.
 
 use std::sync::Arc;
 
@@ -34,37 +35,38 @@ pub enum Target<'a> {
 /// The rules of one selection.
 #[derive(Debug)]
 pub struct Rules {
-    /// Fewer than 64.
+    /// Fewer than 64, because each has a bit in [`Selection::found`].
     pub selectors: Vec<TraceSelector>,
-    /// `Some`: every trace gets a verdict, and this share of them (0 to 1) is selected by the hash of its id. `None`: a match
-    /// need only be found in the block that holds the matching spans, so indexes and filters spare most reads.
+    /// `Some`: every trace gets a verdict, and this fraction of the traces (0 to 1) is selected by the hash of the
+    /// trace id. `None`: a match need only be found in the block that holds the matching spans, so indexes and filters
+    /// avoid most reads.
     pub sample: Option<f64>,
 }
 
 /// The result of [`select`].
 #[derive(Debug, Default)]
 pub struct Selection {
-    /// Ascending, with a bit for each selector that found the trace.
+    /// Ascending, with a bit for each selector that matched the trace.
     pub found: Vec<(TraceId, u64)>,
-    /// Covers the chunks in which they were found.
+    /// Covers the chunks in which the traces were found.
     pub times: TimeCoverage,
-    /// Traces that got a verdict, if there is a sample.
+    /// The number of traces that got a verdict, if there is a sample.
     pub traces: u64,
-    /// Of those traces, the first by (is split, sample hash).
+    /// The first of these traces in the order (is split, sample hash).
     first: Option<(bool, u64, TraceId)>,
     /// Parts that could not be read; the selection may lack traces unless this is empty.
     pub missing: Vec<String>,
 }
 
 impl Selection {
-    /// The trace that the smallest sample would have, preferably one that lies in a single place.
+    /// The trace that the smallest non-empty sample would contain, preferring traces that are not split.
     pub fn first_of_sample(&self) -> Option<TraceId> {
         self.first.map(|(_, _, trace)| trace)
     }
 }
 
-/// Whether a trace is in a sample of this share. Every release must decide alike, or only some parts of a trace would
-/// be kept.
+/// Whether a trace is in a sample of the fraction `share`. Every release must give the same result, or only some parts
+/// of a trace would be kept.
 pub fn is_sampled(trace: &TraceId, share: f64) -> bool {
     (sample_hash(trace) as f64) < share * (1_u64 << 53) as f64
 }
@@ -74,7 +76,9 @@ fn sample_hash(trace: &TraceId) -> u64 {
     block::bloom::hash(u64::from_le_bytes(*b"sampling"), &trace.0) >> 11
 }
 
-/// Errors: those of the budget.
+/// Selects the traces of `target` that match `rules`.
+///
+/// Errors: budget errors.
 pub async fn select(
     snapshot: &Arc<Snapshot>,
     target: Target<'_>,
@@ -82,13 +86,13 @@ pub async fn select(
     context: &QueryContext,
 ) -> Result<Selection> {
     let joins = rules.sample.is_some() || rules.selectors.iter().any(TraceSelector::needs_whole_trace);
-    let joining = if joins {
-        SplitTraceHandling::Whole
+    let split_handling = if joins {
+        SplitTraceHandling::Join
     } else {
-        SplitTraceHandling::Apart
+        SplitTraceHandling::Ignore
     };
     let (mut stats, selection) = (ScanStats::default(), Arc::<Mutex<Selection>>::default());
-    let mut planner = ScanPlanner::new(snapshot, context, TimeRange::ALWAYS, joining, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, TimeRange::ALWAYS, split_handling, &mut stats);
     planner.only(match target {
         Target::Blocks(blocks) => blocks,
         Target::Live => &[],
@@ -107,7 +111,7 @@ pub async fn select(
         traces.dedup();
         if !traces.is_empty() {
             let (latest_start, places) = (u64::MAX, Arc::clone(&work.stage.places));
-            let whole = vec![Job::Whole {
+            let whole = vec![Job::Join {
                 traces,
                 latest_start,
                 places,
@@ -121,7 +125,7 @@ pub async fn select(
     Ok(selection)
 }
 
-/// Sorts, and leaves one entry for each trace.
+/// Sorts `found` and merges the entries of each trace into one.
 fn combine(found: &mut Vec<(TraceId, u64)>) {
     found.sort_unstable();
     found.dedup_by(|next, kept| {

@@ -1,9 +1,8 @@
 //! A query's consistent read snapshot: the catalog at one revision and, above its watermarks, the tails of the shards.
 //!
-//! The order matters. The catalog is taken first; then each shard is asked for its spans above that catalog's
-//! watermark. Blocks and tails then partition the log: no span is missing and none is there twice, wherever a flush
-//! stands. A shard that has already dropped spans that this catalog does not name says so, and a newer catalog is
-//! taken.
+//! The order matters. The catalog view is taken first; then each shard returns its spans above that view's watermark.
+//! Blocks and tails then partition the log: no span is missing or duplicated, at any step of a flush. If a shard has
+//! already dropped spans whose block the view does not list, it reports the view as stale, and a newer one is taken.
 
 use std::sync::Arc;
 
@@ -16,8 +15,8 @@ use shard::shard_state::Shard;
 use shard::spool::SpooledBlock;
 use shard::{Error, Result};
 
-/// Most catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second attempt is
-/// already rare.
+/// Maximum number of catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second
+/// attempt is already rare.
 const ATTEMPTS: usize = 16;
 
 #[derive(Debug, Clone)]
@@ -28,14 +27,14 @@ pub struct Snapshot {
     pub tails: Vec<(Arc<Shard>, Tail)>,
     /// Human-readable descriptions of unreachable live spans; reported in every answer from this snapshot.
     pub missing: Vec<String>,
-    /// Traces that are being erased, ascending. No answer shows anything of them.
+    /// Traces that are being erased, ascending. They are excluded from every result.
     pub hidden: Arc<[TraceId]>,
 }
 
 impl Snapshot {
     /// Takes the catalog, then the tails of `shards`.
     ///
-    /// Errors: [`Error::Stale`] if the shards keep dropping flushed spans before the catalog view names their blocks.
+    /// Errors: [`Error::Stale`] if the shards keep dropping flushed spans before the catalog view lists their blocks.
     pub async fn take(catalog: &dyn CatalogClient, shards: &[Arc<Shard>], tenant: &TenantId) -> Result<Self> {
         let mut watch = catalog.watch();
         for _ in 0..ATTEMPTS {
@@ -110,7 +109,7 @@ impl Snapshot {
         self.tails.iter().flat_map(|(_, tail)| &tail.chunks)
     }
 
-    /// Blocks on local disk.
+    /// Spooled blocks: on local disk, not yet uploaded.
     pub fn spooled(&self) -> impl Iterator<Item = &Arc<SpooledBlock>> {
         self.tails.iter().flat_map(|(_, tail)| tail.spooled.iter())
     }

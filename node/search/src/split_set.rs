@@ -1,6 +1,6 @@
 //! The split traces of a query: those that may have spans in more than one chunk.
 //!
-//! The set may have false positives, so its users confirm by trace id first ([`crate::split_traces`],
+//! The set may have false positives, so its users first confirm a trace by its id ([`crate::split_traces`],
 //! [`crate::job::OutsideParts`]).
 
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use shard::blocks::OpenBlock;
 
 use crate::caches::shared_traces::FilteredBlock;
 
-/// Most split traces sent with a remote scan. They take 16 bytes each; the scan reads megabytes of columns.
+/// Maximum number of split traces sent with a remote scan. They take 16 bytes each; the scan reads megabytes of
+/// columns.
 const SENT_TRACES_MAX: usize = 20_000;
 
 /// Traces of which a chunk may hold only a part.
 #[derive(Debug, Clone, Default)]
 pub struct SplitSet {
-    /// Listed in the records of the blocks.
+    /// The split traces that the blocks' catalog records list.
     pub(crate) listed: Arc<HashSet<TraceId>>,
     /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
@@ -50,7 +51,7 @@ impl DuplicateCandidates {
 }
 
 impl SplitSet {
-    /// Whether the trace may also be elsewhere. `block` is where it was found; `None` for live spans.
+    /// Whether the trace may also have spans in another chunk. `block` is where it was found; `None` for live spans.
     pub fn contains(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
         let others = || block.and_then(|block| self.unlisted.get(&block));
         self.listed.contains(trace)

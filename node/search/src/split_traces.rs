@@ -8,7 +8,8 @@
 //! Traces of the same row groups are joined together, so each row group's columns are read about once, however many blocks
 //! there are. Live spans are copied, so that appends are not blocked.
 //!
-//! Out of scope: how the rows of several places become a chunk ([`crate::chunk::joined`]), a trace by its id ([`crate::trace`]).
+//! Out of scope: how the rows of several sources become one chunk ([`crate::chunk::joined`]), and lookup by trace id
+//! ([`crate::trace`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,24 +24,24 @@ use query::source::{Chunk, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock};
 
 use crate::chunk::TableChunk;
-use crate::chunk::joined::{JoinedChunk, Place, Run, Source};
+use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::error::{chain, is_unreadable, unreadable};
 use crate::job::JoinedPlaces;
-use crate::scan_plan::OPENED_AT_ONCE;
+use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
 use crate::trace::live_traces;
 
-/// Most rows of a joined chunk, unless a single trace has more: the size of a few row groups.
+/// Maximum rows of a joined chunk, unless a single trace has more: the size of a few row groups.
 const ROWS_MAX: usize = 256 << 10;
-/// Estimated decoded size of the commonly queried columns of one row. Rows of long texts take more, as do their stored
-/// bytes.
+/// Estimated decoded size of the commonly queried columns of one row. Rows with long strings take more, both decoded
+/// and stored.
 const ROW_BYTES: u64 = 64;
 /// Fixed memory overhead of a row group.
 const GROUP_BYTES: u64 = 16 << 10;
 /// Row groups whose trace ids are fetched together, about 400 KB of memory each.
-const LOCATED_AT_ONCE: usize = 8;
+const LOCATE_BATCH: usize = 8;
 
 /// An index into [`Joiner::blocks`], and a row group number.
 type Group = (usize, usize);
@@ -48,9 +49,9 @@ type Group = (usize, usize);
 #[derive(Debug)]
 pub(crate) struct Joiner<'a> {
     pub(crate) snapshot: &'a Snapshot,
-    /// Every block that may hold a part.
+    /// Every block that may hold a part of the traces.
     pub(crate) blocks: &'a [Arc<OpenBlock>],
-    pub(crate) fetching: &'a FetchContext,
+    pub(crate) fetch_context: &'a FetchContext,
     /// The number of joiners that share the budget's memory.
     pub(crate) at_once: usize,
 }
@@ -61,7 +62,7 @@ pub(crate) fn open_places(
     blocks: &Blocks,
     places: &JoinedPlaces,
     traces: &[TraceId],
-    fetching: &FetchContext,
+    fetch_context: &FetchContext,
 ) -> (Vec<Arc<OpenBlock>>, Vec<String>) {
     let hashes: Vec<TraceHash> = traces.iter().map(TraceHash::from).collect();
     let opening = futures::stream::iter(&places.records).map(|record| {
@@ -77,7 +78,7 @@ pub(crate) fn open_places(
             opened.await.map_err(|error| unreadable(record, &error))
         }
     });
-    let opened: Vec<_> = fetching.wait(opening.buffered(OPENED_AT_ONCE).collect());
+    let opened: Vec<_> = fetch_context.wait(opening.buffered(CONCURRENT_OPENS).collect());
     let (mut open, mut missing) = (places.spooled.clone(), Vec::new());
     for opened in opened {
         match opened {
@@ -100,10 +101,10 @@ struct Groups {
 }
 
 impl Joiner<'_> {
-    /// Passes `traces` to `visit`, each whole and once, as many at a time as fit. Unreadable data is reported and left
-    /// out.
+    /// Passes each of `traces` to `visit` exactly once and complete, in batches that fit in memory. Unreadable data is
+    /// reported and left out.
     ///
-    /// Errors: those of `visit` and of the budget.
+    /// Errors: errors of `visit`, and budget errors.
     pub(crate) fn run(
         &self,
         traces: &[TraceId],
@@ -144,8 +145,8 @@ impl Joiner<'_> {
             .collect()
     }
 
-    /// Orders `traces`, which ascend, by the row groups that hold them. Trace ids decide, because the false positives of many
-    /// filters would bring unrelated row groups into every batch.
+    /// Orders the ascending `traces` by the row groups that hold them. It compares trace ids, because the false
+    /// positives of many Bloom filters would bring unrelated row groups into every batch.
     fn locate(&self, traces: &[TraceId], groups: &mut Groups) -> query::Result<Vec<(Vec<Group>, TraceId)>> {
         let mut candidates = Vec::new();
         for (number, block) in self.blocks.iter().enumerate() {
@@ -158,9 +159,9 @@ impl Joiner<'_> {
             }
         }
         let mut located: Vec<_> = traces.iter().map(|trace| (Vec::new(), *trace)).collect();
-        for some in candidates.chunks(LOCATED_AT_ONCE) {
+        for some in candidates.chunks(LOCATE_BATCH) {
             groups.open_only(&some.iter().copied().collect(), self);
-            for (group, runs) in groups.find(traces, &self.fetching.budget)? {
+            for (group, runs) in groups.find(traces, &self.fetch_context.budget)? {
                 runs.iter().for_each(|run| located[run.trace as usize].0.extend(group));
             }
         }
@@ -168,9 +169,10 @@ impl Joiner<'_> {
         Ok(located)
     }
 
-    /// Given the row groups of each trace: how many of the first traces are joined together, and all their row groups.
+    /// Given the row groups of each trace, returns how many leading traces fit in one batch, and the row groups of that
+    /// batch.
     fn next_batch(&self, traces: impl ExactSizeIterator<Item = Vec<Group>>) -> (usize, BTreeSet<Group>) {
-        let memory = self.fetching.budget.limits().memory_max / (2 * self.at_once.max(1) as u64);
+        let memory = self.fetch_context.budget.limits().memory_max / (2 * self.at_once.max(1) as u64);
         let cost = |(block, group): &Group| {
             let fence = self.blocks[*block].index().fences().get(*group);
             GROUP_BYTES + fence.map_or(0, |fence| fence.length.max(u64::from(fence.rows) * ROW_BYTES))
@@ -193,7 +195,7 @@ impl Joiner<'_> {
         groups: &mut Groups,
         visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
-        let budget = &self.fetching.budget;
+        let budget = &self.fetch_context.budget;
         let mut found = groups.find(traces, budget)?;
         let live = live_traces(self.snapshot, traces, u64::MAX);
         groups.cost.missing.extend(live.missing);
@@ -221,7 +223,7 @@ impl Groups {
         for group in wanted.difference(unreadable) {
             open.entry(*group).or_insert_with(|| {
                 let block = Arc::clone(&joiner.blocks[group.0]);
-                RowGroupChunk::new(block, group.1, joiner.fetching.clone())
+                RowGroupChunk::new(block, group.1, joiner.fetch_context.clone())
             });
         }
     }
@@ -265,14 +267,14 @@ impl Groups {
             for (group, runs) in found {
                 let from = runs.iter().filter(|run| part.contains(&run.trace));
                 let runs: Vec<Run> = from.cloned().collect();
-                let place = match group {
+                let input = match group {
                     _ if runs.is_empty() => continue,
                     Some(group) if self.unreadable.contains(group) => continue,
-                    Some(group) => Place::Group(&self.open[group]),
-                    None => Place::Table(TableChunk::new(live)),
+                    Some(group) => InputChunk::Group(&self.open[group]),
+                    None => InputChunk::Table(TableChunk::new(live)),
                 };
                 places.push(*group);
-                sources.push(Source { place, runs });
+                sources.push(Source { input, runs });
             }
             if sources.is_empty() {
                 return Ok(());
@@ -292,18 +294,18 @@ impl Groups {
     }
 }
 
-/// The traces that `sources` hold parts of. Renumbers the runs to index into the result.
+/// The traces of which `sources` hold parts. Renumbers the runs to index into the result.
 fn number_traces(sources: &mut [Source<'_>], traces: &[TraceId]) -> Vec<TraceId> {
-    let named: BTreeSet<u32> = sources
+    let referenced: BTreeSet<u32> = sources
         .iter()
         .flat_map(|source| &source.runs)
         .map(|run| run.trace)
         .collect();
-    let numbers: HashMap<u32, u32> = named.iter().copied().zip(0..).collect();
+    let numbers: HashMap<u32, u32> = referenced.iter().copied().zip(0..).collect();
     for run in sources.iter_mut().flat_map(|source| &mut source.runs) {
         run.trace = numbers.get(&run.trace).copied().unwrap_or_default();
     }
-    named.iter().map(|trace| traces[*trace as usize]).collect()
+    referenced.iter().map(|trace| traces[*trace as usize]).collect()
 }
 
 /// The rows of the sorted `traces` in a row group.
@@ -330,7 +332,7 @@ fn runs_in(chunk: &RowGroupChunk, traces: &[TraceId]) -> query::Result<Vec<Run>>
     Ok(runs)
 }
 
-/// Exponential search in ascending ids: quick when the count is small.
+/// The number of the ascending `ids` below `bound`. Uses exponential search, which is fast when that number is small.
 fn count_below(ids: &[TraceId], bound: &TraceId) -> usize {
     let (bound, mut end) = (bound.to_u128(), 1);
     while end < ids.len() && ids[end - 1].to_u128() < bound {
@@ -341,8 +343,8 @@ fn count_below(ids: &[TraceId], bound: &TraceId) -> usize {
 
 /// The runs of `traces` among live spans, which are in arrival order.
 fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
-    let place = |id: &TraceId| traces.binary_search(id).ok().map(|place| place as u32);
-    let places: Vec<Option<u32>> = table.traces().iter().map(place).collect();
+    let position = |id: &TraceId| traces.binary_search(id).ok().map(|at| at as u32);
+    let places: Vec<Option<u32>> = table.traces().iter().map(position).collect();
     let mut runs: Vec<Run> = Vec::new();
     for (row, trace) in (0u32..).zip(table.trace()) {
         let Some(trace) = places[*trace as usize] else { continue };

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 use crate::job::{Job, JoinedPlaces};
 use crate::split_set::SplitSet;
 
-/// The traces of one stage that may have parts elsewhere, and where.
+/// One stage of a scan: its split traces, and the blocks that may hold their parts.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
     /// Counts from 0.
@@ -22,7 +22,7 @@ pub(crate) struct Stage {
 }
 
 impl Stage {
-    /// Whether a trace found by `job` may also be elsewhere.
+    /// Whether a trace found by `job` may also have spans in another chunk.
     pub(crate) fn may_be_split(&self, trace: &TraceId, job: &Job) -> bool {
         match job.outside() {
             Some(parts) => parts.may_be_inside(trace),
@@ -49,7 +49,7 @@ impl StageRange {
     }
 }
 
-/// The stages that a query has begun. Stages run in sequence, so all current chunks belong to the last.
+/// The stages that a query has started. Stages run in sequence, so all chunks being scanned belong to the last one.
 #[derive(Debug, Default)]
 pub(crate) struct Stages {
     current: RwLock<Arc<Stage>>,

@@ -4,10 +4,11 @@
 //! blocks in the window ─► by the day of their latest span ─► sum of the day, cached ─┬► MetricsPartial
 //! live and spooled spans ─► scan ────────────────────────────────────────────────────┘
 //! ```
-//! A cached sum lists its blocks. Blocks that came since are added to it, and it is made anew if one has gone; so merges and
-//! deletions need not invalidate anything.
+//! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
+//! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan unless a span was stored twice; a block that is not counted is named.
+//! Invariants: the series equal those of a scan unless a span was stored twice; every block that is not counted is
+//! reported.
 
 mod day_sum;
 
@@ -36,13 +37,14 @@ const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
 /// From this length on, widening an instant query to whole cells changes it by less than one per cent.
 const WIDENED_NANOS_MIN: u64 = 20 * HOUR_NANOS;
-/// Days that are summed concurrently, and summaries of each that are fetched at once: 64 reads in flight.
-const DAYS_AT_ONCE: usize = 4;
-const BLOCKS_AT_ONCE: usize = 16;
+/// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
+const CONCURRENT_DAYS: usize = 4;
+const CONCURRENT_SUMMARIES: usize = 16;
 
-/// Answers from summaries, with the plan whose intervals the answer has. `None`: the snapshots are to be scanned.
+/// Answers a query from summaries. Also returns the plan with the intervals actually used. `None`: the snapshots must
+/// be scanned.
 ///
-/// Errors: those of the budget.
+/// Errors: budget errors.
 pub async fn answer(
     snapshots: &[Arc<Snapshot>],
     plan: &MetricsPlan,
@@ -52,12 +54,12 @@ pub async fn answer(
     let Some(pipelines) = plan.summary_pipelines() else {
         return Ok(None);
     };
-    let asked = plan.intervals();
+    let requested = plan.intervals();
     let is_thinned = snapshots
         .iter()
-        .any(|snapshot| snapshot.thinned_until(asked.window()).is_some());
+        .any(|snapshot| snapshot.thinned_until(requested.window()).is_some());
     let may_scan = !plan.is_long_range() && !is_thinned;
-    if may_scan && !prefers_summaries(snapshots, &asked) {
+    if may_scan && !prefers_summaries(snapshots, &requested) {
         return Ok(None);
     }
     let plan = Arc::new(plan.at_whole_cells()?);
@@ -100,25 +102,28 @@ pub async fn answer(
             view: Arc::default(),
             ..Snapshot::clone(snapshot)
         });
-        let here = QueryContext {
+        let local_context = QueryContext {
             scanners: None,
             ..context.clone()
         };
-        let live = measure(&live, &plan, &here, None).await?;
+        let live = measure(&live, &plan, &local_context, None).await?;
         answer.partial.merge(live.partial, series_max);
         answer.stats.add(live.stats);
     }
     Ok(Some((plan, answer)))
 }
 
-/// Whether a query that could be scanned is large enough for summaries, and its intervals fit them.
-fn prefers_summaries(snapshots: &[Arc<Snapshot>], asked: &Intervals) -> bool {
-    let fits = asked.are_of_whole_cells() || (asked.is_instant() && asked.step_nanos() >= WIDENED_NANOS_MIN);
-    let blocks = snapshots.iter().flat_map(|snapshot| snapshot.blocks_in(asked.window()));
+/// Whether a query that could be scanned is large enough to use summaries, and its intervals align with their cells.
+fn prefers_summaries(snapshots: &[Arc<Snapshot>], requested: &Intervals) -> bool {
+    let fits =
+        requested.are_of_whole_cells() || (requested.is_instant() && requested.step_nanos() >= WIDENED_NANOS_MIN);
+    let blocks = snapshots
+        .iter()
+        .flat_map(|snapshot| snapshot.blocks_in(requested.window()));
     fits && blocks.map(|record| record.spans).sum::<u64>() > SCANNED_SPANS_MAX
 }
 
-/// One pipeline over the blocks of one tenant.
+/// Evaluates one pipeline over the summaries of one tenant's blocks.
 struct Summing<'a> {
     snapshot: &'a Snapshot,
     pipeline: &'a Arc<SummaryPipeline>,
@@ -133,7 +138,7 @@ struct PipelineSum {
     stats: ScanStats,
     /// Blocks of the window that are not in the sum.
     uncounted: u32,
-    /// The rows hold something that the summaries lack.
+    /// Whether a scan would find data that the summaries lack.
     scan_is_better: bool,
 }
 
@@ -161,7 +166,7 @@ impl Summing<'_> {
             .map(|((day, binning), records)| self.day(day, binning, records))
             .collect();
         let days: Vec<Day> = futures::stream::iter(days)
-            .buffer_unordered(DAYS_AT_ONCE)
+            .buffer_unordered(CONCURRENT_DAYS)
             .try_collect()
             .await?;
         let mut total = self.report(&days);
@@ -177,7 +182,7 @@ impl Summing<'_> {
         Ok(total)
     }
 
-    /// Names everything that the sums lack.
+    /// Reports every block and service that the sums lack.
     fn report(&self, days: &[Day]) -> PipelineSum {
         let mut total = PipelineSum::default();
         let (mut blocks, mut absent, mut overflowing) = (0, Vec::new(), 0);
@@ -212,7 +217,7 @@ impl Summing<'_> {
         total
     }
 
-    /// The sum of `records`, which ascend by id. Its memory is held in the budget.
+    /// The sum of `records`, which ascend by id. Its memory is charged to the budget.
     async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
         let key = DayKey {
             tenant: self.snapshot.tenant.clone(),
@@ -220,12 +225,13 @@ impl Summing<'_> {
             day,
             binning,
         };
-        let is_harmless = |id: &BlockId| match binning {
-            // The steps of a block outside the window are passed over, so a window that moves on keeps its first day.
+        let is_still_valid = |id: &BlockId| match binning {
+            // Steps outside the window are skipped later, so a sliding window can reuse the cached sum of its first
+            // day.
             Binning::Steps(_) => self.snapshot.view.block(*id).is_some(),
             Binning::All | Binning::Within(..) => records.binary_search_by_key(id, |record| record.id).is_ok(),
         };
-        let cached = self.cache.get(&key).filter(|sum| sum.blocks.iter().all(is_harmless));
+        let cached = self.cache.get(&key).filter(|sum| sum.blocks.iter().all(is_still_valid));
         let sum = cached.unwrap_or_default();
         self.context.budget.hold(sum.heap_bytes())?;
         let new: Vec<_> = records
@@ -238,9 +244,9 @@ impl Summing<'_> {
             records,
             ..Day::default()
         };
-        for batch in new.chunks(BLOCKS_AT_ONCE) {
+        for batch in new.chunks(CONCURRENT_SUMMARIES) {
             self.add(&mut day, batch, binning).await?;
-            // After each batch: a query that runs out of time leaves its work to the next one.
+            // Cache after each batch, so that the next query resumes the work of one that timed out.
             self.cache.insert(key.clone(), Arc::clone(&day.sum));
         }
         Ok(day)
@@ -277,7 +283,7 @@ impl Summing<'_> {
                 });
                 match decoded {
                     Ok(summary) => {
-                        // Twice: the cells are listed once more while they are sorted.
+                        // Charged twice, because sorting the cells lists them a second time.
                         let bytes = summary.as_ref().map_or(0, |summary| 2 * summary.cells.heap_bytes());
                         budget.hold(bytes)?;
                         held += bytes;
@@ -298,7 +304,7 @@ impl Summing<'_> {
     }
 }
 
-/// Runs `work` on a query thread, in turns with other tenants.
+/// Runs `work` on a query thread, scheduled fairly with other tenants.
 async fn compute<T: Send + 'static>(
     context: &QueryContext,
     tenant: &TenantId,
@@ -309,6 +315,6 @@ async fn compute<T: Send + 'static>(
         slot.take();
         work(&budget.pausing(Arc::new(move || slot.yield_if_due())))
     });
-    // A runtime that shuts down drops the work.
+    // A runtime that is shutting down drops the work.
     thread.await.unwrap_or(Err(query::Error::Cancelled))
 }

@@ -57,46 +57,47 @@ pub(crate) fn tail_parts(snapshot: &Snapshot) -> impl Iterator<Item = (PartKey, 
     })
 }
 
-/// Per block: the traces of tails that may also be in it, if both have spans of about the same time.
+/// Per block: the tail traces that the block may also hold. Only tail parts close to the block in time are checked.
 pub(crate) fn shared_with_blocks(
     snapshot: &Snapshot,
     blocks: &[FilteredBlock],
     known: &SharedTraces,
 ) -> HashMap<BlockId, Vec<TraceId>> {
-    let mut homes = HashMap::new();
+    let mut by_block = HashMap::new();
     if blocks.is_empty() {
-        return homes;
+        return by_block;
     }
     for (key, part) in tail_parts(snapshot) {
         let times = part.times();
         let near = blocks.iter().filter(|block| block.record.is_joined_with(&times));
-        part.with_traces(|traces| known.check_part(&key, near, traces, &mut homes));
+        part.with_traces(|traces| known.check_part(&key, near, traces, &mut by_block));
     }
-    homes
+    by_block
 }
 
 /// Traces that lie in several parts of the tails.
 pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
     let mut split = HashSet::new();
     for (shard, tail) in &snapshot.tails {
-        of_one_tail(snapshot, tail, &mut split);
+        add_shared_within_tail(snapshot, tail, &mut split);
         let group = shard.group();
         let mut groups = snapshot.tails.iter().map(|(other, _)| other.group());
-        // Shards that are in use share no trace, and comparing each with each takes longer than most queries. If some
-        // tails are unavailable, the one that would reveal a replacement may be among them.
+        // Active shards share no trace, and comparing them pairwise takes longer than most queries, so only a replaced
+        // generation is compared. If some tails are unavailable, the one that would reveal a replacement may be among
+        // them.
         let is_replaced = groups.any(|other| other.shard == group.shard && other.generation > group.generation);
         if !is_replaced && snapshot.missing.is_empty() {
             continue;
         }
         // While a sealed generation waits for its last flush, its traces continue in the next generation.
         for (_, next) in snapshot.tails.iter().filter(|(next, _)| next.group().may_follow(group)) {
-            of_two_tails(snapshot, tail, next, &mut split);
+            add_shared_between_tails(snapshot, tail, next, &mut split);
         }
     }
     split
 }
 
-fn of_two_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut HashSet<TraceId>) {
+fn add_shared_between_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut HashSet<TraceId>) {
     let mut traces: Vec<TraceId> = Vec::new();
     for spooled in &former.spooled {
         let section = spooled.section_of(&snapshot.tenant);
@@ -107,8 +108,8 @@ fn of_two_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut Has
         traces.extend(chunk.table().traces());
     }
     for spooled in &next.spooled {
-        let is_there = |trace: &&TraceId| spooled.holds_trace(&snapshot.tenant, trace);
-        split.extend(traces.iter().filter(is_there));
+        let is_shared = |trace: &&TraceId| spooled.holds_trace(&snapshot.tenant, trace);
+        split.extend(traces.iter().filter(is_shared));
     }
     for chunk in &next.chunks {
         let table = chunk.table();
@@ -116,14 +117,15 @@ fn of_two_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, split: &mut Has
     }
 }
 
-/// Only parts of one shard can share traces: a trace is in one shard. This handles the parts of one generation.
-fn of_one_tail(snapshot: &Snapshot, tail: &Tail, split: &mut HashSet<TraceId>) {
+/// Adds the traces that the parts of one generation share. A trace belongs to one shard, so different shards share
+/// none.
+fn add_shared_within_tail(snapshot: &Snapshot, tail: &Tail, split: &mut HashSet<TraceId>) {
     for (position, spooled) in tail.spooled.iter().enumerate() {
         let Some(section) = spooled.section_of(&snapshot.tenant) else {
             continue;
         };
         let traces = spooled.traces(section);
-        // A trace too long for one row group lies in several of the same block.
+        // A trace too long for one row group lies in several row groups of the same block.
         let summary = spooled.summary().sections.get(section);
         split.extend(summary.into_iter().flat_map(|section| &section.split_traces));
         for later in tail.spooled.iter().skip(position + 1) {

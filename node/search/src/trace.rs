@@ -1,6 +1,6 @@
 //! Trace lookup by id: collects a trace's spans from every block and tail, without duplicates.
 //!
-//! Blocks are read concurrently, so that a trace in many takes no longer than the slowest of them.
+//! Blocks are read concurrently, so a lookup in many blocks takes no longer than the slowest read.
 
 mod lookup;
 
@@ -22,20 +22,20 @@ use crate::snapshot::Snapshot;
 pub struct WholeTrace {
     /// The trace's spans, in no particular order. Holds no other trace.
     pub spans: SpanTable,
-    /// Bytes read from blocks for it.
+    /// Bytes read from blocks.
     pub inspected_bytes: u64,
     /// The number of block reads.
     pub reads: u64,
     /// Human-readable descriptions of unreadable data; empty when the trace is complete.
     pub missing: Vec<String>,
-    /// Whether spans were left out because the trace is larger than asked for.
+    /// Whether spans were left out because the trace exceeds the size limit.
     pub is_cut: bool,
 }
 
-/// The places that a lookup searches.
+/// The data that a lookup searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceSources {
-    /// Blocks the catalog names.
+    /// Blocks listed in the catalog.
     pub blocks: bool,
     /// Live and spooled spans.
     pub recent: bool,
@@ -53,7 +53,7 @@ impl TraceSources {
 
 /// Collects the spans of `trace`, up to about `bytes_max` of OTLP.
 ///
-/// A block that cannot be read is named in [`WholeTrace::missing`]; the rest is returned.
+/// An unreadable block is reported in [`WholeTrace::missing`]; the other spans are returned.
 pub async fn whole_trace(
     snapshot: &Snapshot,
     blocks: &Arc<Blocks>,

@@ -1,7 +1,8 @@
-//! Shows every trace of a window to a function, whole and once.
+//! Scans every trace of a window with a visitor function, complete and exactly once.
 //!
-//! The function skips traces that may have parts in other chunks and returns those that it wants. They are joined after all
-//! chunks have been scanned, and shown to it as further chunks. The scan runs on this node alone.
+//! The visitor skips traces that may have parts in other chunks, and returns the ids of those that it needs. These
+//! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. The scan is never
+//! distributed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,24 +22,26 @@ use crate::snapshot::Snapshot;
 use crate::stage::{StageRange, Stages};
 use crate::stats::ScanStats;
 
-/// Gets a chunk and a test for split traces; returns the split traces to be joined. Called from several threads at once.
+/// Receives a chunk and a predicate for split traces; returns the split traces to be joined. Called from several
+/// threads at once.
 pub type Visitor =
     Box<dyn Fn(&dyn Chunk, &dyn Fn(&TraceId) -> bool, &Budget) -> query::Result<Vec<TraceId>> + Send + Sync>;
 
-/// Memory of a trace that waits to be joined.
+/// Memory charged per trace that is waiting to be joined.
 const JOIN_BYTES: usize = 160;
 
 struct WholeTraces {
     visitor: Visitor,
     window: TimeRange,
     stages: Stages,
-    /// With the latest start in any chunk that holds the trace, by which the traces of neighbouring blocks go to one thread.
+    /// Traces to be joined, with their stages and the latest start time of any chunk that holds them. Sorting by that
+    /// time assigns the traces of neighbouring blocks to one thread.
     joins: Mutex<BTreeMap<TraceId, (StageRange, u64)>>,
 }
 
-/// Calls `visitor` for every chunk that overlaps `window`, and then for the traces that it asked to have joined.
+/// Calls `visitor` for every chunk that overlaps `window`, and then for the split traces that it returned.
 ///
-/// Errors: those of the budget. Chunks that cannot be read are named in the result instead.
+/// Errors: budget errors. Unreadable chunks are reported in the result instead.
 pub async fn scan(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,
@@ -53,7 +56,7 @@ pub async fn scan(
         stages: Stages::default(),
         joins: Mutex::default(),
     });
-    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Whole, &mut stats);
+    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
@@ -63,7 +66,7 @@ pub async fn scan(
     joins.sort_by_key(|(_, (stages, latest_start))| (stages.first(), *latest_start));
     let by_stage = joins.chunk_by(|(_, (one, _)), (_, (next, _))| one.first() == next.first());
     let by_thread = by_stage.flat_map(|traces| traces.chunks(traces.len().div_ceil(context.scheduler.at_once())));
-    let jobs = by_thread.map(|traces| Job::Whole {
+    let jobs = by_thread.map(|traces| Job::Join {
         traces: traces.iter().map(|(trace, _)| *trace).collect(),
         latest_start: u64::MAX,
         places: scan.stages.places(traces.iter().map(|(_, (stages, _))| *stages)),

@@ -1,11 +1,6 @@
-//! A shard with its spans in one block, and queries asked of it as a node with one CPU does. Shared by the benches of this
-//! crate.
+//! Benchmark fixture: a shard with its spans in one block, queried as on a node with one CPU.
 
-#![allow(
-    unreachable_pub,
-    dead_code,
-    reason = "the module of a bench, which each of them uses a part of"
-)]
+#![allow(unreachable_pub, dead_code, reason = "each bench uses only a part of this module")]
 
 use std::hint::black_box;
 use std::path::Path as FilePath;
@@ -42,12 +37,12 @@ use wire::ingest::{IngestLimits, scan};
 
 use super::data;
 
-/// When the data's last trace has long ended.
+/// A time well after the end of the data's last trace.
 pub const NOW: u64 = data::START_NANOS + data::DURATION_NANOS + 600 * SECOND;
 pub const SECOND: u64 = 1_000_000_000;
-/// More than all columns take, decoded.
+/// Large enough for all columns in decoded form.
 const CACHE_BYTES: u64 = 8 << 30;
-/// Traces that Grafana asks for.
+/// Grafana's default search limit.
 const LIMIT: usize = 20;
 
 pub fn env(name: &str, default: usize) -> usize {
@@ -67,7 +62,7 @@ pub fn time<T>(run: impl FnOnce() -> T) -> (f64, T) {
     (cpu_nanos() - start, done)
 }
 
-/// The system's clocks, as a node reads them.
+/// A fixed wall clock with the system's monotonic clock.
 struct SystemClock(Instant);
 
 impl Clock for SystemClock {
@@ -80,12 +75,12 @@ impl Clock for SystemClock {
     }
 }
 
-/// The cost of spans on their way into a block. Times are CPU time.
+/// The cost of spans from ingest to block. Times are CPU time.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Costs {
     /// Reading requests and compressing log entries.
     pub receive_nanos: f64,
-    /// Into the live table.
+    /// Applying log entries to the live table.
     pub apply_nanos: f64,
     pub flush_nanos: f64,
     pub log_bytes: usize,
@@ -93,7 +88,7 @@ pub struct Costs {
     pub block_bytes: u64,
 }
 
-/// A node's shard and its block reader, in two states.
+/// A node's shard and its block reader, with two cache states.
 pub struct Fixture {
     runtime: tokio::runtime::Runtime,
     shard: Arc<Shard>,
@@ -108,7 +103,7 @@ pub struct Fixture {
 }
 
 impl Fixture {
-    /// All requests in one block, and the cost of ingesting them.
+    /// Ingests all requests into one block. Also returns the cost of doing so.
     pub fn new(requests: &[Vec<u8>], limits: &IngestLimits) -> (Self, Costs) {
         let dir = tempfile::tempdir().unwrap();
         let spool_dir = dir.path().join("spool");
@@ -133,12 +128,12 @@ impl Fixture {
             live_bytes_max: usize::MAX,
             clock: Arc::clone(&clock),
             new_block_id: Arc::clone(&new_block_id),
-            wait_for_disk: Arc::new(|| panic!("there is room for one block")),
+            wait_for_disk: Arc::new(|| panic!("the spool has capacity for one block")),
         };
         let shard = Arc::new(Shard::starting_after(group, LogIndex(0), options));
         let store = Store::new(Arc::new(InMemory::new()), Path::from("cluster"));
         let blocks = open_blocks(&store, &spool_dir);
-        let world = Self {
+        let fixture = Self {
             runtime: tokio::runtime::Builder::new_current_thread().build().unwrap(),
             shard: Arc::clone(&shard),
             catalog: Arc::clone(&catalog),
@@ -150,10 +145,10 @@ impl Fixture {
         };
         let mut costs = Costs::default();
         for (index, body) in (1..).zip(requests) {
-            let began = cpu_nanos();
+            let started = cpu_nanos();
             let scanned = scan(body, limits, |_| ShardId(0)).unwrap();
             let mut entry = EntryBuilder::default();
-            for routed in scanned.into_sub_batches(&world.tenant, BatchHash::of_request(&world.tenant, body)) {
+            for routed in scanned.into_sub_batches(&fixture.tenant, BatchHash::of_request(&fixture.tenant, body)) {
                 entry.push(routed.sub_batch).unwrap();
             }
             let command = ShardCommand::Append {
@@ -164,7 +159,7 @@ impl Fixture {
             costs.log_bytes += command.len();
             let logged = cpu_nanos();
             shard.apply(LogIndex(index), &command, None).unwrap();
-            costs.receive_nanos += logged - began;
+            costs.receive_nanos += logged - started;
             costs.apply_nanos += cpu_nanos() - logged;
         }
         costs.live_bytes = shard.head().heap_bytes();
@@ -177,14 +172,14 @@ impl Fixture {
             blocks,
             new_block_id,
         };
-        let began = cpu_nanos();
-        world.runtime.block_on(async {
+        let started = cpu_nanos();
+        fixture.runtime.block_on(async {
             assert!(flusher.cut().await.unwrap());
             while flusher.flush_oldest().await.unwrap().is_some() {}
         });
-        costs.flush_nanos = cpu_nanos() - began;
-        costs.block_bytes = world.snapshot().blocks().map(|block| block.bytes).sum();
-        (world, costs)
+        costs.flush_nanos = cpu_nanos() - started;
+        costs.block_bytes = fixture.snapshot().blocks().map(|block| block.bytes).sum();
+        (fixture, costs)
     }
 
     pub fn snapshot(&self) -> Arc<Snapshot> {
@@ -194,7 +189,7 @@ impl Fixture {
     }
 
     /// Parses, plans and runs a query as a node with one CPU does. Returns the number of traces or series found.
-    pub fn ask(&self, caches: &Arc<QueryCaches>, ask: &Ask) -> usize {
+    pub fn run(&self, caches: &Arc<QueryCaches>, kind: &QueryKind) -> usize {
         let snapshot = self.snapshot();
         let context = QueryContext {
             blocks: Arc::clone(&self.blocks),
@@ -206,8 +201,8 @@ impl Fixture {
         };
         let (start, end) = (data::START_NANOS - 600 * SECOND, NOW);
         let stats;
-        let found = match ask {
-            Ask::Search(text) => {
+        let found = match kind {
+            QueryKind::Search(text) => {
                 let request = SearchRequest {
                     window: TimeRange {
                         start_unix_nanos: start,
@@ -223,10 +218,10 @@ impl Fixture {
                 stats = answer.stats;
                 answer.traces.len()
             }
-            Ask::Measure(text, _) | Ask::Show(text, _) => {
-                let (intervals, exemplars) = match ask {
-                    Ask::Measure(_, Some(step_nanos)) => (Intervals::range(start, end, *step_nanos), 0),
-                    Ask::Show(_, step_nanos) => (Intervals::range(start, end, *step_nanos), 100),
+            QueryKind::Metrics(text, _) | QueryKind::MetricsWithExemplars(text, _) => {
+                let (intervals, exemplars) = match kind {
+                    QueryKind::Metrics(_, Some(step_nanos)) => (Intervals::range(start, end, *step_nanos), 0),
+                    QueryKind::MetricsWithExemplars(_, step_nanos) => (Intervals::range(start, end, *step_nanos), 100),
                     _ => (Intervals::instant(start, end), 0),
                 };
                 let request = MetricsRequest {
@@ -239,7 +234,7 @@ impl Fixture {
                 stats = answer.stats;
                 answer.partial.finish(&plan, &Budget::default()).unwrap().series.len()
             }
-            Ask::Trace(id) => {
+            QueryKind::Trace(id) => {
                 let finding = whole_trace(&snapshot, &self.blocks, *id, TraceSources::ALL, u64::MAX);
                 let whole = self.runtime.block_on(finding);
                 assert!(whole.missing.is_empty(), "{:?}", whole.missing);
@@ -258,12 +253,12 @@ fn open_blocks(store: &Store, spool_dir: &FilePath) -> Arc<Blocks> {
     Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
 }
 
-pub enum Ask {
-    /// The newest traces that match.
+pub enum QueryKind {
+    /// A search for the newest matching traces.
     Search(String),
-    /// One sample, or one for each step.
-    Measure(String, Option<u64>),
-    /// The same with as many exemplars as Grafana gets.
-    Show(String, u64),
+    /// A metrics query without exemplars: an instant query, or a range query with this step.
+    Metrics(String, Option<u64>),
+    /// A range query with this step and as many exemplars as Grafana receives.
+    MetricsWithExemplars(String, u64),
     Trace(TraceId),
 }

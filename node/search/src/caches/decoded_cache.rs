@@ -1,8 +1,8 @@
 //! The cache of decoded block columns.
 //!
-//! Decoding dominates the cost of a scan: checksums, decompression, unpacking, and fresh memory for it. So decoded
-//! columns stay here, by object and row group, until evicted. If few rows of a column were wanted, just those are
-//! cached: a refreshed list of traces needs the same ones.
+//! Decoding dominates the cost of a scan: checksums, decompression, unpacking and allocation. Decoded columns are
+//! therefore cached by object and row group. If a query read only a few rows of a column, only those rows are cached,
+//! because refreshing a list of traces reads the same rows again.
 //!
 //! Invariants: objects never change and only data that passed its checksum is decoded, so nothing here goes stale; the
 //! cache never exceeds the capacity.
@@ -22,7 +22,7 @@ use quick_cache::sync::Cache;
 
 /// Memory overhead per entry.
 const ENTRY_BYTES: usize = 256;
-/// Estimates the number of entries: the size of a column of 64k rows.
+/// The size of a column of 64k rows, used to estimate the number of entries.
 const TYPICAL_BYTES: u64 = 256 << 10;
 
 /// The trace of each row of a row group, and each trace's id and start time.
@@ -97,7 +97,7 @@ pub struct CachedItem {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Part {
     Column(ColumnRef),
-    /// Only these rows of a column, because few were wanted.
+    /// Selected rows of a column, for a query that read only a few.
     Rows(ColumnRef, Arc<[u32]>),
     Traces,
     Trees,
@@ -117,18 +117,18 @@ pub struct Key {
 struct ByBytes;
 
 impl Weighter<Key, CachedItem> for ByBytes {
-    fn weight(&self, key: &Key, kept: &CachedItem) -> u64 {
+    fn weight(&self, key: &Key, item: &CachedItem) -> u64 {
         let rows = match &key.part {
             Part::Rows(_, rows) => size_of_val(&**rows),
             _ => 0,
         };
-        (kept.decoded.heap_bytes() + rows + ENTRY_BYTES) as u64
+        (item.decoded.heap_bytes() + rows + ENTRY_BYTES) as u64
     }
 }
 
 #[derive(Debug)]
 pub struct DecodedCache {
-    kept: Cache<Key, CachedItem, ByBytes>,
+    entries: Cache<Key, CachedItem, ByBytes>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
@@ -138,14 +138,14 @@ impl DecodedCache {
     pub fn new(capacity: u64) -> Self {
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
         Self {
-            kept: Cache::with_weighter(entries, capacity, ByBytes),
+            entries: Cache::with_weighter(entries, capacity, ByBytes),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
         }
     }
 
     pub fn kept_bytes(&self) -> u64 {
-        self.kept.weight()
+        self.entries.weight()
     }
 
     /// Parts of row groups that were found in the cache.
@@ -153,27 +153,27 @@ impl DecodedCache {
         self.hits.load(Ordering::Relaxed)
     }
 
-    /// Parts that had to be decoded.
+    /// Parts of row groups that had to be decoded.
     pub fn misses(&self) -> u64 {
         self.misses.load(Ordering::Relaxed)
     }
 
     /// Looks up `key`. A miss is counted only when the decoded value is inserted.
     pub fn get(&self, key: &Key) -> Option<CachedItem> {
-        let kept = self.kept.get(key);
-        self.hits.fetch_add(u64::from(kept.is_some()), Ordering::Relaxed);
-        kept
+        let item = self.entries.get(key);
+        self.hits.fetch_add(u64::from(item.is_some()), Ordering::Relaxed);
+        item
     }
 
     /// Whether `key` is cached. Counts no hit and does not affect eviction.
     pub fn has(&self, key: &Key) -> bool {
-        self.kept.contains_key(key)
+        self.entries.contains_key(key)
     }
 
     /// Inserts a freshly decoded value and counts the miss.
     pub fn keep(&self, key: Key, decoded: Decoded, read_bytes: u64) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.kept.insert(key, CachedItem { decoded, read_bytes });
+        self.entries.insert(key, CachedItem { decoded, read_bytes });
     }
 }
 
@@ -200,11 +200,11 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_told_apart_by_object_row_group_and_column() {
+    fn entries_are_keyed_by_object_row_group_and_part() {
         let cache = DecodedCache::new(1 << 20);
         cache.keep(key("a", 4, Part::Column(ColumnRef::Start)), column(10), 33);
-        let kept = cache.get(&key("a", 4, Part::Column(ColumnRef::Start))).unwrap();
-        assert_eq!(kept.read_bytes, 33);
+        let item = cache.get(&key("a", 4, Part::Column(ColumnRef::Start))).unwrap();
+        assert_eq!(item.read_bytes, 33);
         for other in [
             key("b", 4, Part::Column(ColumnRef::Start)),
             key("a", 5, Part::Column(ColumnRef::Start)),

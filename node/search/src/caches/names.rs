@@ -1,10 +1,10 @@
 //! The cache of attribute name lists of open blocks.
 //!
-//! Building a list reads thousands of index entries, in older blocks the spans themselves, and autocompletion asks for
-//! it repeatedly. Most blocks of a tenant have the same names, so equal lists are stored once.
+//! Building a list reads thousands of index entries (in older blocks, the spans themselves), and autocompletion
+//! requests it repeatedly. Most blocks of a tenant have the same names, so equal lists are stored once.
 //!
-//! Invariants: the lists stay within their budget. When it is full, the tenant that uses most of it loses its least
-//! recently used list, so a tenant with few names never pays for one with many.
+//! Invariants: the cache stays within its capacity. When it is full, it evicts the least recently used list of the
+//! tenant that uses the most memory, so a tenant with many names never displaces one with few.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -24,19 +24,19 @@ const LIST_BYTES: usize = 256;
 #[derive(Debug)]
 pub(crate) struct CachedList {
     names: NameList,
-    used: AtomicU64,
+    last_used: AtomicU64,
 }
 
 #[derive(Debug)]
 pub(crate) struct NameLists {
     bytes_max: usize,
-    kept: Mutex<Kept>,
+    state: Mutex<State>,
     /// A logical clock that advances with every use.
-    now: AtomicU64,
+    clock: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct State {
     tenants: HashMap<TenantId, TenantLists>,
     bytes: usize,
 }
@@ -54,8 +54,8 @@ fn bytes_of(list: &[Arc<str>]) -> usize {
 impl TenantLists {
     /// Evicts the least recently used list and returns its size in bytes.
     fn evict_oldest(&mut self) -> usize {
-        let used = |list: &Arc<CachedList>| list.used.load(Ordering::Relaxed);
-        let oldest = self.lists.values().min_by_key(|list| used(list)).map(Arc::clone);
+        let last_used = |list: &Arc<CachedList>| list.last_used.load(Ordering::Relaxed);
+        let oldest = self.lists.values().min_by_key(|list| last_used(list)).map(Arc::clone);
         let bytes = oldest.map_or(0, |oldest| {
             self.lists.remove(&oldest.names);
             bytes_of(&oldest.names)
@@ -69,36 +69,36 @@ impl NameLists {
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self {
             bytes_max: usize::try_from(bytes_max).unwrap_or(usize::MAX),
-            kept: Mutex::default(),
-            now: AtomicU64::new(0),
+            state: Mutex::default(),
+            clock: AtomicU64::new(0),
         }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.kept.lock().bytes
+        self.state.lock().bytes
     }
 
     /// Caches a tenant's list, or returns the equal list that is cached already. A list larger than the budget is
     /// returned without being cached.
     pub(crate) fn keep(&self, tenant: &TenantId, list: Vec<Arc<str>>) -> (NameList, Weak<CachedList>) {
-        let now = self.now.fetch_add(1, Ordering::Relaxed);
-        let mut kept = self.kept.lock();
-        let Kept { tenants, bytes } = &mut *kept;
+        let now = self.clock.fetch_add(1, Ordering::Relaxed);
+        let mut state = self.state.lock();
+        let State { tenants, bytes } = &mut *state;
         if let Some(known) = tenants.get(tenant).and_then(|of| of.lists.get(&*list)) {
-            known.used.store(now, Ordering::Relaxed);
+            known.last_used.store(now, Ordering::Relaxed);
             return (Arc::clone(&known.names), Arc::downgrade(known));
         }
         let (new, names) = (bytes_of(&list), NameList::from(list));
-        let remembered = Arc::new(CachedList {
+        let cached = Arc::new(CachedList {
             names: Arc::clone(&names),
-            used: AtomicU64::new(now),
+            last_used: AtomicU64::new(now),
         });
-        let weak = Arc::downgrade(&remembered);
+        let weak = Arc::downgrade(&cached);
         if new > self.bytes_max {
             return (names, weak);
         }
         let of = tenants.entry(tenant.clone()).or_default();
-        of.lists.insert(Arc::clone(&names), remembered);
+        of.lists.insert(Arc::clone(&names), cached);
         of.bytes += new;
         *bytes += new;
         while *bytes > self.bytes_max {
@@ -114,8 +114,8 @@ impl NameLists {
     pub(crate) fn find(&self, known: &Weak<CachedList>) -> Option<NameList> {
         let known = known.upgrade()?;
         known
-            .used
-            .store(self.now.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+            .last_used
+            .store(self.clock.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
         Some(Arc::clone(&known.names))
     }
 }
@@ -148,17 +148,17 @@ mod tests {
     fn the_tenant_with_most_names_is_evicted_first() {
         let one = bytes_of(&names("m0", 1_000));
         let lists = NameLists::new(10 * one as u64);
-        let (_, of_few) = lists.keep(&tenant("few"), names("f0", 10));
+        let (_, small_list) = lists.keep(&tenant("few"), names("f0", 10));
         let known: Vec<_> = (0..30)
             .map(|n| lists.keep(&tenant("many"), names(&format!("m{n}"), 1_000)).1)
             .collect();
         assert!(lists.bytes() <= 10 * one, "{} of {}", lists.bytes(), 10 * one);
-        assert!(lists.find(&of_few).is_some());
+        assert!(lists.find(&small_list).is_some());
         let left: Vec<bool> = known.iter().map(|known| lists.find(known).is_some()).collect();
         assert_eq!(left.iter().filter(|left| **left).count(), 9);
-        assert!(left[21..].iter().all(|left| *left), "the oldest went");
+        assert!(left[21..].iter().all(|left| *left), "the oldest lists were evicted");
         // Larger than the whole cache.
         let (list, weak) = lists.keep(&tenant("many"), names("huge", 20_000));
-        assert!(list.len() == 20_000 && lists.find(&weak).is_none() && lists.find(&of_few).is_some());
+        assert!(list.len() == 20_000 && lists.find(&weak).is_none() && lists.find(&small_list).is_some());
     }
 }

@@ -13,11 +13,11 @@ use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use twox_hash::XxHash3_128;
 
-/// Most tail parts cached; a node has a few per shard and tenant.
+/// Maximum number of cached tail parts; a node has a few per shard and tenant.
 const PARTS_MAX: usize = 4096;
-/// Most block pairs cached, about 100 bytes each.
+/// Maximum number of cached block pairs, about 100 bytes each.
 const PAIRS_MAX: usize = 64 * 1024;
-/// Memory for [`SharedTraces::listed`].
+/// Memory limit of [`SharedTraces::listed`].
 const LISTED_BYTES_MAX: u64 = 16 << 20;
 
 /// A block's record with its Bloom filter of trace ids.
@@ -39,7 +39,7 @@ impl FilteredBlock {
 pub(crate) struct PartKey {
     /// The generation whose log holds the part.
     pub(crate) group: GroupKey,
-    /// The part begins after this entry.
+    /// The part begins after this log entry.
     pub(crate) from: LogIndex,
     /// The last entry of a spooled block, whose traces are sorted by id. `None` for live spans, whose traces are in
     /// arrival order.
@@ -62,7 +62,7 @@ impl Weighter<u128, Arc<HashSet<TraceId>>> for ListedByBytes {
     }
 }
 
-/// Cached results of the comparisons that queries made.
+/// Cached results of the block comparisons of earlier queries.
 #[derive(Debug)]
 pub(crate) struct SharedTraces {
     /// Unions of split-trace lists, keyed by a hash of the blocks' ids.
@@ -108,14 +108,14 @@ impl SharedTraces {
         listed
     }
 
-    /// Adds to `homes`, per block, the traces of a tail part that the block may also hold. `traces` must be in a stable
-    /// order, because only those appended since the last call are checked.
+    /// Adds to `by_block`, per block, the traces of a tail part that the block may also hold. `traces` must be in a
+    /// stable order, because only the traces appended since the last call are checked.
     pub(crate) fn check_part<'a>(
         &self,
         key: &PartKey,
         blocks: impl Iterator<Item = &'a FilteredBlock>,
         traces: &[TraceId],
-        homes: &mut HashMap<BlockId, Vec<TraceId>>,
+        by_block: &mut HashMap<BlockId, Vec<TraceId>>,
     ) {
         let mut parts = self.checked.lock();
         if parts.len() >= PARTS_MAX && !parts.contains_key(key) {
@@ -131,7 +131,10 @@ impl SharedTraces {
             found.extend(traces.iter().skip(*seen).filter(|trace| block.may_hold(trace)));
             *seen = traces.len();
             if !found.is_empty() {
-                homes.entry(block.record.id).or_default().extend(found.iter().copied());
+                by_block
+                    .entry(block.record.id)
+                    .or_default()
+                    .extend(found.iter().copied());
             }
         }
     }

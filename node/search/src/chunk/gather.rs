@@ -7,7 +7,7 @@ use hashbrown::HashMap;
 use model::Value;
 use model::column::{Column, ColumnView, Dict, DictView, NULL_ID, OwnedValues, Rows, Values, slice_at};
 
-/// Consecutive rows of a source chunk, and the output row of the first.
+/// Consecutive rows of a source chunk, and the output row at which they start.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RowRun {
     pub(super) rows: Range<u32>,
@@ -32,7 +32,7 @@ enum ValuesBuilder {
         ids: Vec<u32>,
         offsets: Vec<u32>,
         bytes: Vec<u8>,
-        /// Deduplicates texts, so that a filter scans each once however many chunks have it.
+        /// Deduplicates strings, so that a filter evaluates each only once, however many chunks contain it.
         known: HashMap<Box<[u8]>, u32>,
     },
     Owners {
@@ -45,11 +45,11 @@ enum ValuesBuilder {
 impl ColumnGather {
     /// Appends the column's values at `runs`, which must follow all rows added from other chunks.
     pub(super) fn add(&mut self, column: &ColumnView<'_>, runs: &[RowRun]) {
-        let (rows, at) = picked(column, runs);
+        let (rows, at) = select_rows(column, runs);
         let Some(first) = rows.first() else { return };
-        let has_room =
+        let can_append =
             |known: &ColumnBuilder| known.values.has_type_of(&column.values) && known.rows.last() < Some(first);
-        let place = self.columns.iter().position(has_room).unwrap_or_else(|| {
+        let place = self.columns.iter().position(can_append).unwrap_or_else(|| {
             self.columns.push(ColumnBuilder {
                 rows: Vec::new(),
                 values: ValuesBuilder::with_type_of(&column.values),
@@ -64,16 +64,16 @@ impl ColumnGather {
     /// `rows` is the row count of the output chunk.
     pub(super) fn finish(self, rows: usize) -> impl Iterator<Item = Column> {
         self.columns.into_iter().map(move |column| {
-            let is_whole = column.rows.len() == rows && (0u32..).zip(&column.rows).all(|(at, row)| at == *row);
+            let is_dense = column.rows.len() == rows && (0u32..).zip(&column.rows).all(|(at, row)| at == *row);
             Column {
-                rows: (!is_whole).then_some(column.rows),
+                rows: (!is_dense).then_some(column.rows),
                 values: column.values.finish(),
             }
         })
     }
 }
 
-/// The values of a chunk's `columns` at `rows`, which ascend and keep their numbers.
+/// The values of a chunk's `columns` at the ascending `rows`. Row numbers are preserved.
 pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc<Column>]> {
     let run = |rows: &[u32]| RowRun {
         rows: rows[0]..rows[0] + rows.len() as u32,
@@ -86,7 +86,7 @@ pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> A
 }
 
 /// The output rows of a column's values at `runs`, and the positions of those values.
-fn picked(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>) {
+fn select_rows(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>) {
     let (mut rows, mut at) = (Vec::new(), Vec::new());
     match column.rows {
         Rows::All => {
@@ -147,8 +147,8 @@ impl ValuesBuilder {
         match (self, values) {
             (Self::Texts { .. }, Values::Dict { dict, .. }) => matches!(dict, DictView::Bytes { .. }),
             (Self::Owners { .. }, Values::Dict { dict, .. }) => matches!(dict, DictView::Values(_)),
-            (Self::Plain(mine), theirs) => matches!(
-                (mine, theirs),
+            (Self::Plain(output), input) => matches!(
+                (output, input),
                 (Bytes { .. }, Values::Bytes { .. })
                     | (Raw { .. }, Values::Raw { .. })
                     | (Int(_), Values::Int(_))
@@ -162,8 +162,8 @@ impl ValuesBuilder {
     }
 
     /// Appends the values at the positions `at`. The caller has checked [`ValuesBuilder::has_type_of`].
-    fn extend(&mut self, theirs: &Values<'_>, at: &[u32]) {
-        match (self, theirs) {
+    fn extend(&mut self, input: &Values<'_>, at: &[u32]) {
+        match (self, input) {
             (
                 Self::Texts {
                     ids,
@@ -171,7 +171,7 @@ impl ValuesBuilder {
                     bytes,
                     known,
                 },
-                Values::Dict { ids: theirs, dict },
+                Values::Dict { ids: input, dict },
             ) => {
                 let DictView::Bytes {
                     offsets: starts,
@@ -180,7 +180,7 @@ impl ValuesBuilder {
                 else {
                     return;
                 };
-                translate(ids, theirs, at, |id| {
+                remap_ids(ids, input, at, |id| {
                     let text = slice_at(starts, texts, id);
                     if let Some(number) = known.get(text) {
                         return *number;
@@ -191,9 +191,9 @@ impl ValuesBuilder {
                     number
                 });
             }
-            (Self::Owners { ids, values }, Values::Dict { ids: theirs, dict }) => {
+            (Self::Owners { ids, values }, Values::Dict { ids: input, dict }) => {
                 let DictView::Values(owners) = dict else { return };
-                translate(ids, theirs, at, |id| {
+                remap_ids(ids, input, at, |id| {
                     values.push(owners.get(id).cloned().flatten());
                     values.len() as u32 - 1
                 });
@@ -214,11 +214,11 @@ impl ValuesBuilder {
             ) => at
                 .iter()
                 .for_each(|at| push_text(offsets, bytes, slice_at(starts, texts, *at as usize))),
-            (Self::Plain(OwnedValues::Int(mine)), Values::Int(theirs)) => take(mine, theirs, at),
-            (Self::Plain(OwnedValues::Double(mine)), Values::Double(theirs)) => take(mine, theirs, at),
-            (Self::Plain(OwnedValues::Bool(mine)), Values::Bool(theirs)) => take(mine, theirs, at),
-            (Self::Plain(OwnedValues::Fixed8(mine)), Values::Fixed8(theirs)) => take(mine, theirs, at),
-            (Self::Plain(OwnedValues::Fixed16(mine)), Values::Fixed16(theirs)) => take(mine, theirs, at),
+            (Self::Plain(OwnedValues::Int(output)), Values::Int(input)) => take(output, input, at),
+            (Self::Plain(OwnedValues::Double(output)), Values::Double(input)) => take(output, input, at),
+            (Self::Plain(OwnedValues::Bool(output)), Values::Bool(input)) => take(output, input, at),
+            (Self::Plain(OwnedValues::Fixed8(output)), Values::Fixed8(input)) => take(output, input, at),
+            (Self::Plain(OwnedValues::Fixed16(output)), Values::Fixed16(input)) => take(output, input, at),
             _ => {}
         }
     }
@@ -241,19 +241,16 @@ impl ValuesBuilder {
 }
 
 /// Copies dictionary ids, remapping them with `number`, which is called once per distinct id.
-fn translate(mine: &mut Vec<u32>, theirs: &[u32], at: &[u32], mut number: impl FnMut(usize) -> u32) {
+fn remap_ids(output: &mut Vec<u32>, input: &[u32], at: &[u32], mut number: impl FnMut(usize) -> u32) {
     let mut numbers: HashMap<u32, u32> = HashMap::new();
-    mine.extend(at.iter().map(|at| match theirs.get(*at as usize) {
+    output.extend(at.iter().map(|at| match input.get(*at as usize) {
         Some(&NULL_ID) | None => NULL_ID,
         Some(id) => *numbers.entry(*id).or_insert_with(|| number(*id as usize)),
     }));
 }
 
-fn take<T: Copy + Default>(mine: &mut Vec<T>, theirs: &[T], at: &[u32]) {
-    mine.extend(
-        at.iter()
-            .map(|at| theirs.get(*at as usize).copied().unwrap_or_default()),
-    );
+fn take<T: Copy + Default>(output: &mut Vec<T>, input: &[T], at: &[u32]) {
+    output.extend(at.iter().map(|at| input.get(*at as usize).copied().unwrap_or_default()));
 }
 
 fn push_text(offsets: &mut Vec<u32>, bytes: &mut Vec<u8>, text: &[u8]) {
@@ -320,7 +317,7 @@ mod tests {
 
     /// A key may have its own column and, for other rows, be in the tail.
     #[test]
-    fn rows_ascend_where_a_chunk_has_two_columns_of_a_form() {
+    fn rows_ascend_when_a_chunk_has_two_columns_of_one_type() {
         let mut gather = ColumnGather::default();
         for rows in [[0, 3], [1, 2]] {
             let view = ColumnView {

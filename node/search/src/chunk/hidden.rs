@@ -1,11 +1,11 @@
-//! A chunk without the traces that are being erased. Every scan sees its chunks through [`without`].
+//! Hides traces that are being erased from a chunk. Every scan reads its chunks through [`without`].
 
 use model::TraceId;
 use query::budget::Budget;
 use query::source::Chunk;
 use shard::blocks::OpenBlock;
 
-use super::joined::{JoinedChunk, Place, Run, Source};
+use super::joined::{InputChunk, JoinedChunk, Run, Source};
 
 /// The part of the sorted list `hidden` that may be in a row group: empty if its index and filter exclude all of it.
 pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {
@@ -15,22 +15,22 @@ pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: 
     let hidden = &hidden[hidden.partition_point(|trace| *trace < fence.first_trace)..];
     let hidden = &hidden[..hidden.partition_point(|trace| *trace <= fence.last_trace)];
     // With more hidden traces than rows, reading the row group's trace ids is cheaper than probing the filter.
-    let may_be =
+    let may_overlap =
         hidden.len() > fence.rows as usize || hidden.iter().any(|trace| block.filters().may_contain_trace(trace));
-    if may_be { hidden } else { &[] }
+    if may_overlap { hidden } else { &[] }
 }
 
 /// Calls `visit` with the chunk's rows that belong to no trace in `hidden`.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
-    place: Place<'_>,
+    input: InputChunk<'_>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
     if hidden.is_empty() {
-        return visit(place.chunk());
+        return visit(input.chunk());
     }
-    let traces = place.chunk().traces()?;
+    let traces = input.chunk().traces()?;
     let mut ids = Vec::new();
     let number = |id: &TraceId| {
         hidden.binary_search(id).err()?;
@@ -39,7 +39,7 @@ pub(crate) fn without<T>(
     };
     let numbers: Vec<Option<u32>> = traces.ids.iter().map(number).collect();
     if ids.len() == numbers.len() {
-        return visit(place.chunk());
+        return visit(input.chunk());
     }
     let (mut runs, mut end) = (Vec::new(), 0);
     for run in traces.ordinals.chunk_by(|a, b| a == b) {
@@ -47,5 +47,5 @@ pub(crate) fn without<T>(
         end = rows.end;
         runs.extend(numbers[run[0] as usize].map(|trace| Run { trace, rows }));
     }
-    visit(&JoinedChunk::new(vec![Source { place, runs }], ids, budget))
+    visit(&JoinedChunk::new(vec![Source { input, runs }], ids, budget))
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! row group   .....aaa...bb..   ┐
-//! row group   ..aa......cc...   ├─►  aaabb aacc bc   and of these the columns that are asked for
+//! row group   ..aa......cc...   ├─►  aaabb aacc bc   (only the requested columns)
 //! live table  bc                ┘
 //! ```
 //! Columns are read lazily. Invariants: rows are ordered by source and keep their order within it, so the rows of every
@@ -30,7 +30,7 @@ use crate::error::is_unreadable;
 
 /// The chunk that holds a source's rows.
 #[derive(Debug)]
-pub(crate) enum Place<'a> {
+pub(crate) enum InputChunk<'a> {
     Group(&'a RowGroupChunk),
     Table(TableChunk<'a>),
 }
@@ -47,27 +47,27 @@ pub(crate) struct Run {
 /// A chunk and the selected rows of it, ascending.
 #[derive(Debug)]
 pub(crate) struct Source<'a> {
-    pub(crate) place: Place<'a>,
+    pub(crate) input: InputChunk<'a>,
     pub(crate) runs: Vec<Run>,
 }
 
-impl Place<'_> {
+impl InputChunk<'_> {
     pub(crate) fn chunk(&self) -> &dyn Chunk {
         match self {
-            Place::Group(chunk) => *chunk,
-            Place::Table(chunk) => chunk,
+            InputChunk::Group(chunk) => *chunk,
+            InputChunk::Table(chunk) => chunk,
         }
     }
 
     fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
         match self {
-            Place::Group(chunk) => chunk.columns_once_at(column, rows),
-            Place::Table(chunk) => chunk.columns(column),
+            InputChunk::Group(chunk) => chunk.columns_once_at(column, rows),
+            InputChunk::Table(chunk) => chunk.columns(column),
         }
     }
 }
 
-/// Whether a column may be requested again, and is worth keeping.
+/// Whether a column may be requested again, and so is worth caching.
 #[derive(Debug, Clone, Copy)]
 enum Use {
     Once,
@@ -77,7 +77,7 @@ enum Use {
 #[derive(Debug)]
 pub(crate) struct JoinedChunk<'a> {
     sources: Vec<Source<'a>>,
-    /// For each source: its rows, and where they lie in this chunk.
+    /// For each source: its selected rows, and their positions in this chunk.
     runs: Vec<Vec<RowRun>>,
     ids: Vec<TraceId>,
     ordinals: Vec<u32>,
@@ -94,7 +94,7 @@ impl Drop for JoinedChunk<'_> {
 }
 
 /// A span's trace and id.
-type SpanName = (u32, [u8; 8]);
+type SpanIdentity = (u32, [u8; 8]);
 
 impl<'a> JoinedChunk<'a> {
     /// The runs of `sources` index into `ids`. Call [`JoinedChunk::remove_duplicates`] before reading.
@@ -134,23 +134,23 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    /// Drops spans that an earlier source also has: they were resent after their first copy was written. Repeats within
-    /// one source are kept, because its writer found them distinct.
+    /// Drops spans that an earlier source also has: they were resent after their first copy was written. Spans with
+    /// equal ids within one source are kept, because its writer found them to be distinct.
     pub(crate) fn remove_duplicates(&mut self) -> query::Result<()> {
-        let mut homes: Vec<Option<usize>> = vec![None; self.ids.len()];
-        let mut is_spread = vec![false; self.ids.len()];
+        let mut source_by_trace: Vec<Option<usize>> = vec![None; self.ids.len()];
+        let mut is_split = vec![false; self.ids.len()];
         for (number, source) in self.sources.iter().enumerate() {
             for run in &source.runs {
-                let home = &mut homes[run.trace as usize];
-                is_spread[run.trace as usize] |= home.is_some_and(|home| home != number);
-                *home = Some(number);
+                let last_source = &mut source_by_trace[run.trace as usize];
+                is_split[run.trace as usize] |= last_source.is_some_and(|source| source != number);
+                *last_source = Some(number);
             }
         }
-        let spread = (0u32..).zip(&self.ordinals);
-        let spread: Vec<u32> = spread
-            .filter_map(|(row, ordinal)| is_spread[*ordinal as usize].then_some(row))
+        let split_rows = (0u32..).zip(&self.ordinals);
+        let split_rows: Vec<u32> = split_rows
+            .filter_map(|(row, ordinal)| is_split[*ordinal as usize].then_some(row))
             .collect();
-        let duplicates = self.duplicates(&self.repeated_ids(&spread)?)?;
+        let duplicates = self.duplicates(&self.repeated_ids(&split_rows)?)?;
         if duplicates.is_empty() {
             return Ok(());
         }
@@ -180,22 +180,22 @@ impl<'a> JoinedChunk<'a> {
         if rows.is_empty() {
             return Ok(Vec::new());
         }
-        let names: Vec<SpanName> = self.span_ids(rows)?;
-        let mut homes: HashMap<SpanName, usize> = HashMap::with_capacity(names.len());
-        let mut twice: HashSet<SpanName> = HashSet::new();
+        let names: Vec<SpanIdentity> = self.span_ids(rows)?;
+        let mut source_by_key: HashMap<SpanIdentity, usize> = HashMap::with_capacity(names.len());
+        let mut repeated: HashSet<SpanIdentity> = HashSet::new();
         let mut source = 0;
         for (at, (name, row)) in names.iter().zip(rows).enumerate() {
             if at % BATCH == 0 {
                 self.budget.check()?;
             }
             source = self.source_of(*row, source);
-            if *homes.entry(*name).or_insert(source) != source {
-                twice.insert(*name);
+            if *source_by_key.entry(*name).or_insert(source) != source {
+                repeated.insert(*name);
             }
         }
         let both = rows.iter().zip(&names);
         Ok(both
-            .filter_map(|(row, name)| twice.contains(name).then_some(*row))
+            .filter_map(|(row, name)| repeated.contains(name).then_some(*row))
             .collect())
     }
 
@@ -210,12 +210,14 @@ impl<'a> JoinedChunk<'a> {
             self.numbers(&ColumnRef::Kind, rows)?,
             self.numbers(&ColumnRef::Start, rows)?,
         );
-        let mut homes: HashMap<(SpanName, i64, i64), usize> = HashMap::new();
+        let mut source_by_key: HashMap<(SpanIdentity, i64, i64), usize> = HashMap::new();
         let mut source = 0;
         for (at, row) in rows.iter().enumerate() {
             source = self.source_of(*row, source);
-            let home = homes.entry((names[at], kinds[at], starts[at])).or_insert(source);
-            if *home != source {
+            let first_source = source_by_key
+                .entry((names[at], kinds[at], starts[at]))
+                .or_insert(source);
+            if *first_source != source {
                 duplicates.insert(*row);
             }
         }
@@ -238,7 +240,7 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    fn span_ids(&self, rows: &[u32]) -> query::Result<Vec<SpanName>> {
+    fn span_ids(&self, rows: &[u32]) -> query::Result<Vec<SpanIdentity>> {
         let columns = self.gather(&ColumnRef::SpanId, Some(rows), Use::Once)?;
         match columns.first().map(|column| &column.values) {
             Some(OwnedValues::Fixed8(ids)) if ids.len() == rows.len() => {
@@ -285,11 +287,13 @@ impl<'a> JoinedChunk<'a> {
         for row in wanted[from..].iter().take_while(|row| **row < here.end) {
             while runs.next_if(|next| next.at + next.rows.len() as u32 <= *row).is_some() {}
             let Some(run) = runs.peek() else { break };
-            let there = run.rows.start + (row - run.at);
+            let source_row = run.rows.start + (row - run.at);
             match some.last_mut() {
-                Some(last) if last.rows.end == there && last.at + last.rows.len() as u32 == *row => last.rows.end += 1,
+                Some(last) if last.rows.end == source_row && last.at + last.rows.len() as u32 == *row => {
+                    last.rows.end += 1
+                }
                 _ => some.push(RowRun {
-                    rows: there..there + 1,
+                    rows: source_row..source_row + 1,
                     at: *row,
                 }),
             }
@@ -301,7 +305,7 @@ impl<'a> JoinedChunk<'a> {
     fn each_source(
         &self,
         wanted: Option<&[u32]>,
-        mut visit: impl FnMut(&Place<'_>, &[RowRun], &[u32]) -> query::Result<()>,
+        mut visit: impl FnMut(&InputChunk<'_>, &[RowRun], &[u32]) -> query::Result<()>,
     ) -> query::Result<()> {
         for (number, source) in self.sources.iter().enumerate() {
             let runs = self.runs(number, wanted);
@@ -309,7 +313,7 @@ impl<'a> JoinedChunk<'a> {
                 continue;
             }
             let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
-            visit(&source.place, &runs, &rows).inspect_err(|error| {
+            visit(&source.input, &runs, &rows).inspect_err(|error| {
                 if is_unreadable(error) {
                     *self.unreadable.lock() = Some(number);
                 }
@@ -318,16 +322,16 @@ impl<'a> JoinedChunk<'a> {
         Ok(())
     }
 
-    fn gather(&self, column: &ColumnRef, wanted: Option<&[u32]>, use_of: Use) -> query::Result<Vec<Column>> {
+    fn gather(&self, column: &ColumnRef, wanted: Option<&[u32]>, reuse: Use) -> query::Result<Vec<Column>> {
         self.expect(&Expected {
             columns: vec![column.clone()],
             ..Expected::default()
         })?;
         let mut gather = ColumnGather::default();
-        self.each_source(wanted, |place, runs, rows| {
-            let columns = match use_of {
-                Use::Once => place.columns_once_at(column, rows)?,
-                Use::Again => place.chunk().columns_at(column, rows)?,
+        self.each_source(wanted, |input, runs, rows| {
+            let columns = match reuse {
+                Use::Once => input.columns_once_at(column, rows)?,
+                Use::Again => input.chunk().columns_at(column, rows)?,
             };
             columns.iter().for_each(|column| gather.add(&column.view(), runs));
             Ok(())
@@ -343,31 +347,35 @@ impl<'a> JoinedChunk<'a> {
             ..Expected::default()
         })?;
         let (mut rows, mut parents) = (Vec::new(), Vec::new());
-        self.each_source(wanted, |place, runs, rows_there| {
-            let chunk = place.chunk();
+        self.each_source(wanted, |input, runs, source_rows| {
+            let chunk = input.chunk();
             rows.extend(runs.iter().flat_map(|run| (run.at..).take(run.rows.len())));
             let Some(trees) = chunk.preorder()? else {
-                let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
-                parents.extend(rows_there.iter().map(|row| id_at(&named, *row).unwrap_or_default()));
+                let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
+                parents.extend(
+                    source_rows
+                        .iter()
+                        .map(|row| id_at(&stored_parents, *row).unwrap_or_default()),
+                );
                 return Ok(());
             };
             let distance = |row: u32| trees.parent_distance.get(row as usize).copied().unwrap_or(0).min(row);
-            let mut above: Vec<u32> = rows_there.iter().map(|row| row - distance(*row)).collect();
-            above.sort_unstable();
-            above.dedup();
+            let mut parent_rows: Vec<u32> = source_rows.iter().map(|row| row - distance(*row)).collect();
+            parent_rows.sort_unstable();
+            parent_rows.dedup();
             // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
-            let ids = match above.iter().all(|row| rows_there.binary_search(row).is_ok()) {
-                true => place.columns_once_at(&ColumnRef::SpanId, rows_there)?,
-                false => chunk.columns_at(&ColumnRef::SpanId, &above)?,
+            let ids = match parent_rows.iter().all(|row| source_rows.binary_search(row).is_ok()) {
+                true => input.columns_once_at(&ColumnRef::SpanId, source_rows)?,
+                false => chunk.columns_at(&ColumnRef::SpanId, &parent_rows)?,
             };
-            let named = chunk.columns_at(&ColumnRef::ParentSpanId, rows_there)?;
+            let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
             let parent = |row: &u32| {
-                id_at(&named, *row).or_else(|| match distance(*row) {
+                id_at(&stored_parents, *row).or_else(|| match distance(*row) {
                     0 => None,
                     distance => id_at(&ids, row - distance),
                 })
             };
-            parents.extend(rows_there.iter().map(|row| parent(row).unwrap_or_default()));
+            parents.extend(source_rows.iter().map(|row| parent(row).unwrap_or_default()));
             Ok(())
         })?;
         let rows = (rows.len() < self.ordinals.len()).then_some(rows);
@@ -386,9 +394,9 @@ impl<'a> JoinedChunk<'a> {
         Ok(owned(columns))
     }
 
-    /// The range from the first to the last instant of all sources.
+    /// The union of the time ranges that `of` returns for the sources.
     fn range(&self, of: impl Fn(&dyn Chunk) -> TimeRange) -> TimeRange {
-        let ranges = self.sources.iter().map(|source| of(source.place.chunk()));
+        let ranges = self.sources.iter().map(|source| of(source.input.chunk()));
         let both = |a: TimeRange, b: TimeRange| TimeRange {
             start_unix_nanos: a.start_unix_nanos.min(b.start_unix_nanos),
             end_unix_nanos: a.end_unix_nanos.max(b.end_unix_nanos),
@@ -436,9 +444,9 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
-        let groups = self.sources.iter().filter_map(|source| match source.place {
-            Place::Group(group) => Some(group),
-            Place::Table(_) => None,
+        let groups = self.sources.iter().filter_map(|source| match source.input {
+            InputChunk::Group(group) => Some(group),
+            InputChunk::Table(_) => None,
         });
         prefetch_all(groups, expected)
     }
@@ -474,16 +482,16 @@ impl Chunk for JoinedChunk<'_> {
     fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
         let (mut ids, mut values) = (Vec::with_capacity(self.ordinals.len()), vec![Vec::new(); keys.len()]);
         let mut count = 0;
-        self.each_source(None, |place, _, rows| {
-            let Some(theirs) = place.chunk().resources(keys)? else {
+        self.each_source(None, |input, _, rows| {
+            let Some(source_values) = input.chunk().resources(keys)? else {
                 return Ok(());
             };
             let mut numbers = HashMap::new();
-            for id in rows.iter().filter_map(|row| theirs.ids.get(*row as usize)) {
+            for id in rows.iter().filter_map(|row| source_values.ids.get(*row as usize)) {
                 ids.push(*numbers.entry(*id).or_insert_with(|| {
-                    for (values, dict) in values.iter_mut().zip(&theirs.values) {
+                    for (values, dict) in values.iter_mut().zip(&source_values.values) {
                         values.push(match dict.as_deref() {
-                            Some(Dict::Values(theirs)) => theirs.get(*id as usize).cloned().flatten(),
+                            Some(Dict::Values(source_values)) => source_values.get(*id as usize).cloned().flatten(),
                             _ => None,
                         });
                     }
@@ -505,13 +513,13 @@ impl Chunk for JoinedChunk<'_> {
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         self.sources
             .iter()
-            .any(|source| source.place.chunk().may_contain(column, value))
+            .any(|source| source.input.chunk().may_contain(column, value))
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let mut keys = BTreeSet::new();
-        self.each_source(None, |place, _, _| {
-            keys.extend(place.chunk().attribute_keys(scope)?);
+        self.each_source(None, |input, _, _| {
+            keys.extend(input.chunk().attribute_keys(scope)?);
             Ok(())
         })?;
         Ok(keys.into_iter().collect())

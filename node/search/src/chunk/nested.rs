@@ -23,7 +23,7 @@ mod field {
 pub(super) struct RawRows<'a> {
     /// Ascending.
     pub(super) rows: &'a [u32],
-    /// One more than there are rows.
+    /// Has one more element than `rows`.
     pub(super) offsets: &'a [u32],
     /// The fields, concatenated.
     pub(super) bytes: &'a [u8],
@@ -188,7 +188,7 @@ fn attributes_field(nested: Nested) -> u32 {
 }
 
 /// Distinct keys, ascending, bounded only by the size of their chunk. The caller applies its own limit and reports
-/// truncation; a list truncated here would be mistaken for complete.
+/// truncation; a list truncated here would be mistaken for a complete one.
 #[derive(Debug, Default)]
 struct Keys(BTreeSet<Arc<str>>);
 

@@ -38,8 +38,8 @@ use crate::caches::names::NameList;
 use crate::fair_scheduler::CpuSlot;
 use crate::stats::ScanStats;
 
-/// If at most one in this many rows of a column is wanted, only those rows are decoded. Otherwise the whole column is
-/// decoded and cached.
+/// If a query reads at most one in this many rows of a column, only those rows are decoded. Otherwise the whole column
+/// is decoded and cached.
 const FEW_ROWS: usize = 16;
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
@@ -48,7 +48,7 @@ const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
 /// Attributes without a column of their own, by their keys.
 type TailAttributes = HashMap<Vec<u8>, Vec<Column>>;
 
-/// The resources with which a scanning thread reads row groups.
+/// The resources that a scanning thread needs to read row groups.
 #[derive(Debug, Clone)]
 pub struct FetchContext {
     /// Drives the fetches.
@@ -64,12 +64,12 @@ impl FetchContext {
     /// Waits for a read, releasing the CPU slot unless the data is cached.
     pub(crate) fn wait<T>(&self, reading: impl Future<Output = T>) -> T {
         let mut reading = std::pin::pin!(reading);
-        let at_once = {
+        let ready = {
             // Poll once first: a cache hit should not give up the CPU slot.
             let _guard = self.runtime.enter();
             reading.as_mut().now_or_never()
         };
-        match at_once {
+        match ready {
             Some(read) => read,
             None => self.slot.outside(|| self.runtime.block_on(reading)),
         }
@@ -80,7 +80,7 @@ impl FetchContext {
 pub struct RowGroupChunk {
     block: Arc<OpenBlock>,
     group: usize,
-    fetching: FetchContext,
+    fetch_context: FetchContext,
     traces: OnceLock<Arc<Traces>>,
     trees: OnceLock<Arc<Trees>>,
     seconds: OnceLock<Option<Arc<Seconds>>>,
@@ -100,17 +100,17 @@ pub struct RowGroupChunk {
 
 impl Drop for RowGroupChunk {
     fn drop(&mut self) {
-        self.fetching.budget.release(*self.held.get_mut());
+        self.fetch_context.budget.release(*self.held.get_mut());
     }
 }
 
 impl RowGroupChunk {
     /// Row group `group` of a block's section.
-    pub fn new(block: Arc<OpenBlock>, group: usize, fetching: FetchContext) -> Self {
+    pub fn new(block: Arc<OpenBlock>, group: usize, fetch_context: FetchContext) -> Self {
         Self {
             block,
             group,
-            fetching,
+            fetch_context,
             traces: OnceLock::new(),
             trees: OnceLock::new(),
             seconds: OnceLock::new(),
@@ -132,7 +132,7 @@ impl RowGroupChunk {
     }
 
     fn wait(&self, reading: impl Future<Output = block::Result<RowGroup>>) -> query::Result<RowGroup> {
-        self.take_fetched(self.fetching.wait(reading))
+        self.take_fetched(self.fetch_context.wait(reading))
     }
 
     fn take_fetched(&self, fetched: block::Result<RowGroup>) -> query::Result<RowGroup> {
@@ -144,7 +144,7 @@ impl RowGroupChunk {
 
     fn spend(&self, bytes: u64) -> query::Result<()> {
         self.fetched.fetch_add(bytes, Ordering::Relaxed);
-        self.fetching
+        self.fetch_context
             .budget
             .spend_bytes(usize::try_from(bytes).unwrap_or(usize::MAX))
     }
@@ -174,7 +174,7 @@ impl RowGroupChunk {
         self.block.index().fences().get(self.group)
     }
 
-    /// Where `part` is cached; `None` for a spooled block, which will soon be read under another name.
+    /// The cache and key for `part`; `None` for a spooled block, whose object name changes when it is uploaded.
     fn cache_entry(&self, part: &Part) -> Option<(&DecodedCache, Key)> {
         if self.block.is_spooled() {
             return None;
@@ -184,10 +184,10 @@ impl RowGroupChunk {
             offset: self.fence()?.offset,
             part: part.clone(),
         };
-        Some((&self.fetching.caches.decoded, key))
+        Some((&self.fetch_context.caches.decoded, key))
     }
 
-    /// Fetches columns and decodes them; fetches them once more if they turn out to be damaged.
+    /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
     fn fetch<T>(&self, columns: &[usize], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
         let (block, wanted) = (self.block.block(), Columns::Some(columns));
         let ranges = block.ranges(self.group, wanted).map_err(read_error)?;
@@ -210,7 +210,7 @@ impl RowGroupChunk {
     }
 
     fn hold(&self, bytes: usize) -> query::Result<()> {
-        self.fetching.budget.hold(bytes)?;
+        self.fetch_context.budget.hold(bytes)?;
         self.held.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -312,7 +312,7 @@ impl RowGroupChunk {
         Ok(self.traces.get_or_init(|| loaded))
     }
 
-    /// A column that was decoded before, by this chunk or by another of the same row group.
+    /// A column that is already decoded, by this chunk or by another chunk of the same row group.
     fn cached_column(&self, column: &ColumnRef) -> query::Result<Option<Arc<[Arc<Column>]>>> {
         if let Some(known) = self.columns.lock().get(column) {
             return Ok(Some(Arc::clone(known)));
@@ -338,7 +338,7 @@ impl RowGroupChunk {
         Ok(read)
     }
 
-    /// Only these rows of a column, from the cache or from their pages; `None` if the whole column has to be read.
+    /// Reads only `rows` of a column, from the cache or from their pages; `None` if the whole column has to be read.
     fn few_rows(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Arc<[Arc<Column>]>>> {
         let part = Part::Rows(column.clone(), rows.into());
         if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
@@ -353,7 +353,8 @@ impl RowGroupChunk {
         Ok(Some(read))
     }
 
-    /// [`Chunk::columns_once`] for a caller that reads only the values at `rows`. If these are few, only they are cached.
+    /// [`Chunk::columns_once`] for a caller that reads only the values at `rows`. If there are few rows, only their
+    /// values are cached.
     pub(super) fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
         if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
             return self.columns_once(column);
@@ -382,8 +383,8 @@ impl RowGroupChunk {
         self.columns.lock().contains_key(column) || self.is_cached(&Part::Column(column.clone()))
     }
 
-    /// Decodes only the pages that hold `rows`. `None` if the rows are too many for that to pay, or the column has no
-    /// pages of its own.
+    /// Decodes only the pages that hold `rows`. `None` if there are too many rows for that to be faster, or the column
+    /// has no pages of its own.
     fn read_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Option<Vec<Column>>> {
         if rows.is_empty() {
             return Ok(Some(Vec::new()));
@@ -420,7 +421,7 @@ fn owned(columns: &[Arc<Column>]) -> Vec<ColumnCow<'static>> {
         .collect()
 }
 
-/// A column of integers, dictionary resolved: the writer chooses a dictionary where few values repeat.
+/// Expands a dictionary-encoded integer column. The writer uses a dictionary if a column has few distinct values.
 fn plain_ints(column: Column) -> Column {
     let OwnedValues::Dict { ids, dict } = &column.values else {
         return column;

@@ -91,7 +91,7 @@ fn table() -> SpanTable {
 }
 
 #[test]
-fn a_live_table_shows_every_column_a_query_may_ask_for() {
+fn a_live_table_provides_every_query_column() {
     let table = table();
     let one = |row: u32, value: &str| (row, value.to_owned());
     assert_eq!(check(&table, ColumnRef::Name), [one(0, ""), one(1, "GET /")]);
@@ -127,7 +127,8 @@ fn a_live_table_shows_every_column_a_query_may_ask_for() {
         [one(1, "IO"), one(1, "IO")]
     );
     assert_eq!(check(&table, attribute(Scope::Link, "why")), [one(1, "3")]);
-    // Two types under one key are two columns; a second value of one type stands in the tail and is found there.
+    // Two types under one key are two columns. A second value of the same type is stored in the tail and read from
+    // there.
     assert_eq!(
         check(&table, attribute(Scope::Span, "http.status")),
         [one(1, "again"), one(1, "500"), one(1, "501")]

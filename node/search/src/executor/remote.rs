@@ -20,14 +20,15 @@ use crate::stats::ScanStats;
 
 /// With fewer remote jobs than this, a query finishes locally before other nodes could help.
 const JOBS_MIN: usize = 4;
-/// Most row groups per remote scan: few enough that results arrive steadily and that a failure wastes little work.
+/// Maximum number of row groups per remote scan: small, so that results arrive steadily and a failure wastes little
+/// work.
 const GROUPS_MAX: usize = 16;
 /// Concurrent remote scans per query and node: one runs while the next is in transit.
-const AT_ONCE: usize = 2;
+const CONCURRENT_SCANS: usize = 2;
 
 enum RemoteOutcome {
     /// An encoded [`RemoteScanResponse`].
-    Answered(Bytes),
+    Responded(Bytes),
     /// Enough newer matches were found, or the query ended.
     Abandoned,
     /// The jobs must run locally.
@@ -37,16 +38,16 @@ enum RemoteOutcome {
 /// The positions of unclaimed jobs.
 #[derive(Default)]
 pub(super) struct PendingJobs {
-    here: BTreeSet<usize>,
-    /// By the node that is to scan them.
-    elsewhere: BTreeMap<NodeId, BTreeSet<usize>>,
+    local: BTreeSet<usize>,
+    /// Jobs assigned to other nodes, by node.
+    remote: BTreeMap<NodeId, BTreeSet<usize>>,
 }
 
 impl PendingJobs {
     pub(super) fn new(count: usize) -> Self {
         Self {
-            here: (0..count).collect(),
-            elsewhere: BTreeMap::new(),
+            local: (0..count).collect(),
+            remote: BTreeMap::new(),
         }
     }
 
@@ -56,36 +57,36 @@ impl PendingJobs {
 
     /// The newest pending job.
     pub(super) fn first(&self) -> Option<usize> {
-        let elsewhere = self.elsewhere.values().filter_map(BTreeSet::first);
-        self.here.first().into_iter().chain(elsewhere).min().copied()
+        let assigned = self.remote.values().filter_map(BTreeSet::first);
+        self.local.first().into_iter().chain(assigned).min().copied()
     }
 
     /// The next job for a local thread: local jobs first, then one stolen from another node.
     pub(super) fn take(&mut self) -> Option<usize> {
-        let own = self.here.pop_first();
+        let own = self.local.pop_first();
         own.or_else(|| {
             let newest = self
-                .elsewhere
+                .remote
                 .values_mut()
-                .min_by_key(|open| open.first().copied().unwrap_or(usize::MAX));
+                .min_by_key(|pending| pending.first().copied().unwrap_or(usize::MAX));
             newest?.pop_first()
         })
     }
 
     fn take_for(&mut self, node: NodeId) -> Vec<usize> {
-        let Some(open) = self.elsewhere.get_mut(&node) else {
+        let Some(pending) = self.remote.get_mut(&node) else {
             return Vec::new();
         };
         // Batches shrink, so that jobs remain for the first worker that becomes idle.
-        let count = open.len().div_ceil(2 * AT_ONCE).min(GROUPS_MAX);
-        std::iter::from_fn(|| open.pop_first()).take(count).collect()
+        let count = pending.len().div_ceil(2 * CONCURRENT_SCANS).min(GROUPS_MAX);
+        std::iter::from_fn(|| pending.pop_first()).take(count).collect()
     }
 }
 
 impl<W: ScanOperator> Shared<W> {
     /// Sends jobs to their home nodes if the query runs long enough. Resolves when no remote scan is outstanding.
-    pub(super) async fn share(self: &Arc<Self>) {
-        let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.work.runs_remotely()) else {
+    pub(super) async fn distribute(self: &Arc<Self>) {
+        let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.operator.runs_remotely()) else {
             return;
         };
         let mut share_delay = scanners.share_delay();
@@ -100,48 +101,48 @@ impl<W: ScanOperator> Shared<W> {
             }
         }
         let nodes = self.assign_to_home_nodes(&**scanners);
-        let lanes = nodes.iter().flat_map(|node| [*node; AT_ONCE]);
-        futures::future::join_all(lanes.map(|node| self.lane(&**scanners, node))).await;
+        let senders = nodes.iter().flat_map(|node| [*node; CONCURRENT_SCANS]);
+        futures::future::join_all(senders.map(|node| self.send_scans(&**scanners, node))).await;
     }
 
-    /// Assigns the open jobs to their home nodes. Returns the nodes that got any.
+    /// Assigns the pending jobs to their home nodes. Returns the nodes that received any.
     fn assign_to_home_nodes(&self, scanners: &dyn RemoteScanners) -> Vec<NodeId> {
-        let open: Vec<usize> = self.state.lock().open.here.iter().copied().collect();
+        let pending: Vec<usize> = self.state.lock().pending.local.iter().copied().collect();
         let mut homes: HashMap<BlockId, Option<NodeId>> = HashMap::new();
-        let mut theirs: Vec<(usize, NodeId)> = Vec::new();
-        for at in open {
+        let mut assignments: Vec<(usize, NodeId)> = Vec::new();
+        for at in pending {
             let Some(job) = self.jobs.get(at) else { continue };
             let Some(block) = job.home() else { continue };
             let home = *homes.entry(block).or_insert_with(|| scanners.home_of(block));
-            theirs.extend(home.map(|node| (at, node)));
+            assignments.extend(home.map(|node| (at, node)));
         }
-        if theirs.len() < JOBS_MIN {
+        if assignments.len() < JOBS_MIN {
             return Vec::new();
         }
         let mut state = self.state.lock();
-        for (at, node) in theirs {
+        for (at, node) in assignments {
             // A local thread may have taken the job meanwhile.
-            if state.open.here.remove(&at) {
-                state.open.elsewhere.entry(node).or_default().insert(at);
+            if state.pending.local.remove(&at) {
+                state.pending.remote.entry(node).or_default().insert(at);
             }
         }
-        state.open.elsewhere.keys().copied().collect()
+        state.pending.remote.keys().copied().collect()
     }
 
-    /// Sends remote scans to a node in sequence, until none is left or one fails.
-    async fn lane(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
+    /// Sends remote scans to a node one after another, until none is left or one fails.
+    async fn send_scans(self: &Arc<Self>, scanners: &dyn RemoteScanners, node: NodeId) {
         while let Some(taken) = self.take_remote_scan(node) {
-            let ended = self.run_remote_scan(scanners, node, &taken).await;
-            let continues = match ended {
-                RemoteOutcome::Answered(answer) => {
+            let outcome = self.run_remote_scan(scanners, node, &taken).await;
+            let continues = match outcome {
+                RemoteOutcome::Responded(answer) => {
                     let shared = Arc::clone(self);
                     // Merging thousands of series under a contended lock and notifying the observer is too slow for the
                     // async runtime, which also serves peers.
-                    let taking = self
+                    let merging = self
                         .context
                         .scheduler
                         .spawn(move || shared.merge_response(&answer, &taken));
-                    taking.await.expect("merging a remote response does not panic")
+                    merging.await.expect("merging a remote response does not panic")
                 }
                 RemoteOutcome::Abandoned => taken.iter().all(|at| self.end_job(*at, Ok(ScanStats::default()))),
                 RemoteOutcome::Failed => {
@@ -154,7 +155,7 @@ impl<W: ScanOperator> Shared<W> {
             }
         }
         // The node's remaining jobs run locally.
-        let rest = self.state.lock().open.elsewhere.remove(&node);
+        let rest = self.state.lock().pending.remote.remove(&node);
         self.requeue(&rest.unwrap_or_default().into_iter().collect::<Vec<_>>());
     }
 
@@ -165,7 +166,7 @@ impl<W: ScanOperator> Shared<W> {
                 let mut state = self.state.lock();
                 let taken = match state.failure {
                     Some(_) => Vec::new(),
-                    None => state.open.take_for(node),
+                    None => state.pending.take_for(node),
                 };
                 state.in_flight.extend(taken.iter().copied());
                 taken
@@ -173,13 +174,17 @@ impl<W: ScanOperator> Shared<W> {
             if taken.is_empty() {
                 return None;
             }
-            // If these were the last pending jobs, the other lanes switch to the shorter timeout.
+            // If these were the last pending jobs, the other senders switch to the shorter timeout.
             self.job_events.notify_waiters();
             let (skipped, wanted): (Vec<_>, Vec<_>) = taken.into_iter().partition(|at| self.can_skip(*at));
             for at in skipped {
                 self.end_job(at, Ok(ScanStats::default()));
             }
-            let is_remote = |at: &usize| self.jobs.get(*at).is_some_and(|job| self.work.may_run_remotely(job));
+            let is_remote = |at: &usize| {
+                self.jobs
+                    .get(*at)
+                    .is_some_and(|job| self.operator.may_run_remotely(job))
+            };
             let (remote, local): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_remote);
             self.requeue(&local);
             if !remote.is_empty() {
@@ -189,7 +194,7 @@ impl<W: ScanOperator> Shared<W> {
     }
 
     fn can_skip(&self, at: usize) -> bool {
-        self.jobs.get(at).is_none_or(|job| self.work.can_skip(job))
+        self.jobs.get(at).is_none_or(|job| self.operator.can_skip(job))
     }
 
     async fn run_remote_scan(&self, scanners: &dyn RemoteScanners, node: NodeId, taken: &[usize]) -> RemoteOutcome {
@@ -203,7 +208,7 @@ impl<W: ScanOperator> Shared<W> {
             }
         }
         let blocks: Vec<BlockId> = groups.keys().copied().collect();
-        let Some(remote_query) = self.work.remote_query(&blocks) else {
+        let Some(remote_query) = self.operator.remote_query(&blocks) else {
             return RemoteOutcome::Failed;
         };
         let (budget, limits) = (&self.context.budget, self.context.budget.limits());
@@ -232,7 +237,7 @@ impl<W: ScanOperator> Shared<W> {
             }
             tokio::select! {
                 () = &mut timeout => return RemoteOutcome::Failed,
-                answer = &mut sending => return answer.map_or(RemoteOutcome::Failed, RemoteOutcome::Answered),
+                answer = &mut sending => return answer.map_or(RemoteOutcome::Failed, RemoteOutcome::Responded),
                 () = job_events => {}
             }
         }
@@ -240,7 +245,8 @@ impl<W: ScanOperator> Shared<W> {
 
     /// Merges a remote response; returns whether to send this node more jobs.
     fn merge_response(self: &Arc<Self>, answer: &[u8], taken: &[usize]) -> bool {
-        // Data unreadable there may be readable here. The whole response is discarded so that nothing counts twice.
+        // Data that the remote node could not read may be readable locally. The whole response is discarded, so that
+        // nothing is counted twice.
         let response = RemoteScanResponse::decode(answer).ok();
         let Some(RemoteScanResponse {
             found,
@@ -260,7 +266,7 @@ impl<W: ScanOperator> Shared<W> {
         let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         let spent = budget.spend_bytes(count(stats.bytes));
         let spent = spent.and_then(|()| budget.spend_spans(count(stats.inspected.spans)));
-        match spent.and_then(|()| self.work.merge_remote(found, budget)) {
+        match spent.and_then(|()| self.operator.merge_remote(found, budget)) {
             Err(error) => {
                 self.fail(error);
                 return false;
@@ -271,7 +277,7 @@ impl<W: ScanOperator> Shared<W> {
             }
             Ok(true) => {}
         }
-        // The jobs are counted here, as they end.
+        // `end_job` counts the jobs, so the remote node's job counts are dropped.
         let mut cost = Some(ScanStats {
             jobs: 0,
             jobs_done: 0,
@@ -281,13 +287,13 @@ impl<W: ScanOperator> Shared<W> {
             self.end_job(at, Ok(cost.take().unwrap_or_default()));
         }
         self.requeue(&returned);
-        if !self.work.wants_progress() {
+        if !self.operator.wants_progress() {
             return true;
         }
-        let shown = self
-            .work
+        let reported = self
+            .operator
             .report_progress(&mut W::Part::default(), budget, &|| self.progress());
-        shown.map_err(|error| self.fail(error)).is_ok()
+        reported.map_err(|error| self.fail(error)).is_ok()
     }
 
     /// Returns jobs to the local queue, and starts threads in case all have exited.
@@ -299,7 +305,7 @@ impl<W: ScanOperator> Shared<W> {
             let mut state = self.state.lock();
             for at in jobs {
                 state.in_flight.remove(at);
-                state.open.here.insert(*at);
+                state.pending.local.insert(*at);
             }
         }
         for _ in 0..self.context.scheduler.at_once().min(jobs.len()) {
@@ -313,16 +319,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn threads_take_their_own_jobs_first_and_then_the_newest_of_others() {
-        let mut open = PendingJobs::new(3);
-        open.elsewhere.insert(NodeId(1), [4, 7, 8, 10, 11].into());
-        open.elsewhere.insert(NodeId(2), [3, 9].into());
-        open.elsewhere.insert(NodeId(3), BTreeSet::new());
-        assert_eq!(open.take_for(NodeId(1)), [4, 7]);
-        assert_eq!(open.take_for(NodeId(1)), [8]);
-        assert!(open.take_for(NodeId(4)).is_empty());
-        let taken: Vec<usize> = std::iter::from_fn(|| open.take()).collect();
+    fn threads_take_local_jobs_first_and_then_steal_the_newest() {
+        let mut pending = PendingJobs::new(3);
+        pending.remote.insert(NodeId(1), [4, 7, 8, 10, 11].into());
+        pending.remote.insert(NodeId(2), [3, 9].into());
+        pending.remote.insert(NodeId(3), BTreeSet::new());
+        assert_eq!(pending.take_for(NodeId(1)), [4, 7]);
+        assert_eq!(pending.take_for(NodeId(1)), [8]);
+        assert!(pending.take_for(NodeId(4)).is_empty());
+        let taken: Vec<usize> = std::iter::from_fn(|| pending.take()).collect();
         assert_eq!(taken, [0, 1, 2, 3, 9, 10, 11]);
-        assert!(open.is_empty());
+        assert!(pending.is_empty());
     }
 }

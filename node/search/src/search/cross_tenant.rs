@@ -1,8 +1,8 @@
-//! One page of a search over one or several tenants (`a|b`).
+//! Cross-tenant search: one page of results for one or several tenants (`a|b`).
 //!
-//! Each tenant is searched separately. A trace that matches in several tenants is ranked by its best-placed part, so the
-//! tenants' own top lists decide which traces are on the page. Parts that did not reach their tenant's list are then looked
-//! up by trace id: at most `limit` look-ups per tenant.
+//! Each tenant is searched separately. A trace that matches in several tenants is ranked by its best-ranked part, so
+//! the tenants' own top-N lists decide which traces are on the page. Parts that are not in their tenant's list are then
+//! looked up by trace id: at most `limit` lookups per tenant.
 //!
 //! Invariants: a trace has the matching spans of every tenant, and appears on exactly one page. A page omits traces that an
 //! earlier page has returned, so it can be short, or empty, and still have a successor.
@@ -35,7 +35,7 @@ pub struct SearchPage {
 
 /// Searches one snapshot per tenant and merges the results.
 ///
-/// Errors: as [`search`].
+/// Errors: the same as for [`search`].
 pub async fn search_tenants(
     snapshots: &[Arc<Snapshot>],
     plan: &Arc<SearchPlan>,

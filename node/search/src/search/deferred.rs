@@ -1,6 +1,6 @@
 //! Late materialization of search matches: most are displaced by newer ones before their fields have to be read.
 //!
-//! Invariants: a match keeps its place while it is being read, so that no match behind it is reported as final
+//! Invariants: a match keeps its position while it is being read, so that no match ranked after it is reported as final
 //! meanwhile.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(super) struct DeferredFinds {
 }
 
 impl DeferredFinds {
-    /// The places of the deferred matches, newest first.
+    /// The positions of the deferred matches, newest first.
     pub(super) fn places(&self) -> impl Iterator<Item = Place> {
         self.by_place.keys().copied()
     }
@@ -41,7 +41,7 @@ impl DeferredFinds {
         held
     }
 
-    /// Drops the matches behind `floor` and returns the bytes they held.
+    /// Drops the matches ranked after `floor` and returns the bytes they held.
     pub(super) fn drop_behind(&mut self, floor: Place) -> usize {
         let mut held = 0;
         while let Some(last) = self.by_place.last_entry().filter(|last| *last.key() > floor) {

@@ -21,7 +21,7 @@ use quick_cache::unsync::Cache;
 
 use crate::chunk::{TableChunk, corrupt};
 
-/// Which intervals of five minutes are added up into one cell of a sum.
+/// Which five-minute intervals are added up into one cell of a sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Binning {
     /// This many intervals per cell, counted from the epoch: the sum serves every window with this step.
@@ -72,17 +72,17 @@ pub(super) struct DaySum {
     pub(super) without_summary: BTreeSet<BlockId>,
     /// Blocks whose summaries do not name all services.
     pub(super) overflowing: BTreeSet<BlockId>,
-    /// The number of each series, which is the group of its cells.
+    /// Numbers the series. A series' number is the `group` of its cells.
     series: BTreeMap<GroupKey, u32>,
     cells: CellTable<Bytes>,
-    /// The groups of the latest summary, which the next one mostly has too.
+    /// The groups of the latest summary; the next summary usually has the same ones.
     groups: Arc<[Group]>,
-    /// By `groups`: the number of the series, if the filter accepts the group.
+    /// Parallel to `groups`: the number of the group's series, if the filter accepts the group.
     series_of_groups: Vec<Option<u32>>,
 }
 
 impl DaySum {
-    /// This sum and the summaries of further blocks.
+    /// Returns this sum plus the summaries of further blocks.
     pub(super) fn with(
         &self,
         summaries: &[(BlockId, Option<Summary>)],
@@ -149,7 +149,7 @@ fn number(series: &mut BTreeMap<GroupKey, u32>, key: GroupKey) -> u32 {
     *series.entry(key).or_insert(next)
 }
 
-/// One span for each group.
+/// Builds a table with one synthetic span per group, on which the query's filter and grouping can run.
 fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
     let mut table = SpanTable::new();
     let scope = table.intern_scope(None, b"");
@@ -240,7 +240,7 @@ impl Weighter<DayKey, Arc<DaySum>> for ByBytes {
     }
 }
 
-/// Sums of days that queries have made. Not sharded, so that one sum may take much of the capacity.
+/// The cache of per-day sums. Not sharded, so that one sum may take much of the capacity.
 #[derive(Debug)]
 pub struct DaySums(Mutex<Cache<DayKey, Arc<DaySum>, ByBytes>>);
 

@@ -25,8 +25,8 @@ use super::TraceSources;
 use crate::error::{chain, unreadable};
 use crate::snapshot::Snapshot;
 
-/// Blocks read at once, and as many row groups that were found through indexes.
-const READS_AT_ONCE: usize = 16;
+/// Maximum concurrent block reads. Row groups found through indexes have a separate limit of the same size.
+const CONCURRENT_READS: usize = 16;
 
 /// The spans read from one block, and the read cost.
 #[derive(Debug, Default)]
@@ -68,12 +68,12 @@ impl<'a> Lookup<'a> {
             let closed = self.assign_to_indexes(closed, &mut indexes).await;
             readings.extend(closed.into_iter().map(|record| self.read_closed(record)));
         }
-        let directly = stream::iter(readings).buffered(READS_AT_ONCE);
+        let directly = stream::iter(readings).buffered(CONCURRENT_READS);
         let through_indexes = stream::iter(indexes)
             .map(move |lookup| self.find(lookup))
-            .buffered(READS_AT_ONCE)
+            .buffered(CONCURRENT_READS)
             .flat_map(stream::iter)
-            .buffered(READS_AT_ONCE);
+            .buffered(CONCURRENT_READS);
         stream::select(directly, through_indexes)
     }
 
@@ -113,8 +113,8 @@ impl<'a> Lookup<'a> {
         closed
     }
 
-    /// Divides `closed` among the indexes that cover them. Returns those that none covers. Reads nothing but directories
-    /// that are not in memory.
+    /// Assigns the `closed` blocks to the indexes that cover them, and returns the blocks that no index covers. Reads
+    /// only index directories that are not in memory.
     async fn assign_to_indexes(
         self,
         mut closed: Vec<Arc<BlockRecord>>,
@@ -130,7 +130,7 @@ impl<'a> Lookup<'a> {
             let index = match index {
                 Ok(index) => index,
                 Err(error) => {
-                    warn_of_index(&error);
+                    warn_unreadable_index(&error);
                     continue;
                 }
             };
@@ -151,7 +151,7 @@ impl<'a> Lookup<'a> {
         let places = match lookup.index.find(&self.trace).await {
             Ok(places) => BTreeSet::from_iter(places),
             Err(error) => {
-                warn_of_index(&error);
+                warn_unreadable_index(&error);
                 return lookup
                     .covered
                     .into_values()
@@ -161,7 +161,7 @@ impl<'a> Lookup<'a> {
         };
         let mut readings: Vec<Reading<'a>> = Vec::new();
         for place in places {
-            // The index may name a block that has left the catalog.
+            // The index may list a block that was removed from the catalog.
             let Some(record) = lookup.covered.get(&place.block).map(Arc::clone) else {
                 continue;
             };
@@ -176,7 +176,7 @@ impl<'a> Lookup<'a> {
         readings
     }
 
-    /// One row group, fetched while the block is being opened.
+    /// Reads one row group, concurrently with opening its block.
     async fn read_place(self, record: &Arc<BlockRecord>, group: usize, range: Range<u64>) -> Result<BlockSpans> {
         let (view, bytes) = (&self.snapshot.view, range.end - range.start);
         let opening = self.blocks.open(view, record);
@@ -217,7 +217,7 @@ impl<'a> Lookup<'a> {
             tokio::task::yield_now().await;
             Ok::<_, block::Error>((rows, bytes))
         });
-        let mut read = std::pin::pin!(stream::iter(reading).buffered(READS_AT_ONCE));
+        let mut read = std::pin::pin!(stream::iter(reading).buffered(CONCURRENT_READS));
         while let Some(group) = read.next().await {
             let (rows, bytes) = group?;
             piece.rows.extend(rows);
@@ -242,7 +242,7 @@ fn found_in(record: &BlockRecord, read: Result<BlockSpans>) -> Found {
     read.map_err(|error| unreadable(record, &error))
 }
 
-fn warn_of_index(error: &shard::Error) {
+fn warn_unreadable_index(error: &shard::Error) {
     tracing::warn!(
         error = error as &dyn std::error::Error,
         "a trace index cannot be read; the lookup reads its blocks one by one"

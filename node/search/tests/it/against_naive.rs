@@ -1,8 +1,9 @@
-//! The store's own path against the naive evaluator: random spans are sent, cut, spooled and flushed anywhere, random
-//! queries go through snapshot, plan, jobs, blooms and joins, and the answers are what a walk over all spans gives.
+//! Differential test against the naive evaluator. Random spans are sent, and cut, spooled and flushed at random points.
+//! Random queries run through snapshot, plan, jobs, Bloom filters and joins, and must return the same results as a walk
+//! over all spans.
 //!
-//! The random seed is fixed, so every run asks the same queries. `RANDOM_CASES=20000 RANDOM_SEED=7` runs more and other
-//! cases.
+//! The random seed is fixed, so every run executes the same queries. `RANDOM_CASES=20000 RANDOM_SEED=7` runs more and
+//! different cases.
 
 use model::Value;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -48,14 +49,14 @@ struct Query {
 #[derive(Debug, Clone)]
 struct Case {
     spans: Vec<Span>,
-    /// Where the spans are cut into requests, and what happens after each.
+    /// Where the spans are split into requests, and the step after each request.
     requests: Vec<(Index, Step)>,
-    /// Spans that come once more, by another request, at the end.
-    again: Vec<Index>,
-    /// One bit per block, oldest first: it could not list which of its traces are split.
+    /// Spans that are resent in another request at the end.
+    resent: Vec<Index>,
+    /// One bit per block, oldest first: set if the block has no list of its split traces.
     unlisted: u8,
     searches: Vec<Query>,
-    /// With the step in nanoseconds.
+    /// Metrics queries, with the step in nanoseconds.
     metrics: Vec<(String, u64)>,
 }
 
@@ -83,10 +84,10 @@ fn any_case() -> impl Strategy<Value = Case> {
         proptest::collection::vec(search, 8),
         proptest::collection::vec((any_metrics(), 1..4u64), 4),
     )
-        .prop_map(|(spans, requests, again, unlisted, searches, metrics)| Case {
+        .prop_map(|(spans, requests, resent, unlisted, searches, metrics)| Case {
             spans,
             requests,
-            again,
+            resent,
             unlisted,
             searches,
             metrics,
@@ -103,7 +104,7 @@ fn any_value(value: &Value) -> AnyValue {
         Value::Array(items) => V::ArrayValue(ArrayValue {
             values: items.iter().map(any_value).collect(),
         }),
-        other => panic!("the dice have no {other:?}"),
+        other => panic!("the generator never produces {other:?}"),
     };
     AnyValue { value: Some(value) }
 }
@@ -145,7 +146,7 @@ fn otlp(span: &Span) -> OtlpSpan {
         attributes: attributes(&span.attributes),
         events: span.events.iter().map(event).collect(),
         links: span.links.iter().map(link).collect(),
-        // A status that says nothing is as good as none.
+        // An empty status must be equivalent to an absent one.
         status: (span.status != 0 || !span.message.is_empty() || span.id.is_multiple_of(2)).then(|| Status {
             code: span.status as i32,
             message: span.message.clone(),
@@ -154,7 +155,7 @@ fn otlp(span: &Span) -> OtlpSpan {
     }
 }
 
-/// One request of these spans, neighbours of one resource and scope together.
+/// One request with these spans. Adjacent spans with the same resource and scope are grouped.
 fn body<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<u8> {
     let spans: Vec<&Span> = spans.into_iter().collect();
     let resource_spans = spans
@@ -183,8 +184,8 @@ fn body<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<u8> {
     ExportTraceServiceRequest { resource_spans }.encode_to_vec()
 }
 
-async fn world(case: &Case) -> Fixture {
-    let mut world = Fixture::new();
+async fn ingest(case: &Case) -> Fixture {
+    let mut fixture = Fixture::new();
     let mut requests: Vec<(usize, Step)> = case
         .requests
         .iter()
@@ -194,39 +195,44 @@ async fn world(case: &Case) -> Fixture {
     let mut from = 0;
     for (to, step) in requests {
         if from < to {
-            let appended = world.send_body(&body(&case.spans[from..to]));
+            let appended = fixture.send_body(&body(&case.spans[from..to]));
             assert_eq!(appended.duplicates, 0);
             from = to;
         }
         match step {
             Step::Nothing => {}
             Step::Cut => {
-                world.flusher.cut().await.unwrap();
+                fixture.flusher.cut().await.unwrap();
             }
-            Step::Flush => world.flush().await,
+            Step::Flush => fixture.flush().await,
         }
     }
     if from < case.spans.len() {
-        world.send_body(&body(&case.spans[from..]));
+        fixture.send_body(&body(&case.spans[from..]));
     }
-    for again in &case.again {
-        world.send_body(&body([again.get(&case.spans)]));
+    for resent in &case.resent {
+        fixture.send_body(&body([resent.get(&case.spans)]));
     }
-    let records: Vec<_> = world.catalog.view().blocks_of(&world.tenant).map(|r| r.id).collect();
+    let records: Vec<_> = fixture
+        .catalog
+        .view()
+        .blocks_of(&fixture.tenant)
+        .map(|r| r.id)
+        .collect();
     for (position, id) in records.into_iter().enumerate() {
         if case.unlisted >> (position % 8) & 1 == 1 {
-            world.unlist(id);
+            fixture.unlist(id);
         }
     }
-    world
+    fixture
 }
 
 async fn check(case: &Case) -> Result<(), TestCaseError> {
-    let world = world(case).await;
+    let fixture = ingest(case).await;
     for search in &case.searches {
         let text = &search.text;
         let Ok(query) = query::parse(text) else {
-            // by() without coalesce() before a spanset operator: refused on purpose.
+            // by() without coalesce() before a spanset operator is rejected by design.
             continue;
         };
         let mut request = SearchRequest {
@@ -237,7 +243,7 @@ async fn check(case: &Case) -> Result<(), TestCaseError> {
         };
         for page in 0..2 {
             let expected = naive::search(&query, &request, &case.spans);
-            let answer = world.ask(text, request, None).await;
+            let answer = fixture.search_with(text, request, None).await;
             prop_assert_eq!(answer.stats.missing, Vec::<String>::new());
             prop_assert_eq!(&answer.traces, &expected, "page {} of {}", page, text);
             request.after = expected.last().map(TraceMatch::place);
@@ -254,7 +260,7 @@ async fn check(case: &Case) -> Result<(), TestCaseError> {
         all.sort_by_key(|found| (std::cmp::Reverse(found.duration_nanos), found.trace_id));
         let slowest = format!("{text} with(slowest=true)");
         for expected in all.chunks(request.limit).take(2) {
-            let answer = world.ask(&slowest, request, None).await;
+            let answer = fixture.search_with(&slowest, request, None).await;
             prop_assert_eq!(answer.traces.as_slice(), expected, "{}", slowest);
             request.after = expected.last().map(|last| Order::Slowest.place(last));
         }
@@ -268,7 +274,7 @@ async fn check(case: &Case) -> Result<(), TestCaseError> {
             Intervals::range(998, 1010, 1000).unwrap(),
         ] {
             let expected = series::series(&query, &intervals, &case.spans);
-            let (found, answer) = world.measure(text, intervals).await;
+            let (found, answer) = fixture.measure(text, intervals).await;
             prop_assert_eq!(answer.stats.missing, Vec::<String>::new());
             series::compare(text, found.series, expected).map_err(TestCaseError::fail)?;
         }
@@ -276,16 +282,16 @@ async fn check(case: &Case) -> Result<(), TestCaseError> {
     Ok(())
 }
 
-fn number(name: &str, otherwise: u32) -> u32 {
-    std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
+fn env_number(name: &str, default: u32) -> u32 {
+    std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
 #[test]
-fn blocks_spool_and_live_spans_answer_what_the_naive_evaluator_answers() {
+fn queries_over_blocks_spool_and_live_spans_match_the_naive_evaluator() {
     let mut seed = [0; 32];
-    seed[..4].copy_from_slice(&number("RANDOM_SEED", 1).to_le_bytes());
+    seed[..4].copy_from_slice(&env_number("RANDOM_SEED", 1).to_le_bytes());
     let config = ProptestConfig {
-        cases: number("RANDOM_CASES", CASES),
+        cases: env_number("RANDOM_CASES", CASES),
         failure_persistence: None,
         max_shrink_iters: 4_000,
         ..ProptestConfig::default()

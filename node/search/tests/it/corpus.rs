@@ -1,4 +1,4 @@
-//! The corpus of the fuzz targets (`fuzz/corpus`), replayed and mutated.
+//! Replays and mutates the corpus of the fuzz targets (`fuzz/corpus`).
 
 use std::sync::Arc;
 
@@ -13,38 +13,38 @@ use shard::command::ShardCommand;
 use crate::fixture::{Fixture, append_command, group, span};
 use crate::replay::replay;
 
-/// Some tenths of a second each in a build that is not optimised.
+/// Takes a few tenths of a second per target in a debug build.
 const ROUNDS: u32 = 2_000;
 
-/// A world with two blocks, the second of which lists a trace of the first.
-fn world() -> Fixture {
-    let mut world = Fixture::new();
+/// A fixture with two blocks, the second of which lists a trace of the first as split.
+fn two_blocks() -> Fixture {
+    let mut fixture = Fixture::new();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .unwrap();
     runtime.block_on(async {
         for n in 0..2 {
-            world.send(&[span(n, 0, 0, 0, 0), span(7, n, 0, 0, 0)]);
-            world.flush().await;
+            fixture.send(&[span(n, 0, 0, 0, 0), span(7, n, 0, 0, 0)]);
+            fixture.flush().await;
         }
     });
-    world
+    fixture
 }
 
 #[test]
 fn catalog() {
     replay("catalog", fuzzing::catalog, ROUNDS, || {
-        let world = world();
-        let encode = || world.catalog.edit(|catalog| catalog.encode());
+        let fixture = two_blocks();
+        let encode = || fixture.catalog.edit(|catalog| catalog.encode());
         let whole = encode();
-        let view = world.catalog.view();
+        let view = fixture.catalog.view();
         let delete = Command::Delete {
-            ids: view.blocks_of(&world.tenant).map(|record| record.id).collect(),
+            ids: view.blocks_of(&fixture.tenant).map(|record| record.id).collect(),
             reason: DeleteReason::Retention,
         };
-        let now = world.catalog.now();
-        world.catalog.edit(|catalog| catalog.apply(delete, now)).unwrap();
+        let now = fixture.catalog.now();
+        fixture.catalog.edit(|catalog| catalog.apply(delete, now)).unwrap();
         vec![whole, encode()]
     });
 }
@@ -52,10 +52,10 @@ fn catalog() {
 #[test]
 fn catalog_root() {
     replay("catalog_root", fuzzing::catalog_root, ROUNDS, || {
-        let world = world();
+        let fixture = two_blocks();
         // All blocks are recent, or none is.
         [0, u64::MAX]
-            .map(|now| fold(7, &world.catalog.view(), now).root.encode_plain())
+            .map(|now| fold(7, &fixture.catalog.view(), now).root.encode_plain())
             .to_vec()
     });
 }
@@ -63,9 +63,12 @@ fn catalog_root() {
 #[test]
 fn catalog_command() {
     replay("catalog_command", fuzzing::catalog_command, ROUNDS, || {
-        let world = world();
-        let view = world.catalog.view();
-        let records: Vec<_> = view.blocks_of(&world.tenant).map(|record| (**record).clone()).collect();
+        let fixture = two_blocks();
+        let view = fixture.catalog.view();
+        let records: Vec<_> = view
+            .blocks_of(&fixture.tenant)
+            .map(|record| (**record).clone())
+            .collect();
         let object = (**view.object(records[0].object).unwrap()).clone();
         let ids: Vec<_> = records.iter().map(|record| record.id).collect();
         let add = Command::AddBlock {
@@ -99,9 +102,9 @@ fn catalog_command() {
 #[test]
 fn remote_scan() {
     replay("remote_scan", fuzzing::remote_scan, ROUNDS, || {
-        let world = world();
-        let view = world.catalog.view();
-        let scans = crate::remote_scans::of_each_kind(&world);
+        let fixture = two_blocks();
+        let view = fixture.catalog.view();
+        let scans = crate::remote_scans::of_each_kind(&fixture);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .enable_all()
             .build()
@@ -109,9 +112,9 @@ fn remote_scan() {
         let mut seeds = Vec::new();
         for remote_scan in scans {
             seeds.push(remote_scan.encode().to_vec());
-            let context = world.context(Budget::default());
-            let brought = runtime.block_on(search::remote_worker::run(remote_scan, Arc::clone(&view), &context));
-            seeds.push(brought.unwrap().encode().to_vec());
+            let context = fixture.context(Budget::default());
+            let response = runtime.block_on(search::remote_worker::run(remote_scan, Arc::clone(&view), &context));
+            seeds.push(response.unwrap().encode().to_vec());
         }
         seeds
     });
@@ -131,12 +134,12 @@ fn shard_command() {
 #[test]
 fn shard_snapshot() {
     replay("shard_snapshot", fuzzing::shard_snapshot, ROUNDS, || {
-        let mut world = Fixture::new();
+        let mut fixture = Fixture::new();
         for n in 0..3 {
-            world.send(&[span(n, 0, 0, 0, 0)]);
+            fixture.send(&[span(n, 0, 0, 0, 0)]);
         }
         let flushed = ShardCommand::Flushed { to: LogIndex(3) }.encode();
-        world.shard.apply(LogIndex(4), &flushed, None).unwrap();
-        vec![world.shard.snapshot().1.to_vec()]
+        fixture.shard.apply(LogIndex(4), &flushed, None).unwrap();
+        vec![fixture.shard.snapshot().1.to_vec()]
     });
 }

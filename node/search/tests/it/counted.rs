@@ -23,23 +23,23 @@ use tokio::sync::watch;
 
 use crate::fixture::{Fixture, NOW, SECOND, span, text};
 
-/// A store in memory that counts reads.
+/// An in-memory store that counts reads and writes.
 #[derive(Debug, Default)]
-struct Counting {
+struct CountingStore {
     inner: InMemory,
     requests: AtomicU64,
     bytes: AtomicU64,
     writes: AtomicU64,
 }
 
-impl fmt::Display for Counting {
+impl fmt::Display for CountingStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Counting")
     }
 }
 
-impl Counting {
-    /// Requests and bytes since the last time.
+impl CountingStore {
+    /// Read requests and bytes since the last call.
     fn take(&self) -> (u64, u64) {
         let take = |counter: &AtomicU64| counter.swap(0, Ordering::Relaxed);
         (take(&self.requests), take(&self.bytes))
@@ -47,7 +47,7 @@ impl Counting {
 }
 
 #[async_trait::async_trait]
-impl ObjectStore for Counting {
+impl ObjectStore for CountingStore {
     async fn put_opts(&self, location: &Path, payload: PutPayload, opts: PutOptions) -> Result<PutResult> {
         self.writes.fetch_add(1, Ordering::Relaxed);
         self.inner.put_opts(location, payload, opts).await
@@ -85,13 +85,13 @@ impl ObjectStore for Counting {
     }
 }
 
-/// A ring that has no majority until the test restores it.
-struct Voteless {
+/// A catalog client whose ring has no quorum until the test restores it.
+struct QuorumlessCatalog {
     catalog: Arc<LocalCatalog>,
-    is_back: AtomicBool,
+    has_quorum: AtomicBool,
 }
 
-impl CatalogClient for Voteless {
+impl CatalogClient for QuorumlessCatalog {
     fn view(&self) -> Arc<CatalogView> {
         self.catalog.view()
     }
@@ -103,7 +103,7 @@ impl CatalogClient for Voteless {
     fn change(&self, command: Command) -> BoxFuture<'_, shard::Result<Change>> {
         let is_block = matches!(command, Command::AddBlock { .. });
         Box::pin(async move {
-            if is_block && !self.is_back.load(Ordering::Relaxed) {
+            if is_block && !self.has_quorum.load(Ordering::Relaxed) {
                 return Err(shard::Error::Ring("no majority".to_owned()));
             }
             self.catalog.change(command).await
@@ -116,30 +116,30 @@ impl CatalogClient for Voteless {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_is_uploaded_once_however_often_its_flush_is_tried() {
-    let store = Arc::new(Counting::default());
-    let mut world = Fixture::over(Arc::clone(&store) as _);
-    let ring = Arc::new(Voteless {
-        catalog: Arc::clone(&world.catalog),
-        is_back: AtomicBool::new(false),
+async fn a_retried_flush_uploads_its_block_once() {
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = Fixture::over(Arc::clone(&store) as _);
+    let ring = Arc::new(QuorumlessCatalog {
+        catalog: Arc::clone(&fixture.catalog),
+        has_quorum: AtomicBool::new(false),
     });
-    world.flusher.catalog = Arc::clone(&ring) as _;
-    world.send(&[span(0, 0, 0, 0, 0)]);
-    world.flusher.cut().await.unwrap();
+    fixture.flusher.catalog = Arc::clone(&ring) as _;
+    fixture.send(&[span(0, 0, 0, 0, 0)]);
+    fixture.flusher.cut().await.unwrap();
     for _ in 0..3 {
-        world.flusher.flush_oldest().await.unwrap_err();
+        fixture.flusher.flush_oldest().await.unwrap_err();
     }
-    ring.is_back.store(true, Ordering::Relaxed);
-    assert_eq!(world.flusher.flush_oldest().await.unwrap(), Some(LogIndex(1)));
+    ring.has_quorum.store(true, Ordering::Relaxed);
+    assert_eq!(fixture.flusher.flush_oldest().await.unwrap(), Some(LogIndex(1)));
     assert_eq!(store.writes.load(Ordering::Relaxed), 1);
-    assert_eq!(world.find("{}").await.len(), 1);
+    assert_eq!(fixture.find("{}").await.len(), 1);
 }
 
 const BLOCKS: u8 = 60;
 
-/// Sixty blocks. Each has a trace of its own with four spans, which all have a needle that no other block has.
-async fn hay(store: &Arc<Counting>) -> Fixture {
-    let mut world = Fixture::over(Arc::clone(store) as _);
+/// Sixty blocks. Each has its own trace of four spans, with `needle` values that no other block has.
+async fn haystack(store: &Arc<CountingStore>) -> Fixture {
+    let mut fixture = Fixture::over(Arc::clone(store) as _);
     for block in 0..BLOCKS {
         let spans: Vec<_> = (0..4u8)
             .map(|id| {
@@ -148,22 +148,22 @@ async fn hay(store: &Arc<Counting>) -> Fixture {
                 span
             })
             .collect();
-        world.send(&spans);
-        world.flush().await;
+        fixture.send(&spans);
+        fixture.flush().await;
     }
-    world
+    fixture
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_without_the_value_are_not_read() {
-    let store = Arc::new(Counting::default());
-    let mut world = hay(&store).await;
-    world.close_blocks();
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = haystack(&store).await;
+    fixture.close_blocks();
     store.take();
 
     // An absent value costs each block's index and filter, plus the reads for false positives.
     let nowhere = "{ span.needle = \"nowhere\" }";
-    let answer = world.search(nowhere, TimeRange::ALWAYS).await;
+    let answer = fixture.search(nowhere, TimeRange::ALWAYS).await;
     let (requests, _) = store.take();
     assert_eq!((answer.traces.len(), answer.stats.blocks), (0, u32::from(BLOCKS)));
     assert!(answer.stats.row_groups <= 3, "{:?}", answer.stats);
@@ -171,9 +171,9 @@ async fn blocks_without_the_value_are_not_read() {
     assert!(requests <= opening + 3 * 4, "{requests}");
 
     // With the blocks open, an absent value costs no request, and a value in one block costs that block's columns.
-    let answer = world.search(nowhere, TimeRange::ALWAYS).await;
+    let answer = fixture.search(nowhere, TimeRange::ALWAYS).await;
     assert!(store.take().0 <= 3 * 4 && answer.traces.is_empty());
-    let answer = world
+    let answer = fixture
         .search("{ span.needle = \"needle-31-2\" }", TimeRange::ALWAYS)
         .await;
     let (requests, bytes) = store.take();
@@ -184,38 +184,38 @@ async fn blocks_without_the_value_are_not_read() {
         "{requests} requests, {bytes} bytes"
     );
 
-    // A window reads the blocks inside.
+    // A search reads only the blocks inside its window.
     let window = TimeRange {
         start_unix_nanos: NOW + 1_000 * SECOND,
         end_unix_nanos: NOW + 1_099 * SECOND,
     };
-    let answer = world.search("{ name = \"op-1\" }", window).await;
+    let answer = fixture.search("{ name = \"op-1\" }", window).await;
     assert_eq!((answer.stats.row_groups, answer.traces.len()), (1, 1));
     let (requests, _) = store.take();
     assert!(requests <= 16, "{requests}");
 
-    // A trace by its id: of one block its spans alone.
-    assert_eq!(world.trace(31).await.len(), 4);
+    // A lookup by trace id reads only the spans of one block.
+    assert_eq!(fixture.trace(31).await.len(), 4);
     let (requests, _) = store.take();
     assert!(requests <= 4, "{requests}");
 }
 
 /// The reported reads match the actual ones, and a query reads no column twice.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_reads_its_columns_once() {
-    let store = Arc::new(Counting::default());
-    let mut world = hay(&store).await;
+async fn a_query_reads_its_columns_once() {
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = haystack(&store).await;
     let range = Intervals::range(NOW, NOW + 7_000 * SECOND, 600 * SECOND).unwrap();
     for query in [
         "{ name = \"op-1\" }",
         "{ status = error } >> { name = \"op-1\" }",
         "{ kind != client } | by(span.flavour) | count() > 1",
     ] {
-        world.close_blocks();
+        fixture.close_blocks();
         store.take();
-        let answer = world.search(query, TimeRange::ALWAYS).await;
+        let answer = fixture.search(query, TimeRange::ALWAYS).await;
         let (_, bytes) = store.take();
-        assert!(bytes <= 2 * whole(&world), "{query}: {bytes}");
+        assert!(bytes <= 2 * stored_bytes(&fixture), "{query}: {bytes}");
         assert!(answer.stats.bytes <= bytes, "{query}: {:?} of {bytes}", answer.stats);
     }
     for query in [
@@ -223,24 +223,25 @@ async fn a_question_reads_its_columns_once() {
         "{} | quantile_over_time(duration, .5, .9) by(resource.service.name)",
         "{} | compare({ status = error })",
     ] {
-        world.close_blocks();
+        fixture.close_blocks();
         store.take();
-        let (_, answer) = world.measure(query, range).await;
+        let (_, answer) = fixture.measure(query, range).await;
         let (_, bytes) = store.take();
-        assert!(bytes <= 2 * whole(&world), "{query}: {bytes}");
+        assert!(bytes <= 2 * stored_bytes(&fixture), "{query}: {bytes}");
         assert!(answer.stats.bytes <= bytes, "{query}: {:?} of {bytes}", answer.stats);
     }
 }
 
-/// Columns that lie together are fetched together, and before the first is looked at: over a link where each request waits
-/// for 20 ms, one after the other would be the time of the whole query.
+/// Adjacent columns are fetched in one request, before the first is used. With 20 ms of latency per request, sequential
+/// fetches would dominate the query's time.
 #[tokio::test(flavor = "multi_thread")]
-async fn columns_of_a_row_group_come_in_one_request() {
-    let store = Arc::new(Counting::default());
-    let mut world = hay(&store).await;
+async fn columns_of_a_row_group_are_fetched_in_one_request() {
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = haystack(&store).await;
     let range = Intervals::range(NOW, NOW + 7_000 * SECOND, 600 * SECOND).unwrap();
     let blocks = u64::from(BLOCKS);
-    // Opening a block takes two requests: its index and its filters. Exemplars are left out: they are read of few spans.
+    // Opening a block takes two requests: its index and its filters. Exemplars are off, because they need extra reads
+    // for a few spans.
     for (query, limit) in [
         ("{} | rate() by(name) with(exemplars=false)", 3 * blocks),
         (
@@ -252,9 +253,9 @@ async fn columns_of_a_row_group_come_in_one_request() {
             4 * blocks,
         ),
     ] {
-        world.close_blocks();
+        fixture.close_blocks();
         store.take();
-        let (_, answer) = world.measure(query, range).await;
+        let (_, answer) = fixture.measure(query, range).await;
         assert_eq!(answer.stats.row_groups, u32::from(BLOCKS));
         let (requests, _) = store.take();
         assert!(requests <= limit, "{query}: {requests}");
@@ -263,51 +264,52 @@ async fn columns_of_a_row_group_come_in_one_request() {
         ("{ span.flavour = \"nowhere\" && kind != client }", 3 * blocks),
         ("{ name = \"op-1\" && kind != client }", 4 * blocks),
     ] {
-        world.close_blocks();
+        fixture.close_blocks();
         store.take();
-        world.search(query, TimeRange::ALWAYS).await;
+        fixture.search(query, TimeRange::ALWAYS).await;
         let (requests, _) = store.take();
         assert!(requests <= limit, "{query}: {requests}");
     }
 }
 
-/// Traces that lie in every block are joined from a single read, however many there are: else a query over blocks that
-/// share traces reads them as often as there are traces.
+/// Traces that lie in every block are joined in a single pass, however many there are. Otherwise a query over blocks
+/// that share traces would read the blocks once per trace.
 #[tokio::test(flavor = "multi_thread")]
-async fn traces_in_many_blocks_cost_what_the_blocks_have_once() {
+async fn joining_many_split_traces_reads_each_block_once_per_thread() {
     const TRACES: u8 = 250;
-    let store = Arc::new(Counting::default());
-    let mut world = Fixture::over(Arc::clone(&store) as _);
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = Fixture::over(Arc::clone(&store) as _);
     for block in 0..12u8 {
         let one = |trace| span(trace, block, block.saturating_sub(1), u64::from(block), trace ^ block);
-        world.send(&(0..TRACES).map(one).collect::<Vec<_>>());
-        world.flush().await;
+        fixture.send(&(0..TRACES).map(one).collect::<Vec<_>>());
+        fixture.flush().await;
     }
-    world.close_blocks();
+    fixture.close_blocks();
     store.take();
     let range = Intervals::range(NOW, NOW + 20 * SECOND, 10 * SECOND).unwrap();
     let measured = "{ status = error } >> { name = \"op-1\" } | count_over_time()";
-    let (found, answer) = world.measure(measured, range).await;
+    let (found, answer) = fixture.measure(measured, range).await;
     assert_eq!((found.series.len(), answer.stats.joined), (1, u64::from(TRACES)));
     // The scan reads the blocks once, and so does each thread that joins, unless another has cached the columns by then.
-    let bytes_max = (1 + world.context(Budget::default()).threads as u64) * whole(&world);
+    let bytes_max = (1 + fixture.context(Budget::default()).threads as u64) * stored_bytes(&fixture);
     let counted = (answer.stats.bytes, store.take().1);
     assert!(counted.0.max(counted.1) < bytes_max, "{counted:?} of {bytes_max}");
     // The search examines every trace, because none matches.
-    let answer = world.search("{} | count() > 100", TimeRange::ALWAYS).await;
+    let answer = fixture.search("{} | count() > 100", TimeRange::ALWAYS).await;
     assert_eq!((answer.traces.len(), answer.stats.joined), (0, u64::from(TRACES)));
     assert!(answer.stats.bytes < bytes_max, "{:?} of {bytes_max}", answer.stats);
 }
 
-/// Neighbours by id lie in different blocks, and there is no memory for a row group as large as they get: these are small.
+/// Traces with adjacent ids lie in different blocks. The memory limit is too low for a row group of maximum size, but
+/// these row groups are small.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_row_groups_stay_open_in_little_memory() {
-    let mut world = Fixture::new();
+    let mut fixture = Fixture::new();
     for block in 0..12u8 {
         let here = (0..250).filter(|trace| trace % 6 == block % 6);
         let spans: Vec<_> = here.map(|trace| span(trace, block, 0, u64::from(block), 1)).collect();
-        world.send(&spans);
-        world.flush().await;
+        fixture.send(&spans);
+        fixture.flush().await;
     }
     let limits = Limits {
         memory_max: 8 << 20,
@@ -320,24 +322,24 @@ async fn small_row_groups_stay_open_in_little_memory() {
         after: None,
     };
     let plan = SearchPlan::new(&query::parse("{} | count() > 100").unwrap(), request).unwrap();
-    let (snapshot, context) = (world.snapshot().await, world.context(Budget::new(limits)));
+    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::new(limits)));
     let answer = search::search::search(&snapshot, &Arc::new(plan), &context, None)
         .await
         .unwrap();
     assert_eq!(answer.stats.joined, 250);
-    assert!(answer.stats.bytes < 3 * whole(&world), "{:?}", answer.stats);
+    assert!(answer.stats.bytes < 3 * stored_bytes(&fixture), "{:?}", answer.stats);
 }
 
-/// Bytes of all objects.
-fn whole(world: &Fixture) -> u64 {
-    world.catalog.view().objects().map(|object| object.bytes).sum()
+/// Total bytes of all objects.
+fn stored_bytes(fixture: &Fixture) -> u64 {
+    fixture.catalog.view().objects().map(|object| object.bytes).sum()
 }
 
-/// Hundreds of attributes that few spans have lie together; compare() wants them all and reads them once.
+/// Hundreds of rare attributes are stored together in the tail; compare() needs all of them and reads the tail once.
 #[tokio::test(flavor = "multi_thread")]
-async fn attributes_that_lie_together_are_read_together() {
-    let store = Arc::new(Counting::default());
-    let mut world = Fixture::over(Arc::clone(&store) as _);
+async fn tail_attributes_are_read_in_one_pass() {
+    let store = Arc::new(CountingStore::default());
+    let mut fixture = Fixture::over(Arc::clone(&store) as _);
     let spans: Vec<_> = (0..200u8)
         .map(|id| {
             let mut span = span(1, id, 0, u64::from(id), id);
@@ -346,12 +348,12 @@ async fn attributes_that_lie_together_are_read_together() {
             span
         })
         .collect();
-    world.send(&spans);
-    world.flush().await;
-    world.close_blocks();
+    fixture.send(&spans);
+    fixture.flush().await;
+    fixture.close_blocks();
     store.take();
     let range = Intervals::range(NOW, NOW + 300 * SECOND, 100 * SECOND).unwrap();
-    let (found, answer) = world.measure("{} | compare({ status = error }, 1000)", range).await;
+    let (found, answer) = fixture.measure("{} | compare({ status = error }, 1000)", range).await;
     let (_, bytes) = store.take();
     let has = |key: &str| {
         found

@@ -1,4 +1,5 @@
-//! Spans that a node proposed are counted once, whatever becomes of them first.
+//! Tests that span metrics count each span that a node proposed exactly once, across cuts and
+//! changes of leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -12,12 +13,12 @@ use shard::span_counter::{SpanCounter, Uncounted};
 use crate::fixture::{NOW, append_command, group, ids, span};
 
 #[derive(Debug, Default)]
-struct Count {
+struct TestCounter {
     spans: AtomicU32,
     is_off: AtomicBool,
 }
 
-impl SpanCounter for Count {
+impl SpanCounter for TestCounter {
     fn is_on(&self, _: &TenantId) -> bool {
         !self.is_off.load(Ordering::Relaxed)
     }
@@ -33,14 +34,14 @@ impl SpanCounter for Count {
 }
 
 /// A follower shard, its span counter, and the folder of its blocks.
-fn counted() -> (Shard, Arc<Count>, tempfile::TempDir) {
-    let (counter, dir) = (Arc::<Count>::default(), tempfile::tempdir().unwrap());
+fn counted() -> (Shard, Arc<TestCounter>, tempfile::TempDir) {
+    let (counter, dir) = (Arc::<TestCounter>::default(), tempfile::tempdir().unwrap());
     let options = ShardOptions {
         spool_dir: dir.path().to_owned(),
         live_bytes_max: usize::MAX,
         clock: Arc::new(ManualClock::at(NOW)),
         new_block_id: ids(),
-        wait_for_disk: Arc::new(|| panic!("nobody waits here")),
+        wait_for_disk: Arc::new(|| panic!("unexpected wait for disk space")),
     };
     let shard = Shard::following(group(), options).counted_by(Arc::clone(&counter) as _);
     (shard, counter, dir)
@@ -62,12 +63,12 @@ fn fill(shard: &Shard, entries: &[u8], watermark: u64) {
 }
 
 #[test]
-fn own_spans_are_counted_once_and_others_never() {
+fn only_locally_proposed_spans_are_counted_and_only_once() {
     let (shard, counter, _dir) = counted();
     let count = || counter.spans.load(Ordering::Relaxed);
     let own = |index: u64, n: u8| shard.apply_own(LogIndex(index), &entry(n), None).unwrap();
     shard.apply(LogIndex(1), &entry(1), None).unwrap();
-    // Elected, but the tail is not read back yet.
+    // The node is elected, but has not yet replayed its log tail.
     own(2, 2);
     assert_eq!(count(), 2);
     fill(&shard, &[1, 2], 0);
@@ -76,19 +77,19 @@ fn own_spans_are_counted_once_and_others_never() {
 
     own(3, 3);
     own(4, 3);
-    assert_eq!(count(), 2, "rows wait until somebody asks");
+    assert_eq!(count(), 2, "rows are not counted until count_spans is called");
     shard.count_spans();
     shard.count_spans();
     assert_eq!(count(), 5, "entry 4 repeats entry 3");
 
     own(5, 5);
     assert!(matches!(shard.build_cut().unwrap(), CutOutcome::Built(_)));
-    assert_eq!(count(), 10, "what leaves memory has been counted");
+    assert_eq!(count(), 10, "spans are counted before they leave memory");
 
     own(6, 6);
     shard.let_go();
     assert_eq!(count(), 16);
-    // Proposed while it led, committed by the next leader.
+    // Entry 7 was proposed while this node led, and committed by the next leader.
     own(7, 7);
     shard.apply(LogIndex(8), &entry(8), None).unwrap();
     assert_eq!(count(), 23);
@@ -98,7 +99,7 @@ fn own_spans_are_counted_once_and_others_never() {
 }
 
 #[test]
-fn spans_that_came_while_nothing_was_counted_stay_uncounted() {
+fn spans_received_while_counting_is_off_stay_uncounted() {
     let (shard, counter, _dir) = counted();
     fill(&shard, &[], 0);
     counter.is_off.store(true, Ordering::Relaxed);

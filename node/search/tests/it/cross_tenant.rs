@@ -1,4 +1,4 @@
-//! Searches over two tenants that have parts of the same traces.
+//! Tests searches over two tenants that hold parts of the same traces.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! The answer does not depend on where the cut falls: the same spans, live, spooled, in one block or in many, and traces
-//! split between all of these, give the same answers.
+//! Property test: query results do not depend on where blocks are cut. The same spans give the same results whether
+//! they are live, spooled, in one block or in many, and however traces are split between these.
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::prelude::*;
@@ -50,8 +50,8 @@ const METRICS: [&str; 14] = [
     "({ status = error } | count_over_time() by(name)) / ({} | count_over_time() by(name))",
 ];
 
-/// A span is a function of its trace and number, so that a number drawn twice is a span sent twice. A tenth of the parents
-/// never come, and children come before their parents as often as after.
+/// A span is determined by its trace and number, so a number drawn twice is a duplicate span. A tenth of the parents
+/// never arrive, and children arrive before their parents as often as after.
 fn spans() -> impl Strategy<Value = Vec<Span>> {
     let one = (0u8..6, 0u8..14).prop_map(|(trace, id)| {
         let parent = if id % 5 == 4 { 40 } else { (id ^ trace) % 14 };
@@ -70,7 +70,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![3 => Just(Step::Nothing), 1 => Just(Step::Cut), 1 => Just(Step::Flush)]
 }
 
-/// `unlisted`: one bit per block, oldest first; those blocks could not list which of their traces are split.
+/// `unlisted`: one bit per block, oldest first; set if the block has no list of its split traces.
 async fn check(batches: Vec<(Vec<Span>, Step)>, window: TimeRange, unlisted: u8) -> Result<(), TestCaseError> {
     let (mut plain, mut cut) = (Fixture::new(), Fixture::new());
     for ((spans, step), query) in batches.iter().zip(QUERIES.iter().rev().cycle()) {
@@ -117,8 +117,8 @@ async fn check(batches: Vec<(Vec<Span>, Step)>, window: TimeRange, unlisted: u8)
     for query in METRICS {
         for intervals in [range, instant] {
             let (expected, _) = plain.measure(query, intervals).await;
-            let (found, took) = cut.measure(query, intervals).await;
-            prop_assert_eq!(took.stats.missing, Vec::<String>::new());
+            let (found, answer) = cut.measure(query, intervals).await;
+            prop_assert_eq!(answer.stats.missing, Vec::<String>::new());
             prop_assert_eq!(expected, found, "{}", query);
         }
     }
@@ -129,7 +129,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn answers_are_the_same_wherever_the_cut_falls(
+    fn results_do_not_depend_on_where_blocks_are_cut(
         batches in proptest::collection::vec((spans(), step()), 1..10),
         unlisted in prop_oneof![Just(0u8), any::<u8>()],
         window in prop_oneof![Just(None), (0u64..20, 0u64..6).prop_map(Some)],

@@ -1,4 +1,4 @@
-//! One shard with its catalog and object store, all in this process.
+//! Test fixture: one shard with its catalog and object store, all in this process.
 
 use std::path::Path as FilePath;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(crate) fn group() -> GroupKey {
     }
 }
 
-/// Version 7 ids that ascend.
+/// Generates ascending version 7 ids.
 pub(crate) fn ids() -> Arc<dyn Fn() -> BlockId + Send + Sync> {
     let next = AtomicU64::new(1);
     Arc::new(move || BlockId::from_parts(NOW / 1_000_000, u128::from(next.fetch_add(1, Ordering::Relaxed))))
@@ -68,7 +68,7 @@ pub(crate) struct Fixture {
     /// Other nodes that scan blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
     pub(crate) day_sums: DaySums,
-    /// Left out of every snapshot.
+    /// Traces that every snapshot hides.
     pub(crate) hidden: Arc<[model::TraceId]>,
     log: Vec<Bytes>,
     dir: tempfile::TempDir,
@@ -104,7 +104,7 @@ impl Fixture {
             live_bytes_max: usize::MAX,
             clock: Arc::new(ManualClock::at(NOW)),
             new_block_id: Arc::clone(&new_block_id),
-            wait_for_disk: Arc::new(|| panic!("nobody waits here")),
+            wait_for_disk: Arc::new(|| panic!("unexpected wait for disk space")),
         };
         let shard = Arc::new(Shard::starting_after(group(), LogIndex(0), options));
         let store = Store::new(store, Path::from("cluster"));
@@ -153,7 +153,7 @@ impl Fixture {
         self.send_body(&request(spans))
     }
 
-    /// The same for a request of any form.
+    /// Like [`Fixture::send`], for an encoded request.
     pub(crate) fn send_body(&mut self, body: &[u8]) -> Appended {
         let command = append_body(&self.tenant, body, NOW);
         self.log.push(command.clone());
@@ -188,10 +188,10 @@ impl Fixture {
             spans_per_spanset: 3,
             after: None,
         };
-        self.ask(query, request, None).await
+        self.search_with(query, request, None).await
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn search_with(
         &self,
         query: &str,
         request: SearchRequest,
@@ -207,7 +207,7 @@ impl Fixture {
         );
         // Only the matches are still charged to the budget.
         let found: usize = answer.traces.iter().map(TraceMatch::held_bytes).sum();
-        assert_eq!(context.budget.held(), found as u64, "memory is given back");
+        assert_eq!(context.budget.held(), found as u64, "memory is released");
         answer
     }
 
@@ -223,12 +223,12 @@ impl Fixture {
         assert_eq!(
             context.budget.held(),
             answer.partial.held_bytes() as u64,
-            "memory is given back"
+            "memory is released"
         );
         (answer.partial.finish(&plan, &Budget::default()).unwrap(), answer)
     }
 
-    /// The answer from summaries; `None` if the plan is left to a scan.
+    /// The result from summaries; `None` if the plan needs a scan.
     pub(crate) async fn summarised(&self, plan: &MetricsPlan) -> Option<(SeriesSet, ScanStats)> {
         let (snapshots, context) = ([self.snapshot().await], self.context(Budget::default()));
         let (plan, answer) = search::summary::answer(&snapshots, plan, &context, &self.day_sums)
@@ -237,7 +237,7 @@ impl Fixture {
         Some((answer.partial.finish(&plan, &context.budget).unwrap(), answer.stats))
     }
 
-    /// Merges two blocks at once, in windows of a week.
+    /// A compactor that merges two blocks at a time, in windows of a week.
     pub(crate) fn compactor(&self) -> Compactor {
         Compactor::new(CompactorOptions {
             settings: settings::CompactionSettings {
@@ -256,7 +256,7 @@ impl Fixture {
         .unwrap()
     }
 
-    /// Does the next merge; false if there is none.
+    /// Runs the next merge; false if there is none.
     pub(crate) async fn merge(&self) -> bool {
         let compactor = self.compactor();
         let Some(claim) = compactor.next() else { return false };
@@ -290,7 +290,7 @@ impl Fixture {
         spans
     }
 
-    /// Takes from a block the list of its split traces: a copy of its record takes its place.
+    /// Replaces a block's record with a copy that has no list of split traces.
     pub(crate) fn unlist(&self, id: BlockId) {
         let view = self.catalog.view();
         let record = (**view.block(id).unwrap()).clone();
@@ -311,7 +311,7 @@ impl Fixture {
         self.catalog.edit(|catalog| catalog.apply(replace, now)).unwrap();
     }
 
-    /// Cuts, and uploads everything that waits.
+    /// Cuts a block and uploads all spooled blocks.
     pub(crate) async fn flush(&self) {
         self.flusher.cut().await.unwrap();
         while self.flusher.flush_oldest().await.unwrap().is_some() {}
@@ -351,7 +351,7 @@ pub(crate) fn text(key: &str, value: String) -> KeyValue {
     }
 }
 
-/// A span that is a function of its numbers.
+/// A span that is fully determined by the arguments.
 pub(crate) fn span(trace: u8, id: u8, parent: u8, start_seconds: u64, flavour: u8) -> Span {
     let start = NOW + start_seconds * 1_000_000_000;
     Span {

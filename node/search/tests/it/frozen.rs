@@ -1,4 +1,4 @@
-//! Snapshots of shards, which lie on disks and travel between nodes, are read for ever as they were written.
+//! Golden-file test of shard snapshots. They are stored on disk and sent between nodes, so old ones must stay readable.
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId};
@@ -8,24 +8,24 @@ use crate::fixture::{Fixture, append_command, span};
 
 /// Three batches, of which the third is above the purge point.
 fn history(is_sealed: bool) -> Fixture {
-    let mut world = Fixture::new();
+    let mut fixture = Fixture::new();
     for n in 0..3 {
-        world.send(&[span(n, 0, 0, 0, 0)]);
+        fixture.send(&[span(n, 0, 0, 0, 0)]);
     }
     let mut to = LogIndex(2);
     if is_sealed {
         to = LogIndex(4);
         let seal = ShardCommand::Seal { epoch: 7 }.encode();
-        world.shard.apply(to, &seal, None).unwrap();
+        fixture.shard.apply(to, &seal, None).unwrap();
     }
     let flushed = ShardCommand::Flushed { to }.encode();
-    world.shard.apply(LogIndex(5), &flushed, None).unwrap();
-    world
+    fixture.shard.apply(LogIndex(5), &flushed, None).unwrap();
+    fixture
 }
 
-/// One line per form of the snapshot, as hex. `WRITE_TESTDATA=1` writes the file where there is none.
+/// The file has one hex line per form of the snapshot. `WRITE_TESTDATA=1` writes it if it does not exist.
 #[test]
-fn snapshots_of_version_1_are_read_and_written_for_ever() {
+fn version_1_snapshots_match_the_golden_file() {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     let written = [false, true].map(|is_sealed| hex(&history(is_sealed).shard.snapshot().1));
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../shard/testdata/v1/shard-snapshots.txt");
@@ -42,11 +42,11 @@ fn snapshots_of_version_1_are_read_and_written_for_ever() {
         assert_eq!(shard.flushed(), LogIndex(flushed), "{is_sealed}");
         assert_eq!(shard.sealed(), is_sealed.then_some(LogIndex(4)));
         if !is_sealed {
-            // Two batches are known; the third comes again from the log.
+            // The snapshot records two batches as seen; the third is replayed from the log.
             for (n, known) in [(0, 1), (1, 1), (2, 0)] {
                 let again = append_command(&TenantId::single(), &[span(n, 0, 0, 0, 0)]);
-                let took = shard.apply(LogIndex(6 + u64::from(n)), &again, None).unwrap();
-                assert_eq!(took.duplicates, known, "batch {n}");
+                let applied = shard.apply(LogIndex(6 + u64::from(n)), &again, None).unwrap();
+                assert_eq!(applied.duplicates, known, "batch {n}");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Two generations of one shard, while the spans of the former one still wait for their block: a trace is one trace.
+//! Tests that a trace is joined across two generations of a shard while the older generation is not yet flushed.
 
 use std::sync::Arc;
 
@@ -14,9 +14,10 @@ use shard::shard_state::{Shard, ShardOptions};
 use crate::fixture::{Fixture, NOW, SECOND, append_command, group, ids, span};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trace_that_is_live_in_two_generations_is_one() {
-    let mut world = Fixture::new();
-    // A request that was answered too late and is sent again after the shard has moved; and more of the same trace.
+async fn a_trace_that_is_live_in_two_generations_is_joined() {
+    let mut fixture = Fixture::new();
+    // The client resends a request whose response was late, after the shard has moved, with more spans of the same
+    // trace.
     let first = [span(1, 0, 0, 0, 1), span(1, 1, 0, 1, 1)];
     let later = [
         first[0].clone(),
@@ -24,18 +25,18 @@ async fn a_trace_that_is_live_in_two_generations_is_one() {
         span(1, 2, 1, 2, 1),
         span(2, 0, 0, 3, 1),
     ];
-    world.send(&first);
+    fixture.send(&first);
     let next = GroupKey {
         generation: Generation(2),
         ..group()
     };
-    world.catalog.edit(|catalog| catalog.open_group(next));
+    fixture.catalog.edit(|catalog| catalog.open_group(next));
     let options = ShardOptions {
         spool_dir: "/nowhere".into(),
         live_bytes_max: usize::MAX,
         clock: Arc::new(ManualClock::at(NOW)),
         new_block_id: ids(),
-        wait_for_disk: Arc::new(|| panic!("nobody waits here")),
+        wait_for_disk: Arc::new(|| panic!("unexpected wait for disk space")),
     };
     let successor = Arc::new(Shard::starting_after(next, LogIndex(0), options));
     let command = append_command(&TenantId::single(), &later);
@@ -43,12 +44,14 @@ async fn a_trace_that_is_live_in_two_generations_is_one() {
 
     for is_spooled in [false, true] {
         if is_spooled {
-            world.flusher.cut().await.unwrap();
-            assert_eq!(world.shard.head().spooled_blocks(), 1);
+            fixture.flusher.cut().await.unwrap();
+            assert_eq!(fixture.shard.head().spooled_blocks(), 1);
         }
-        let shards = [Arc::clone(&world.shard), Arc::clone(&successor)];
-        let snapshot = Snapshot::take(&*world.catalog, &shards, &world.tenant).await.unwrap();
-        let (snapshot, context) = (Arc::new(snapshot), world.context(Budget::default()));
+        let shards = [Arc::clone(&fixture.shard), Arc::clone(&successor)];
+        let snapshot = Snapshot::take(&*fixture.catalog, &shards, &fixture.tenant)
+            .await
+            .unwrap();
+        let (snapshot, context) = (Arc::new(snapshot), fixture.context(Budget::default()));
         let search = SearchRequest {
             window: TimeRange::ALWAYS,
             limit: 10,

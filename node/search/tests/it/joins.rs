@@ -1,4 +1,5 @@
-//! The reads of joining split traces grow with the blocks, and not with blocks times traces.
+//! Tests that the reads for joining split traces grow with the number of blocks, not with blocks
+//! times traces.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,12 +12,12 @@ use search::whole_traces::{self, Visitor};
 use crate::fixture::{Fixture, span};
 
 const BLOCKS: u32 = 40;
-/// Between each block and the next.
+/// Traces that each block shares with the next.
 const SPLIT_TRACES: u32 = 50;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
-    let mut world = Fixture::new();
+    let mut fixture = Fixture::new();
     for block in 0..BLOCKS {
         let part = |cut: u32, number: u8| {
             (cut * SPLIT_TRACES..(cut + 1) * SPLIT_TRACES).map(move |trace| Span {
@@ -27,8 +28,8 @@ async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
                 ..span(0, number, 0, block.into(), 1)
             })
         };
-        world.send(&part(block, 1).chain(part(block + 1, 0)).collect::<Vec<_>>());
-        world.flush().await;
+        fixture.send(&part(block, 1).chain(part(block + 1, 0)).collect::<Vec<_>>());
+        fixture.flush().await;
     }
     let bytes_within = async |memory_max| {
         let spans = Arc::new(AtomicUsize::new(0));
@@ -43,11 +44,11 @@ async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
             counted.fetch_add(whole.count(), Ordering::Relaxed);
             Ok(traces.ids.iter().copied().filter(is_split).collect())
         });
-        let context = world.context(Budget::new(Limits {
+        let context = fixture.context(Budget::new(Limits {
             memory_max,
             ..Limits::default()
         }));
-        let stats = whole_traces::scan(&world.snapshot().await, TimeRange::ALWAYS, &context, visitor).await;
+        let stats = whole_traces::scan(&fixture.snapshot().await, TimeRange::ALWAYS, &context, visitor).await;
         assert_eq!(spans.load(Ordering::Relaxed), (2 * BLOCKS * SPLIT_TRACES) as usize);
         stats.unwrap().bytes
     };

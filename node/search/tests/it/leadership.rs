@@ -1,4 +1,4 @@
-//! A shard that is followed, led, deposed and sealed: the leader holds exactly the log's spans.
+//! Tests a shard as follower, leader, deposed leader and sealed: the leader holds exactly the log's spans.
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId};
@@ -20,7 +20,7 @@ fn apply(shard: &Shard, log: &[Bytes], from: usize) {
     }
 }
 
-/// Reads the log back one entry at a time, as a reader with a small budget would.
+/// Replays the log one entry at a time, as a reader with a small budget would.
 fn fill(shard: &Shard, log: &[Bytes], watermark: u64) -> bool {
     let read = |after: LogIndex, upto: LogIndex| {
         assert!(after < upto);
@@ -31,54 +31,55 @@ fn fill(shard: &Shard, log: &[Bytes], watermark: u64) -> bool {
 }
 
 #[test]
-fn a_follower_keeps_headers_and_a_leader_reads_the_tail_back() {
-    let (led, world) = (Fixture::new().shard, Fixture::new());
-    let followed = &world.shard;
-    followed.follow();
+fn a_follower_keeps_only_headers_and_a_new_leader_replays_the_tail() {
+    let (leader, fixture) = (Fixture::new().shard, Fixture::new());
+    let follower = &fixture.shard;
+    follower.follow();
     let log = log();
-    apply(&led, &log, 0);
-    apply(followed, &log, 0);
-    assert_eq!((led.head().spans(), followed.head().spans()), (6, 0));
-    assert!(!followed.is_live());
-    assert!(matches!(followed.build_cut().unwrap(), CutOutcome::Nothing));
+    apply(&leader, &log, 0);
+    apply(follower, &log, 0);
+    assert_eq!((leader.head().spans(), follower.head().spans()), (6, 0));
+    assert!(!follower.is_live());
+    assert!(matches!(follower.build_cut().unwrap(), CutOutcome::Nothing));
 
-    assert!(fill(followed, &log, 0));
+    assert!(fill(follower, &log, 0));
     assert_eq!(
-        followed.head().spans(),
-        led.head().spans(),
-        "what was a repeat is one again"
+        follower.head().spans(),
+        leader.head().spans(),
+        "replay detects the same duplicates"
     );
-    // From now on entries fill the head as they come.
+    // From now on, entries are added to the head as they are applied.
     let more = append_command(&TenantId::single(), &[span(9, 0, 0, 0, 0)]);
-    assert_eq!(followed.apply(LogIndex(5), &more, None).unwrap().spans, 1);
-    assert_eq!(followed.head().spans(), 7);
-    let CutOutcome::Built(block) = followed.build_cut().unwrap() else {
+    assert_eq!(follower.apply(LogIndex(5), &more, None).unwrap().spans, 1);
+    assert_eq!(follower.head().spans(), 7);
+    let CutOutcome::Built(block) = follower.build_cut().unwrap() else {
         panic!("there are live spans")
     };
     assert_eq!((block.range().from, block.range().to), (LogIndex(0), LogIndex(5)));
     drop(block);
-    followed.follow();
-    assert_eq!((followed.head().spans(), followed.head().spooled_blocks()), (0, 0));
+    follower.follow();
+    assert_eq!((follower.head().spans(), follower.head().spooled_blocks()), (0, 0));
 }
 
 #[test]
-fn a_new_leader_starts_above_what_blocks_cover() {
+fn a_new_leader_replays_from_the_watermark() {
     let shard = Fixture::new().shard;
     shard.follow();
     let log = log();
     apply(&shard, &log, 0);
     assert!(fill(&shard, &log, 2));
-    // Entry 3 repeats one that is in a block; entry 4 is new.
+    // Entry 3 duplicates an entry that is in a block; entry 4 is new.
     assert_eq!(shard.head().spans(), 2);
 }
 
 #[test]
-fn a_member_restored_from_a_snapshot_knows_the_same_repeats() {
+fn a_member_restored_from_a_snapshot_detects_the_same_duplicates() {
     let batch = |n: u8, seconds: u64| {
         let body = request(&[span(n, 0, 0, 0, n)]);
         append_body(&TenantId::single(), &body, NOW + seconds * SECOND)
     };
-    // Entry 3 repeats entry 1 within the window. At entry 4 that batch is forgotten, and only then is the snapshot taken.
+    // Entry 3 duplicates entry 1 within the deduplication window. Entry 4 expires that batch, and the snapshot is taken
+    // after that.
     let mut log = vec![batch(1, 0), batch(2, 1), batch(1, 295), batch(4, 301)];
     log.push(ShardCommand::Flushed { to: LogIndex(2) }.encode());
     let (member, restarted) = (Fixture::new().shard, Fixture::new().shard);
@@ -108,19 +109,19 @@ fn a_replay_stops_when_it_is_cancelled_or_fails() {
 }
 
 #[test]
-fn a_late_flush_of_a_former_leader_is_noticed_and_read_around() {
+fn a_late_flush_by_a_former_leader_forces_a_replay_above_it() {
     let shard = Fixture::new().shard;
     let tenant = TenantId::single();
     shard.follow();
     let log = log();
     apply(&shard, &log, 0);
     assert!(fill(&shard, &log, 0));
-    // The former leader's block (0, 2] enters the catalog after we read the tail back from 0.
+    // The former leader's block (0, 2] enters the catalog after this node has replayed the log from 0.
     assert!(shard.head().fits(LogIndex(0)));
     assert!(!shard.head().fits(LogIndex(2)));
     assert!(
         shard.head().tail(&tenant, LogIndex(2)).is_err(),
-        "never a tail with a hole"
+        "a tail never has a gap"
     );
     assert!(fill(&shard, &log, 2));
     let tail = shard.head().tail(&tenant, LogIndex(2)).unwrap();
@@ -130,19 +131,19 @@ fn a_late_flush_of_a_former_leader_is_noticed_and_read_around() {
 }
 
 #[test]
-fn a_late_flush_that_ends_where_the_tail_does_takes_no_later_entry_with_it() {
-    let world = Fixture::new();
-    let shard = &world.shard;
+fn a_late_flush_that_covers_the_whole_tail_loses_no_later_entry() {
+    let fixture = Fixture::new();
+    let shard = &fixture.shard;
     shard.follow();
     let log = log();
     apply(shard, &log, 0);
     assert!(fill(shard, &log, 0));
-    // The former leader's block (0, 4] enters the catalog and our flusher hears of it, while entry 5 comes in.
+    // The former leader's block (0, 4] enters the catalog, and the local flusher learns of it while entry 5 is applied.
     assert!(!shard.head().fits(LogIndex(4)), "the chunk is open and may grow");
     shard.covered_to(LogIndex(4));
     let more = append_command(&TenantId::single(), &[span(9, 0, 0, 0, 0)]);
     shard.apply(LogIndex(5), &more, None).unwrap();
-    // A cut from here would have everything twice.
+    // A cut now would duplicate the spans of that block.
     assert!(matches!(shard.build_cut().unwrap(), CutOutcome::Nothing));
     let whole = [log, vec![more]].concat();
     assert!(fill(shard, &whole, 4));
@@ -154,9 +155,9 @@ fn a_late_flush_that_ends_where_the_tail_does_takes_no_later_entry_with_it() {
 }
 
 #[test]
-fn nothing_is_taken_behind_a_seal_and_blocks_end_at_it() {
-    let world = Fixture::new();
-    let shard = &world.shard;
+fn entries_after_a_seal_are_rejected_and_blocks_end_at_it() {
+    let fixture = Fixture::new();
+    let shard = &fixture.shard;
     let log = log();
     apply(shard, &log[..2], 0);
     let seal = ShardCommand::Seal { epoch: 7 }.encode();
@@ -171,7 +172,7 @@ fn nothing_is_taken_behind_a_seal_and_blocks_end_at_it() {
     };
     assert_eq!((block.range().from, block.range().to), (LogIndex(0), LogIndex(3)));
 
-    // Also after it has left the log.
+    // The seal still holds after it was purged from the log.
     let flushed = ShardCommand::Flushed { to: LogIndex(3) }.encode();
     shard.apply(LogIndex(6), &flushed, None).unwrap();
     let (at, state) = shard.snapshot();
@@ -183,30 +184,30 @@ fn nothing_is_taken_behind_a_seal_and_blocks_end_at_it() {
 
 #[tokio::test]
 async fn the_end_of_a_sealed_log_is_covered_although_it_holds_no_spans() {
-    let mut world = Fixture::new();
-    world.send(&[span(1, 0, 0, 0, 0)]);
-    world.flush().await;
+    let mut fixture = Fixture::new();
+    fixture.send(&[span(1, 0, 0, 0, 0)]);
+    fixture.flush().await;
     let seal = ShardCommand::Seal { epoch: 7 }.encode();
-    world.shard.apply(LogIndex(2), &seal, None).unwrap();
-    world.flush().await;
-    world.flusher.cover_rest(LogIndex(2)).await.unwrap();
-    let covered = world
+    fixture.shard.apply(LogIndex(2), &seal, None).unwrap();
+    fixture.flush().await;
+    fixture.flusher.cover_rest(LogIndex(2)).await.unwrap();
+    let covered = fixture
         .catalog
         .edit(|catalog| catalog.view().watermark(crate::fixture::group()));
     assert_eq!(covered, Some(LogIndex(2)));
-    assert_eq!(world.trace(1).await.len(), 1);
+    assert_eq!(fixture.trace(1).await.len(), 1);
 }
 
-/// A flush takes seconds, and leaders change meanwhile: the spans have left this head and are in no block.
+/// The leader can change during a flush, which takes seconds. The spans are then neither in this head nor in a block.
 #[tokio::test]
 async fn a_deposed_leader_does_not_advance_the_watermark() {
-    let mut world = Fixture::new();
-    world.send(&[span(1, 0, 0, 0, 0)]);
+    let mut fixture = Fixture::new();
+    fixture.send(&[span(1, 0, 0, 0, 0)]);
     let seal = ShardCommand::Seal { epoch: 7 }.encode();
-    world.shard.apply(LogIndex(2), &seal, None).unwrap();
-    world.shard.follow();
-    world.flusher.cover_rest(LogIndex(2)).await.unwrap();
-    let covered = world
+    fixture.shard.apply(LogIndex(2), &seal, None).unwrap();
+    fixture.shard.follow();
+    fixture.flusher.cover_rest(LogIndex(2)).await.unwrap();
+    let covered = fixture
         .catalog
         .edit(|catalog| catalog.view().watermark(crate::fixture::group()));
     assert_eq!(covered, Some(LogIndex(0)));

@@ -1,7 +1,7 @@
-//! Shards driven as a node drives them: entries applied in order, cuts at any point, blocks in an object store, queries
-//! asked at every stage.
+//! Integration tests that drive shards as a node does: entries are applied in order, blocks are cut at any point and
+//! uploaded to an object store, and queries run at every stage.
 
-#![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+#![expect(clippy::unwrap_used, reason = "a test panics on any error")]
 
 // Inside its own tests the crate has its package name; everywhere else it is `search`.
 extern crate vivace_search as search;
@@ -42,7 +42,7 @@ mod threads;
 mod trace_indexes;
 mod zero_ids;
 
-// The fixture belongs to `shard`, whose modules it names as its own.
+// `store_fixture` belongs to `shard`, and imports these modules through `crate::`.
 use shard::{
     Error, Result, blocks, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector, housekeeping,
     retention, spool, store, trace_index,

@@ -1,4 +1,4 @@
-//! The top-level modules of this crate import each other without cycles.
+//! Checks that the imports between this crate's top-level modules have no cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

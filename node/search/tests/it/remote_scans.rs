@@ -16,9 +16,9 @@ use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 
-/// Another node with the same catalog and bucket, which is the home of every second block.
+/// Simulates two other nodes with the same catalog and bucket, which are the home nodes of two thirds of the blocks.
 #[derive(Debug)]
-struct Twin {
+struct FakePeers {
     catalog: Arc<LocalCatalog>,
     context: QueryContext,
     scans: AtomicUsize,
@@ -28,7 +28,7 @@ struct Twin {
     hangs: bool,
 }
 
-impl RemoteScanners for Twin {
+impl RemoteScanners for FakePeers {
     fn share_delay(&self) -> BoxFuture<'static, ()> {
         std::future::ready(()).boxed()
     }
@@ -68,28 +68,28 @@ impl RemoteScanners for Twin {
     }
 }
 
-/// Twenty traces; of some a part is in another block or live, and some spans were sent twice.
-async fn busy() -> Fixture {
-    let mut world = Fixture::new();
+/// Twenty traces. Some have a part in another block or in the live spans, and some spans were sent twice.
+async fn twenty_traces() -> Fixture {
+    let mut fixture = Fixture::new();
     for trace in 0..20u8 {
         let start = u64::from(trace) * 10;
         let first = [span(trace, 0, 0, start, trace), span(trace, 1, 0, start + 1, trace)];
-        world.send(&first);
-        world.flush().await;
+        fixture.send(&first);
+        fixture.flush().await;
         if trace % 3 == 0 {
-            world.send(&[span(trace, 2, 1, start + 2, trace + 1)]);
+            fixture.send(&[span(trace, 2, 1, start + 2, trace + 1)]);
         }
         if trace % 4 == 0 {
-            // The same spans in another request: the log does not know them again.
-            world.send(&[first[0].clone(), first[1].clone(), span(trace, 3, 0, start + 3, 7)]);
+            // The same spans in a different request, which the log's deduplication does not detect.
+            fixture.send(&[first[0].clone(), first[1].clone(), span(trace, 3, 0, start + 3, 7)]);
         }
     }
-    world
+    fixture
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_are_the_same_whichever_node_scans_a_block() {
-    let mut world = busy().await;
+    let mut fixture = twenty_traces().await;
     let searches = [
         "{ }",
         "{ name = \"op-1\" }",
@@ -97,7 +97,7 @@ async fn answers_are_the_same_whichever_node_scans_a_block() {
         "{ } >> { span.flavour = \"f2\" }",
         "{ } | by(name)",
     ];
-    let measures = [
+    let metrics_queries = [
         "{ } | count_over_time()",
         "{ } | rate() by (name)",
         "{ } | quantile_over_time(duration, .5, .9) by (resource.service.name)",
@@ -107,42 +107,45 @@ async fn answers_are_the_same_whichever_node_scans_a_block() {
     ];
     let intervals = Intervals::range(NOW, NOW + 300 * SECOND, 60 * SECOND).unwrap();
     let window = TimeRange::ALWAYS;
-    let mut alone = (Vec::new(), Vec::new());
+    let mut local_results = (Vec::new(), Vec::new());
     for query in searches {
-        alone.0.push(world.search(query, window).await.traces);
+        local_results.0.push(fixture.search(query, window).await.traces);
     }
-    for query in measures {
-        alone.1.push(world.measure(query, intervals).await.0);
+    for query in metrics_queries {
+        local_results.1.push(fixture.measure(query, intervals).await.0);
     }
     let works = [(0, false), (2, false), (1, false)];
     // Repeated, because returned jobs race with exiting threads.
     let hangs = [(2, true), (1, true)].repeat(5);
     for (fails_every, hangs) in works.into_iter().chain(hangs) {
-        let twin = Arc::new(Twin {
-            catalog: Arc::clone(&world.catalog),
-            context: world.context(Budget::default()),
+        let peers = Arc::new(FakePeers {
+            catalog: Arc::clone(&fixture.catalog),
+            context: fixture.context(Budget::default()),
             scans: AtomicUsize::new(0),
             fails_every,
             hangs,
         });
-        world.scanners = Some(Arc::clone(&twin) as _);
-        for (query, expected) in searches.iter().zip(&alone.0) {
-            let answer = world.search(query, window).await;
+        fixture.scanners = Some(Arc::clone(&peers) as _);
+        for (query, expected) in searches.iter().zip(&local_results.0) {
+            let answer = fixture.search(query, window).await;
             assert_eq!(answer.stats.missing, Vec::<String>::new());
             assert_eq!(&answer.traces, expected, "{query}");
         }
-        for (query, expected) in measures.iter().zip(&alone.1) {
-            assert_eq!(&world.measure(query, intervals).await.0, expected, "{query}");
+        for (query, expected) in metrics_queries.iter().zip(&local_results.1) {
+            assert_eq!(&fixture.measure(query, intervals).await.0, expected, "{query}");
         }
-        // All but those that stay, by a node or two each.
-        let (scans, queries) = (twin.scans.load(Ordering::Relaxed), searches.len() + measures.len() - 1);
+        // Every query that can be distributed sends at least one scan.
+        let (scans, queries) = (
+            peers.scans.load(Ordering::Relaxed),
+            searches.len() + metrics_queries.len() - 1,
+        );
         assert!(scans >= queries, "{scans} scans for {queries} queries");
-        world.scanners = None;
+        fixture.scanners = None;
     }
 }
 
 /// A remote scan of all blocks for a search, and one for a metrics query.
-pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
+pub(crate) fn of_each_kind(fixture: &Fixture) -> [RemoteScanRequest; 2] {
     let window = TimeRange::ALWAYS;
     let request = query::SearchRequest {
         window,
@@ -156,18 +159,18 @@ pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
         exemplars: 2,
     };
     let series = query::parse("{ } | quantile_over_time(duration, .5) by (span.flavour)").unwrap();
-    let asked = [
+    let plans = [
         RemotePlan::Search(Arc::new(query::SearchPlan::new(&search, request).unwrap())),
         RemotePlan::Metrics(Arc::new(
             query::metrics::MetricsPlan::new(&series, request_of_series).unwrap(),
         )),
     ];
-    let view = world.catalog.view();
-    let blocks = view.blocks_of(&world.tenant);
+    let view = fixture.catalog.view();
+    let blocks = view.blocks_of(&fixture.tenant);
     let groups: Vec<_> = blocks.map(|record| (record.id, vec![0])).collect();
-    asked.map(|asked| RemoteScanRequest {
-        tenant: world.tenant.clone(),
-        plan: asked,
+    plans.map(|plan| RemoteScanRequest {
+        tenant: fixture.tenant.clone(),
+        plan,
         series_max: 10,
         bytes_max: u64::MAX,
         floor: None,
@@ -179,23 +182,26 @@ pub(crate) fn of_each_kind(world: &Fixture) -> [RemoteScanRequest; 2] {
 /// A block that the other node does not know is scanned locally; a block of another tenant is not scanned there.
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_unknown_to_another_node_are_returned() {
-    let world = busy().await;
-    let view = world.catalog.view();
-    let known = view.blocks_of(&world.tenant).next().unwrap().id;
-    let [mut remote_scan, _] = of_each_kind(&world);
+    let fixture = twenty_traces().await;
+    let view = fixture.catalog.view();
+    let known = view.blocks_of(&fixture.tenant).next().unwrap().id;
+    let [mut remote_scan, _] = of_each_kind(&fixture);
     remote_scan.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
-    let context = world.context(Budget::default());
-    let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let context = fixture.context(Budget::default());
+    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
-    assert_eq!((brought.unknown_blocks, brought.stats.jobs_done), (vec![BlockId(5)], 1));
+    assert_eq!(
+        (response.unknown_blocks, response.stats.jobs_done),
+        (vec![BlockId(5)], 1)
+    );
     remote_scan.groups = vec![(known, vec![99])];
-    let brought = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
         .await
         .unwrap();
-    assert_eq!(brought.unknown_blocks, [known], "a row group that is not there");
+    assert_eq!(response.unknown_blocks, [known], "a row group that does not exist");
     remote_scan.groups = vec![(known, vec![0])];
     remote_scan.tenant = model::TenantId::new("another").unwrap();
-    let brought = search::remote_worker::run(remote_scan, view, &context).await.unwrap();
-    assert_eq!((brought.unknown_blocks, brought.stats.jobs), (vec![known], 0));
+    let response = search::remote_worker::run(remote_scan, view, &context).await.unwrap();
+    assert_eq!((response.unknown_blocks, response.stats.jobs), (vec![known], 0));
 }

@@ -1,4 +1,5 @@
-//! Client and server spans with one id, as Zipkin's instrumentation sends them: the same trees wherever the spans lie.
+//! Tests client and server spans that share a span id, as Zipkin's instrumentation sends them. The trees must be the
+//! same wherever the spans are stored.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use shard::catalog_client::CatalogClient as _;
 
 use crate::fixture::{Fixture, NOW, span};
 
-/// Trace, id, parent, start, kind, name. The frozen block has the same spans.
+/// Trace, id, parent, start, kind, name. The golden block file has the same spans.
 const SPANS: [(u8, u8, u8, u64, i32, &str); 15] = [
     // As Zipkin's instrumentation sends it.
     (1, 1, 0, 10, 2, "front"),
@@ -23,20 +24,20 @@ const SPANS: [(u8, u8, u8, u64, i32, &str); 15] = [
     (2, 2, 0, 20, 3, "call"),
     (2, 2, 0, 15, 2, "serve"),
     (2, 3, 2, 16, 3, "query"),
-    // The server was not told of the client's parent.
+    // The server span lacks the client's parent id.
     (3, 1, 0, 10, 2, "front"),
     (3, 2, 1, 20, 3, "call"),
     (3, 2, 0, 25, 2, "serve"),
     (3, 3, 2, 30, 3, "query"),
-    // Ids of their own.
+    // Client and server have distinct ids.
     (4, 1, 0, 10, 2, "front"),
     (4, 2, 1, 20, 3, "call"),
     (4, 3, 2, 25, 2, "serve"),
     (4, 4, 3, 30, 3, "query"),
 ];
 
-/// Queries and their matches, by trace, with the name of its root.
-const QUESTIONS: [(&str, &str); 11] = [
+/// Queries and their matches, as `trace(root name) span names`.
+const QUERIES: [(&str, &str); 11] = [
     (
         "{ kind = client } > { kind = server }",
         "1(front) serve, 2(call) serve, 3(front) serve, 4(front) serve",
@@ -68,7 +69,7 @@ const QUESTIONS: [(&str, &str); 11] = [
         "{ parent.span:name = \"serve\" }",
         "1(front) query, 2(call) query, 3(front) query, 4(front) query",
     ),
-    // Ids are those that were sent.
+    // Queries see the ids as they were sent.
     (
         "{ span:parentID = \"0000000000000001\" }",
         "1(front) call serve, 3(front) call, 4(front) call",
@@ -90,15 +91,15 @@ fn spans() -> Vec<Span> {
     SPANS.iter().map(span).collect()
 }
 
-async fn check(world: &Fixture, place: &str) {
-    for (query, expected) in QUESTIONS {
+async fn check(fixture: &Fixture, place: &str) {
+    for (query, expected) in QUERIES {
         let request = SearchRequest {
             window: TimeRange::ALWAYS,
             limit: 10,
             spans_per_spanset: 0,
             after: None,
         };
-        let mut found = world.ask(query, request, None).await.traces;
+        let mut found = fixture.search_with(query, request, None).await.traces;
         found.sort_by_key(|trace| trace.trace_id);
         let found: Vec<String> = found
             .iter()
@@ -117,32 +118,32 @@ async fn check(world: &Fixture, place: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn trees_are_the_same_wherever_the_two_sides_lie() {
-    let mut world = Fixture::new();
-    world.send(&spans());
-    check(&world, "live").await;
-    world.flush().await;
-    check(&world, "in a block").await;
+async fn trees_are_the_same_wherever_client_and_server_spans_are_stored() {
+    let mut fixture = Fixture::new();
+    fixture.send(&spans());
+    check(&fixture, "live").await;
+    fixture.flush().await;
+    check(&fixture, "in a block").await;
     let is_of = |kinds: &[i32]| {
         let of_kind = spans().into_iter().filter(|span| kinds.contains(&span.kind));
         of_kind.collect::<Vec<_>>()
     };
     for (first, second) in [(3, 2), (2, 3)] {
-        let mut world = Fixture::new();
-        world.send(&is_of(&[first]));
-        world.flush().await;
-        world.send(&is_of(&[second]));
-        check(&world, "one side in a block, the other live").await;
-        world.flush().await;
-        check(&world, "in two blocks").await;
+        let mut fixture = Fixture::new();
+        fixture.send(&is_of(&[first]));
+        fixture.flush().await;
+        fixture.send(&is_of(&[second]));
+        check(&fixture, "one side in a block, the other live").await;
+        fixture.flush().await;
+        check(&fixture, "in two blocks").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn blocks_from_before_answer_as_new_ones_do() {
-    let mut world = Fixture::new();
-    world.send(&[span(90, 0, 0, 0, 0)]);
-    world.flush().await;
+async fn blocks_of_the_earlier_format_give_the_same_results() {
+    let mut fixture = Fixture::new();
+    fixture.send(&[span(90, 0, 0, 0, 0)]);
+    fixture.flush().await;
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../block/testdata/v1");
     let bytes = std::fs::read(folder.join("shared-ids.block")).unwrap();
     let text = std::fs::read_to_string(folder.join("shared-ids.txt")).unwrap();
@@ -155,9 +156,9 @@ async fn blocks_from_before_answer_as_new_ones_do() {
             length: end - offset,
         }
     };
-    let view = world.catalog.view();
-    let flushed = view.blocks_of(&world.tenant).last().unwrap();
-    let id = ObjectId((world.flusher.new_block_id)());
+    let view = fixture.catalog.view();
+    let flushed = view.blocks_of(&fixture.tenant).last().unwrap();
+    let id = ObjectId((fixture.flusher.new_block_id)());
     let object = ObjectRecord {
         id,
         path: Arc::from("old"),
@@ -165,7 +166,7 @@ async fn blocks_from_before_answer_as_new_ones_do() {
         ..(**view.object(flushed.object).unwrap()).clone()
     };
     let record = BlockRecord {
-        id: (world.flusher.new_block_id)(),
+        id: (fixture.flusher.new_block_id)(),
         object: id,
         row_groups: 0..1,
         index: range(),
@@ -178,14 +179,14 @@ async fn blocks_from_before_answer_as_new_ones_do() {
         max_trace: model::TraceId([4; 16]),
         ..(**flushed).clone()
     };
-    let store = &world.flusher.store;
+    let store = &fixture.flusher.store;
     store.inner().put(&store.path("old"), bytes.into()).await.unwrap();
     let replace = Command::Replace {
         old: vec![flushed.id],
         objects: vec![object],
         records: vec![record],
     };
-    let now = world.catalog.now();
-    world.catalog.edit(|catalog| catalog.apply(replace, now)).unwrap();
-    check(&world, "in a block from before").await;
+    let now = fixture.catalog.now();
+    fixture.catalog.edit(|catalog| catalog.apply(replace, now)).unwrap();
+    check(&fixture, "in a block of the earlier format").await;
 }

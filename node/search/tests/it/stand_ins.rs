@@ -1,4 +1,4 @@
-//! A store that looks full: one block under many names and times, and a count of their reads.
+//! Simulates a large store: registers one block under many ids and time ranges (its stand-ins), and counts reads.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -43,32 +43,32 @@ impl RangeReader for Counting {
 }
 
 /// Clears the caches, and counts reads from now on.
-pub(crate) fn count_reads(world: &mut Fixture) -> Arc<AtomicU64> {
+pub(crate) fn count_reads(fixture: &mut Fixture) -> Arc<AtomicU64> {
     let reads = Arc::new(AtomicU64::new(0));
     let counting = Counting {
-        inner: StoreReader::new(Arc::clone(world.flusher.store.inner())),
+        inner: StoreReader::new(Arc::clone(fixture.flusher.store.inner())),
         reads: Arc::clone(&reads),
     };
     let clock = Arc::new(ManualClock::at(NOW));
-    world.read_through(Arc::new(WatchedReader::new(Arc::new(counting), clock)));
+    fixture.read_through(Arc::new(WatchedReader::new(Arc::new(counting), clock)));
     reads
 }
 
-/// Names copies of the newest block for `count` other times, each so much earlier than the one before. They can be read after
-/// [`count_reads`].
-pub(crate) fn fill(world: &Fixture, count: u64, apart: u64) {
-    let view = world.catalog.view();
-    let record = view.blocks_of(&world.tenant).last().unwrap();
+/// Adds `count` copies of the newest block to the catalog, each `apart` nanoseconds earlier than the previous one. They
+/// are readable after [`count_reads`].
+pub(crate) fn fill(fixture: &Fixture, count: u64, apart: u64) {
+    let view = fixture.catalog.view();
+    let record = view.blocks_of(&fixture.tenant).last().unwrap();
     let object = view.object(record.object).unwrap();
     for n in 1..=count {
         let mut object = (**object).clone();
-        object.id = ObjectId((world.flusher.new_block_id)());
+        object.id = ObjectId((fixture.flusher.new_block_id)());
         object.path = format!("{FOLDER}{}/{}.parquet", object.path.replace('/', "~"), object.id.0).into();
         let (start, end) = (NOW - n * apart, NOW - (n - 1) * apart);
         let copy = BlockRecord {
-            id: (world.flusher.new_block_id)(),
+            id: (fixture.flusher.new_block_id)(),
             object: object.id,
-            // So many that nothing merges it.
+            // Large enough that compaction ignores the block.
             spans: 10_000_000,
             min_unix_nanos: start,
             max_unix_nanos: end,
@@ -79,6 +79,6 @@ pub(crate) fn fill(world: &Fixture, count: u64, apart: u64) {
             ..(**record).clone()
         };
         let part = CatalogView::of_object(object, vec![copy]);
-        world.catalog.edit(|catalog| catalog.absorb(&part)).unwrap();
+        fixture.catalog.edit(|catalog| catalog.absorb(&part)).unwrap();
     }
 }

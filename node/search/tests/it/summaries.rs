@@ -1,4 +1,5 @@
-//! Metrics from the summaries of blocks: equal to a scan, at a cost that follows the blocks and not their spans.
+//! Tests metrics from block summaries: they equal the results of a scan, at a cost proportional to blocks and not to
+//! spans.
 
 use std::sync::atomic::Ordering;
 
@@ -18,12 +19,12 @@ use crate::stand_ins::{DAY, count_reads, fill};
 
 const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
-/// Ten o'clock on a day whose window of merges is closed.
+/// Ten o'clock on a day whose compaction window is closed.
 const TEN: u64 = (NOW / DAY - 8) * DAY + 10 * HOUR;
 const COUNT: &str = "{ } | count_over_time()";
 const BY_SERVICE: &str = "{ } | count_over_time() by (resource.service.name)";
 
-/// A span of a trace of its own. `flavour` decides service, kind and status.
+/// The only span of trace `number`. `flavour` determines service, kind and status.
 fn at(number: usize, start: u64, nanos: u64, flavour: u8) -> Span {
     Span {
         trace_id: (number as u128 + 1).to_be_bytes().to_vec(),
@@ -37,26 +38,26 @@ fn month(step: u64) -> Intervals {
     Intervals::range(NOW - 30 * DAY, NOW, step).unwrap()
 }
 
-async fn long(world: &Fixture, query: &str, intervals: Intervals) -> (SeriesSet, ScanStats) {
-    world
+async fn long_range_query(fixture: &Fixture, query: &str, intervals: Intervals) -> (SeriesSet, ScanStats) {
+    fixture
         .summarised(&metrics_plan(query, intervals).into_long_range())
         .await
         .unwrap()
 }
 
-/// The samples other than zero, series after series.
+/// The non-zero samples of all series, concatenated.
 fn samples(set: &SeriesSet) -> Vec<(u64, f64)> {
     let all = set.series.iter().flat_map(|series| series.samples.iter().copied());
     all.filter(|(_, value)| *value != 0.0).collect()
 }
 
 async fn flushed(blocks: &[&[Span]]) -> Fixture {
-    let mut world = Fixture::new();
+    let mut fixture = Fixture::new();
     for spans in blocks {
-        world.send(spans);
-        world.flush().await;
+        fixture.send(spans);
+        fixture.flush().await;
     }
-    world
+    fixture
 }
 
 fn any_query() -> impl Strategy<Value = String> {
@@ -105,26 +106,27 @@ proptest! {
         minutes in prop::sample::select(vec![5, 35, 60, 180]),
     ) {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let (mut world, mut sent) = (Fixture::new(), 0);
+            let (mut fixture, mut sent) = (Fixture::new(), 0);
             for (spans, then) in batches {
                 let spans = (sent..).zip(spans).map(|(number, (start, nanos, flavour))| at(number, start, nanos, flavour));
                 let spans: Vec<_> = spans.collect();
                 sent += spans.len();
-                world.send(&spans);
+                fixture.send(&spans);
                 if then > 0 {
-                    world.flush().await;
+                    fixture.flush().await;
                 }
                 if then > 1 {
-                    world.merge().await;
+                    fixture.merge().await;
                 }
-                let counted: f64 = samples(&long(&world, COUNT, month(DAY)).await.0).iter().map(|(_, count)| count).sum();
+                let (counts, _) = long_range_query(&fixture, COUNT, month(DAY)).await;
+                let counted: f64 = samples(&counts).iter().map(|(_, count)| count).sum();
                 assert_eq!(counted, sent as f64);
                 let end = TEN + MINUTE;
                 let windows = starts.map(|start| [Intervals::range(start, end, minutes * MINUTE), Intervals::instant(start, end)]);
                 for intervals in windows.into_iter().flatten().map(Result::unwrap) {
-                    let (summed, stats) = long(&world, &query, intervals).await;
+                    let (summed, stats) = long_range_query(&fixture, &query, intervals).await;
                     let widened = metrics_plan(&query, intervals).at_whole_cells().unwrap().intervals();
-                    let (scanned, _) = world.measure(&format!("{query} with (exemplars=false)"), widened).await;
+                    let (scanned, _) = fixture.measure(&format!("{query} with (exemplars=false)"), widened).await;
                     assert_eq!(summed, scanned, "{intervals:?}");
                     assert_eq!((stats.row_groups, stats.missing), (0, Vec::new()));
                 }
@@ -137,16 +139,16 @@ proptest! {
 async fn a_span_counts_in_the_step_that_ends_at_or_after_its_start() {
     let late = TEN - 3 * DAY;
     let starts = [late, TEN, TEN + 1, TEN + 5 * MINUTE].into_iter().enumerate();
-    let world = flushed(&[&starts
+    let fixture = flushed(&[&starts
         .map(|(number, start)| at(number, start, 1, 1))
         .collect::<Vec<_>>()])
     .await;
     for step in [5 * MINUTE, HOUR] {
-        let (set, _) = long(&world, COUNT, month(step)).await;
+        let (set, _) = long_range_query(&fixture, COUNT, month(step)).await;
         assert_eq!(samples(&set), [(late, 1.0), (TEN, 1.0), (TEN + step, 2.0)]);
     }
-    let (set, _) = long(
-        &world,
+    let (set, _) = long_range_query(
+        &fixture,
         COUNT,
         Intervals::instant(TEN + MINUTE, TEN + 2 * MINUTE).unwrap(),
     )
@@ -156,7 +158,7 @@ async fn a_span_counts_in_the_step_that_ends_at_or_after_its_start() {
         [(TEN + 5 * MINUTE, 2.0)],
         "an instant covers whole five minutes"
     );
-    let (set, stats) = long(&world, COUNT, Intervals::range(DAY, 9 * DAY, HOUR).unwrap()).await;
+    let (set, stats) = long_range_query(&fixture, COUNT, Intervals::range(DAY, 9 * DAY, HOUR).unwrap()).await;
     assert_eq!(
         (set.series, stats.missing),
         (Vec::new(), Vec::new()),
@@ -172,10 +174,10 @@ async fn a_percentile_is_the_same_before_and_after_a_merge() {
             .map(|ms| at(ms, TEN, ms as u64 * 1_000_000, 1))
             .collect::<Vec<_>>()
     };
-    let world = flushed(&[&half(1), &half(2)]).await;
+    let fixture = flushed(&[&half(1), &half(2)]).await;
     let p99 = async || {
         samples(
-            &long(&world, "{ } | quantile_over_time(duration, .99)", month(HOUR))
+            &long_range_query(&fixture, "{ } | quantile_over_time(duration, .99)", month(HOUR))
                 .await
                 .0,
         )[0]
@@ -183,19 +185,19 @@ async fn a_percentile_is_the_same_before_and_after_a_merge() {
     };
     let before = p99().await;
     assert!((0.9801..=0.9999).contains(&before), "{before}");
-    assert!(world.merge().await);
+    assert!(fixture.merge().await);
     assert_eq!(p99().await, before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_and_groups_are_evaluated_without_reading_a_row_group() {
     let flavours = [4, 4, 4, 4, 2, 2, 1, 1, 1, 1, 1].into_iter().enumerate();
-    let world = flushed(&[&flavours
+    let fixture = flushed(&[&flavours
         .map(|(number, flavour)| at(number, TEN, 1, flavour))
         .collect::<Vec<_>>()])
     .await;
     let query = "{ resource.service.name = \"service-0\" } | rate() by (status)";
-    let (set, stats) = long(&world, query, month(HOUR)).await;
+    let (set, stats) = long_range_query(&fixture, query, month(HOUR)).await;
     let mut rates = samples(&set);
     rates.sort_by(|a, b| a.1.total_cmp(&b.1));
     assert_eq!(rates, [(TEN, 2.0 / 3600.0), (TEN, 4.0 / 3600.0)]);
@@ -225,62 +227,65 @@ fn other_fields_functions_and_hints_are_left_to_a_scan() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_is_stored_twice_counts_twice_in_summaries_alone() {
+async fn a_batch_stored_twice_counts_twice_only_in_summaries() {
     let spans: Vec<_> = (0..10).map(|number| at(number, TEN, 1, 1)).collect();
     let again: Vec<_> = spans.iter().rev().cloned().collect();
-    let world = flushed(&[&spans, &again]).await;
+    let fixture = flushed(&[&spans, &again]).await;
     for merges in [true, false] {
-        assert_eq!(samples(&long(&world, COUNT, month(HOUR)).await.0), [(TEN, 20.0)]);
-        assert_eq!(samples(&world.measure(COUNT, month(HOUR)).await.0), [(TEN, 10.0)]);
-        assert_eq!(world.merge().await, merges);
+        assert_eq!(
+            samples(&long_range_query(&fixture, COUNT, month(HOUR)).await.0),
+            [(TEN, 20.0)]
+        );
+        assert_eq!(samples(&fixture.measure(COUNT, month(HOUR)).await.0), [(TEN, 10.0)]);
+        assert_eq!(fixture.merge().await, merges);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn services_beyond_a_thousand_are_counted_together_and_the_answer_says_so() {
-    let mut world = Fixture::new();
+async fn services_beyond_a_thousand_are_counted_together_and_reported() {
+    let mut fixture = Fixture::new();
     let of_service = |number: usize| {
         let mut one = ExportTraceServiceRequest::decode(&*request(&[at(number, TEN, 1, 1)])).unwrap();
         let resource = one.resource_spans[0].resource.as_mut().unwrap();
         resource.attributes = vec![text("service.name", format!("s{}", number % 1_001))];
         one.encode_to_vec()
     };
-    world.send_body(&(0..2_001).flat_map(of_service).collect::<Vec<u8>>());
-    world.flush().await;
-    let (set, stats) = long(&world, BY_SERVICE, month(DAY)).await;
+    fixture.send_body(&(0..2_001).flat_map(of_service).collect::<Vec<u8>>());
+    fixture.flush().await;
+    let (set, stats) = long_range_query(&fixture, BY_SERVICE, month(DAY)).await;
     let counts: Vec<f64> = samples(&set).iter().map(|(_, count)| *count).collect();
     assert_eq!((set.series[0].labels[0].1.display().as_str(), counts[0]), ("nil", 1.0));
     assert_eq!(counts[1..], [2.0; 1_000]);
     assert!(stats.missing[0].starts_with("1 of 1 blocks have more than 1000 services"));
     assert!(
-        long(&world, COUNT, month(DAY)).await.1.missing.is_empty(),
+        long_range_query(&fixture, COUNT, month(DAY)).await.1.missing.is_empty(),
         "a total needs no names"
     );
 }
 
-/// Changes the bytes before the index of the oldest block, and forgets all that was read.
-async fn change_oldest(world: &mut Fixture, change: impl FnOnce(&mut [u8])) {
-    let (view, store) = (world.catalog.view(), &world.flusher.store);
-    let record = view.blocks_of(&world.tenant).next().unwrap();
+/// Modifies the bytes before the index of the oldest block, and clears the cache of day sums.
+async fn change_oldest(fixture: &mut Fixture, change: impl FnOnce(&mut [u8])) {
+    let (view, store) = (fixture.catalog.view(), &fixture.flusher.store);
+    let record = view.blocks_of(&fixture.tenant).next().unwrap();
     let path = store.path(&view.object(record.object).unwrap().path);
     let mut bytes = store.inner().get(&path).await.unwrap().bytes().await.unwrap().to_vec();
     change(&mut bytes[..record.index.offset as usize]);
     store.inner().put(&path, bytes.into()).await.unwrap();
-    world.day_sums = DaySums::new(1 << 20);
+    fixture.day_sums = DaySums::new(1 << 20);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_or_absent_summary_is_named_and_short_ranges_are_scanned_then() {
-    let mut world = flushed(&[&[at(0, TEN, 0, 1)], &[at(1, TEN, 0, 1)]]).await;
-    let oldest = world.snapshot().await.blocks().next().unwrap().id;
+async fn a_damaged_or_absent_summary_is_reported_and_short_ranges_fall_back_to_a_scan() {
+    let mut fixture = flushed(&[&[at(0, TEN, 0, 1)], &[at(1, TEN, 0, 1)]]).await;
+    let oldest = fixture.snapshot().await.blocks().next().unwrap().id;
     let short = metrics_plan(COUNT, month(HOUR));
-    assert!(world.summarised(&short).await.is_none(), "few spans are scanned");
-    fill(&world, 1, DAY);
-    count_reads(&mut world);
-    assert!(world.summarised(&short).await.is_some(), "ten million are not");
+    assert!(fixture.summarised(&short).await.is_none(), "few spans are scanned");
+    fill(&fixture, 1, DAY);
+    count_reads(&mut fixture);
+    assert!(fixture.summarised(&short).await.is_some(), "ten million are not");
     let unfit = [month(61 * MINUTE), Intervals::instant(NOW - HOUR, NOW).unwrap()];
     for intervals in unfit {
-        assert!(world.summarised(&metrics_plan(COUNT, intervals)).await.is_none());
+        assert!(fixture.summarised(&metrics_plan(COUNT, intervals)).await.is_none());
     }
     let damaged = format!("block {oldest}");
     for (bytes, reason) in [
@@ -290,37 +295,37 @@ async fn a_damaged_or_absent_summary_is_named_and_short_ranges_are_scanned_then(
             "1 of 3 blocks have no summary, the latest ends at 2023-11-06T10:00:00Z",
         ),
     ] {
-        change_oldest(&mut world, |all| all.rchunks_mut(bytes).next().unwrap().fill(7)).await;
+        change_oldest(&mut fixture, |all| all.rchunks_mut(bytes).next().unwrap().fill(7)).await;
         for _cached in [false, true] {
-            let (set, stats) = long(&world, COUNT, month(HOUR)).await;
+            let (set, stats) = long_range_query(&fixture, COUNT, month(HOUR)).await;
             assert_eq!((samples(&set), stats.blocks_summarised), (vec![(TEN, 2.0)], 2));
             assert!(stats.missing[0].starts_with(reason), "{:?}", stats.missing);
         }
-        assert!(world.summarised(&short).await.is_none());
+        assert!(fixture.summarised(&short).await.is_none());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_month_of_blocks_costs_a_read_each_and_then_only_the_new_ones() {
-    let mut world = flushed(&[&[at(0, TEN, 1, 1)]]).await;
-    // No row group is left.
-    let rows = world.snapshot().await.blocks().next().unwrap().bloom.offset as usize;
-    change_oldest(&mut world, |all| all[..rows].fill(0)).await;
-    fill(&world, 1_499, DAY / 50);
-    let reads = count_reads(&mut world);
+    let mut fixture = flushed(&[&[at(0, TEN, 1, 1)]]).await;
+    // Zeroes all row groups, so that reading one would fail.
+    let rows = fixture.snapshot().await.blocks().next().unwrap().bloom.offset as usize;
+    change_oldest(&mut fixture, |all| all[..rows].fill(0)).await;
+    fill(&fixture, 1_499, DAY / 50);
+    let reads = count_reads(&mut fixture);
     for (spans, expected) in [(1_500, 1_500), (1_501, 1)] {
         reads.store(0, Ordering::Relaxed);
-        let (set, stats) = long(&world, COUNT, month(HOUR)).await;
+        let (set, stats) = long_range_query(&fixture, COUNT, month(HOUR)).await;
         assert_eq!((samples(&set), stats.missing), (vec![(TEN, spans as f64)], Vec::new()));
         assert_eq!(reads.load(Ordering::Relaxed), expected);
-        world.send(&[at(spans, TEN, 1, 1)]);
-        world.flush().await;
+        fixture.send(&[at(spans, TEN, 1, 1)]);
+        fixture.flush().await;
     }
-    let context = world.context(Budget::new(Limits {
+    let context = fixture.context(Budget::new(Limits {
         memory_max: 10_000,
         ..Limits::default()
     }));
     let plan = metrics_plan(COUNT, month(HOUR));
-    let refused = search::summary::answer(&[world.snapshot().await], &plan, &context, &world.day_sums).await;
+    let refused = search::summary::answer(&[fixture.snapshot().await], &plan, &context, &fixture.day_sums).await;
     assert!(refused.unwrap_err().to_string().contains("query_memory_max"));
 }

@@ -15,34 +15,34 @@ use crate::store_fixture::{Fixture, SECOND, START, Span, tenant};
 
 /// A barrier for scanning threads.
 #[derive(Default)]
-struct Meeting {
-    here: std::sync::Mutex<usize>,
-    came: Condvar,
+struct Barrier {
+    arrived: std::sync::Mutex<usize>,
+    on_arrival: Condvar,
 }
 
-impl Meeting {
+impl Barrier {
     /// Whether `wanted` threads arrived within half a minute.
     fn wait_for(&self, wanted: usize) -> bool {
-        let mut here = self.here.lock().unwrap();
-        *here += 1;
-        self.came.notify_all();
+        let mut arrived = self.arrived.lock().unwrap();
+        *arrived += 1;
+        self.on_arrival.notify_all();
         let waited = self
-            .came
-            .wait_timeout_while(here, Duration::from_secs(30), |here| *here < wanted);
+            .on_arrival
+            .wait_timeout_while(arrived, Duration::from_secs(30), |arrived| *arrived < wanted);
         !waited.unwrap().1.timed_out()
     }
 }
 
 #[tokio::test]
-async fn one_block_is_looked_at_by_as_many_threads_as_may_compute() {
+async fn one_block_is_scanned_by_one_thread_per_cpu_slot() {
     let fixture = Fixture::new();
     // A row group has 65,536 rows.
     let spans: Vec<Span> = (0..=u8::MAX)
         .flat_map(|trace| (0..320).map(move |n: u64| (trace, n as u8, START + n * SECOND)))
         .collect();
-    let (calm, at_once) = (tenant("calm"), 2);
-    let blocks = fixture.flush(&[(&calm, &spans)]).await;
-    let snapshot = Arc::new(Snapshot::take(&*fixture.catalog, &[], &calm).await.unwrap());
+    let (owner, at_once) = (tenant("calm"), 2);
+    let blocks = fixture.flush(&[(&owner, &spans)]).await;
+    let snapshot = Arc::new(Snapshot::take(&*fixture.catalog, &[], &owner).await.unwrap());
     let context = QueryContext {
         blocks: Arc::clone(&fixture.blocks),
         caches: Arc::new(QueryCaches::new(64 << 20, 64 << 20)),
@@ -55,11 +55,17 @@ async fn one_block_is_looked_at_by_as_many_threads_as_may_compute() {
         start_unix_nanos: 0,
         end_unix_nanos: u64::MAX,
     };
-    let meeting = Meeting::default();
-    let answer = scan(&snapshot, window, &context, None, move |_, met: &mut Vec<bool>, _| {
-        met.push(meeting.wait_for(at_once));
-        Ok(())
-    });
+    let barrier = Barrier::default();
+    let answer = scan(
+        &snapshot,
+        window,
+        &context,
+        None,
+        move |_, all_arrived: &mut Vec<bool>, _| {
+            all_arrived.push(barrier.wait_for(at_once));
+            Ok(())
+        },
+    );
     let answer = answer.await.unwrap();
     assert_eq!((blocks.len(), answer.stats.jobs), (1, 2));
     assert_eq!(answer.parts.concat(), [true, true]);

@@ -1,4 +1,5 @@
-//! Which indexes are made, and that a lookup through them finds the same spans as one without, in two steps.
+//! Tests of trace-id indexes: which ones are built, and that a lookup through them finds the same spans as one without
+//! them, in two dependent reads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -50,7 +51,7 @@ fn object(n: u64) -> ObjectId {
 }
 
 #[test]
-fn an_index_is_made_when_many_blocks_have_none() {
+fn an_index_is_built_when_many_blocks_have_none() {
     let blocks: Vec<_> = (0..UNCOVERED_MAX as u64).map(|n| record(n, 9)).collect();
     assert_eq!(choose(&blocks[1..], &[], ENTRIES_MAX as u64), None);
     let choice = choose(&blocks, &[], ENTRIES_MAX as u64).unwrap();
@@ -68,7 +69,7 @@ fn an_index_is_made_when_many_blocks_have_none() {
 
 #[test]
 fn indexes_grow_by_doubling() {
-    // Simulates successive runs with blocks of equal size that keep coming.
+    // Simulates successive indexer runs while blocks of equal size keep arriving.
     let (mut blocks, mut indexes): (Vec<Arc<BlockRecord>>, Vec<ExistingIndex>) = (Vec::new(), Vec::new());
     let (mut written, mut most) = (0, 0);
     for n in 0..1_024u64 {
@@ -109,7 +110,7 @@ fn an_index_is_bounded_and_drops_removed_blocks() {
     assert_eq!(
         choose(&blocks, &full, ENTRIES_MAX as u64),
         None,
-        "the catalog would not take it"
+        "the catalog would reject another index"
     );
     assert_eq!(choose(&blocks, &full[1..], ENTRIES_MAX as u64).unwrap().old, []);
     let many: Vec<_> = (0..BLOCKS_MAX as u64 + 1).map(|n| record(n, 1)).collect();
@@ -122,18 +123,19 @@ fn an_index_is_bounded_and_drops_removed_blocks() {
     assert_eq!((choice.old, choice.blocks), (vec![object(7)], vec![]));
 }
 
-/// Spans that are in every block: no range of ids excludes any of them.
-fn ends(start: u64) -> [Span; 2] {
+/// Spans for every block, with ids so far apart that no block is pruned by its range of trace ids.
+fn boundary_spans(start: u64) -> [Span; 2] {
     [(0, 1, start), (254, 1, start)]
 }
 
-/// Flushes `count` blocks: trace 1 is in the first and in each `every`th, and each has one of two hundred others.
+/// Flushes `count` blocks. Trace 1 is in the first block and in each `every`th, and each block has one of 200 other
+/// traces.
 async fn flush_many(fixture: &Fixture, count: u64, every: u64) {
     let a = tenant("a");
     for n in 0..count {
         let own = 2 + (n % 200) as u8;
         let mut spans: Vec<Span> = vec![(own, (n / 200) as u8, START + n)];
-        spans.extend(ends(START + n));
+        spans.extend(boundary_spans(START + n));
         if n % every == 0 {
             spans.push((1, (n / every) as u8, START + n));
         }
@@ -147,32 +149,32 @@ async fn lookup(fixture: &Fixture, blocks: &Arc<Blocks>, of: TraceId) -> WholeTr
 }
 
 async fn index_all(indexer: &Indexer) -> usize {
-    let mut made = 0;
+    let mut built = 0;
     while indexer.run(&tenant("a")).await.unwrap() != Outcome::Nothing {
-        made += 1;
+        built += 1;
     }
-    made
+    built
 }
 
-/// A store that answers all pending reads together, whenever every task is blocked. The number of rounds is then the
+/// A store that completes all pending reads together, whenever every task is blocked. The number of rounds is then the
 /// longest chain of dependent reads.
 #[derive(Debug)]
-struct InStep {
+struct LockstepReader {
     inner: StoreReader,
     waiting: Arc<Mutex<Vec<oneshot::Sender<()>>>>,
     reads: Arc<std::sync::atomic::AtomicU64>,
 }
 
-impl RangeReader for InStep {
+impl RangeReader for LockstepReader {
     fn read<'a>(
         &'a self,
         object: &'a Arc<str>,
         ranges: &'a [std::ops::Range<u64>],
     ) -> BoxFuture<'a, Result<Vec<Bytes>, BlockError>> {
         Box::pin(async move {
-            let (turn, wait) = oneshot::channel();
+            let (release, wait) = oneshot::channel();
             self.reads.fetch_add(ranges.len() as u64, Ordering::Relaxed);
-            self.waiting.lock().push(turn);
+            self.waiting.lock().push(release);
             wait.await.unwrap();
             self.inner.read(object, ranges).await
         })
@@ -180,7 +182,7 @@ impl RangeReader for InStep {
 }
 
 /// Runs `query` and counts steps and reads.
-async fn in_steps<T>(blocks_reader: &InStep, query: impl Future<Output = T>) -> (T, usize, u64) {
+async fn in_steps<T>(blocks_reader: &LockstepReader, query: impl Future<Output = T>) -> (T, usize, u64) {
     let before = blocks_reader.reads.load(Ordering::Relaxed);
     let mut query = Box::pin(query);
     let mut steps = 0;
@@ -194,16 +196,19 @@ async fn in_steps<T>(blocks_reader: &InStep, query: impl Future<Output = T>) -> 
             tokio::task::yield_now().await;
         }
         let waiting = std::mem::take(&mut *blocks_reader.waiting.lock());
-        assert!(!waiting.is_empty(), "the query waits for something else than the store");
+        assert!(
+            !waiting.is_empty(),
+            "the query is blocked on something other than the store"
+        );
         steps += 1;
-        for turn in waiting {
-            let _ = turn.send(());
+        for release in waiting {
+            let _ = release.send(());
         }
     }
 }
 
-fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<InStep>) {
-    let reader = Arc::new(InStep {
+fn slow_blocks(fixture: &Fixture) -> (Arc<Blocks>, Arc<LockstepReader>) {
+    let reader = Arc::new(LockstepReader {
         inner: StoreReader::new(Arc::clone(fixture.store.inner())),
         waiting: Arc::default(),
         reads: Arc::default(),
@@ -225,12 +230,12 @@ async fn a_trace_among_a_thousand_blocks_costs_two_steps() {
     let indexer = fixture.indexer();
     assert_eq!(index_all(&indexer).await, 1);
     assert_eq!(fixture.view().trace_index_count(), 1);
-    // Some come later, and have no index yet.
+    // Some blocks are flushed later and have no index yet.
     let a = tenant("a");
     for n in 0..UNCOVERED_MAX as u64 - 1 {
         let start = START + HOUR + n;
         let mut spans: Vec<Span> = vec![(250, n as u8, start)];
-        spans.extend(ends(start));
+        spans.extend(boundary_spans(start));
         if n == 3 {
             spans.push((1, 99, start));
         }
@@ -238,7 +243,7 @@ async fn a_trace_among_a_thousand_blocks_costs_two_steps() {
     }
     assert_eq!(index_all(&indexer).await, 0);
 
-    // A node that has just started: only directories are in memory, as its housekeeping sees to.
+    // A node that has just started: only the index directories are in memory, which its housekeeping preloads.
     let (blocks, reader) = slow_blocks(&fixture);
     let view = fixture.view();
     let warm = async {
@@ -248,13 +253,13 @@ async fn a_trace_among_a_thousand_blocks_costs_two_steps() {
     };
     assert_eq!(in_steps(&reader, warm).await.1, 1, "a directory is one read");
     for (of, spans, reads_max) in [
-        // Five blocks of the index and one without.
+        // Five indexed blocks and one unindexed block.
         (trace(1), 6, 1 + 5 * 3 + 2 * UNCOVERED_MAX as u64 + 1),
-        // The others are open by now: a page, and five blocks.
+        // The unindexed blocks are open by now: one index page and five blocks.
         (trace(7), 5, 1 + 5 * 3),
-        // In the cache.
+        // The blocks are cached.
         (trace(1), 6, 1 + 6),
-        // Nowhere: a page.
+        // An absent trace: one index page.
         (trace(253), 0, 1),
     ] {
         let (whole, steps, reads) = in_steps(&reader, lookup(&fixture, &blocks, of)).await;
@@ -264,7 +269,7 @@ async fn a_trace_among_a_thousand_blocks_costs_two_steps() {
         assert!(reads <= reads_max, "{of} took {reads} reads");
     }
 
-    // Without an index the same lookup reads two thousand times; it is not wrong.
+    // Without an index the same lookup takes two thousand reads, but is still correct.
     let (blocks, reader) = slow_blocks(&fixture);
     let indexes = fixture
         .view()
@@ -283,15 +288,15 @@ async fn a_trace_among_a_thousand_blocks_costs_two_steps() {
 }
 
 #[tokio::test]
-async fn an_index_that_is_gone_or_damaged_costs_no_answer_and_is_made_again() {
-    for is_gone in [true, false] {
+async fn a_missing_or_damaged_index_loses_no_spans_and_is_rebuilt() {
+    for is_deleted in [true, false] {
         let mut fixture = Fixture::new();
         flush_many(&fixture, 101, 100).await;
         assert_eq!(index_all(&fixture.indexer()).await, 1);
         let view = fixture.view();
         let index = view.trace_indexes_of(&tenant("a")).next().unwrap();
         let path = fixture.store.path(&index.object.path);
-        if is_gone {
+        if is_deleted {
             fixture.store.inner().delete(&path).await.unwrap();
         } else {
             let zeroes = vec![0; index.object.bytes as usize];
@@ -309,7 +314,7 @@ async fn an_index_that_is_gone_or_damaged_costs_no_answer_and_is_made_again() {
 }
 
 #[tokio::test]
-async fn blocks_that_have_left_the_catalog_are_passed_over() {
+async fn lookups_skip_indexed_blocks_that_were_deleted() {
     let mut fixture = Fixture::new();
     let a = tenant("a");
     flush_many(&fixture, 101, 100).await;
@@ -325,9 +330,9 @@ async fn blocks_that_have_left_the_catalog_are_passed_over() {
     fixture.close_blocks();
     let whole = lookup(&fixture, &fixture.blocks, trace(1)).await;
     assert_eq!((whole.spans.len(), whole.missing.len()), (1, 0));
-    assert_eq!(index_all(&indexer).await, 0, "it is still of use");
+    assert_eq!(index_all(&indexer).await, 0, "the index still covers other blocks");
 
-    // The others go, and a few new ones come: nothing the index knows is left.
+    // The other indexed blocks are deleted and a new block is flushed, so the index covers no remaining block.
     let others = view
         .blocks_of(&a)
         .map(|record| record.id)
@@ -375,7 +380,7 @@ async fn a_damaged_block_is_not_indexed_but_still_looked_up() {
 }
 
 #[tokio::test]
-async fn the_collector_keeps_an_index_and_takes_what_it_replaced() {
+async fn the_collector_keeps_a_listed_index_and_deletes_an_orphaned_one() {
     let fixture = Fixture::new();
     let a = tenant("a");
     flush_many(&fixture, 20, 100).await;
@@ -388,8 +393,8 @@ async fn the_collector_keeps_an_index_and_takes_what_it_replaced() {
         old: vec![],
     };
     let orphan = indexer.make(&view, &a, &plan).await.unwrap().unwrap();
-    let there = |fixture: &Fixture, key: &str| fixture.objects().iter().any(|object| object.ends_with(key));
-    let named = fixture
+    let exists = |fixture: &Fixture, key: &str| fixture.objects().iter().any(|object| object.ends_with(key));
+    let listed = fixture
         .view()
         .trace_indexes_of(&a)
         .next()
@@ -398,9 +403,9 @@ async fn the_collector_keeps_an_index_and_takes_what_it_replaced() {
         .path
         .to_string();
     fixture.advance(30 * HOUR);
-    let brakes_settle = fixture.collector();
-    brakes_settle.run().await.unwrap();
-    brakes_settle.run().await.unwrap();
-    assert!(there(&fixture, &named), "a named index stays");
-    assert!(!there(&fixture, &orphan.object.path), "one that nobody names goes");
+    let collector = fixture.collector();
+    collector.run().await.unwrap();
+    collector.run().await.unwrap();
+    assert!(exists(&fixture, &listed), "an index in the catalog is kept");
+    assert!(!exists(&fixture, &orphan.object.path), "an orphaned index is deleted");
 }

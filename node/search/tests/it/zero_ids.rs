@@ -1,4 +1,5 @@
-//! Some exporters send an all-zero id for "none": such a span is a root and such a link has no target, wherever it is stored.
+//! Tests all-zero ids, which some exporters send for "none": a span with such a parent id is a root, and a link with
+//! such an id has no target, wherever they are stored.
 
 use opentelemetry_proto::tonic::trace::v1::span::Link;
 use opentelemetry_proto::tonic::trace::v1::{Span, TracesData};
@@ -27,15 +28,15 @@ fn link(byte: u8) -> Vec<Link> {
     }]
 }
 
-async fn check(world: &Fixture, place: &str) {
+async fn check(fixture: &Fixture, place: &str) {
     for (query, expected) in QUERIES {
-        let found = world.find(query).await;
+        let found = fixture.find(query).await;
         let spans = found.iter().flat_map(|trace| &trace.spansets[0].spans);
         let names: Vec<&str> = spans.map(|span| span.name.as_str()).collect();
         assert_eq!(names.join(" "), expected, "{place}: {query}");
     }
     let mut answer = TraceAssembler::for_answer(usize::MAX);
-    for stored in world.trace(1).await {
+    for stored in fixture.trace(1).await {
         answer
             .push(Blob::default(), Blob::default(), &stored.encode_to_vec())
             .unwrap();
@@ -59,17 +60,17 @@ async fn a_parent_id_of_zeros_is_no_parent_live_and_in_blocks() {
         links: link(7),
         ..span(1, 1, 0, 1, 0)
     };
-    let mut world = Fixture::new();
-    world.send(&[root.clone(), child.clone()]);
-    check(&world, "live").await;
-    world.flush().await;
-    check(&world, "in a block").await;
+    let mut fixture = Fixture::new();
+    fixture.send(&[root.clone(), child.clone()]);
+    check(&fixture, "live").await;
+    fixture.flush().await;
+    check(&fixture, "in a block").await;
 
-    let mut world = Fixture::new();
-    world.send(&[root]);
-    world.flush().await;
-    world.send(&[child]);
-    check(&world, "the root in a block, the child live").await;
-    world.flush().await;
-    check(&world, "in two blocks").await;
+    let mut fixture = Fixture::new();
+    fixture.send(&[root]);
+    fixture.flush().await;
+    fixture.send(&[child]);
+    check(&fixture, "the root in a block, the child live").await;
+    fixture.flush().await;
+    check(&fixture, "in two blocks").await;
 }

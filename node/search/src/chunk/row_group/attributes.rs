@@ -14,12 +14,12 @@ use crate::chunk::{RESOURCE_ATTRIBUTES, SCOPE_ATTRIBUTES, corrupt, nested};
 /// Per scope and key: one value per owner, or `None` when no owner has the attribute.
 type OwnerValues = HashMap<(Scope, Arc<str>), Option<Arc<Dict>>>;
 
-/// Lists of the keys that a scope has in a row group.
+/// The cached attribute keys, by row group and scope.
 type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
 
-/// Most resource and scope keys cached per block.
+/// Maximum number of resource and scope keys cached per block.
 const OWNER_KEYS_MAX: usize = 256;
-/// Most values cached per block, 32 bytes or more each. A block may have as many resources as spans.
+/// Maximum number of values cached per block, 32 bytes or more each. A block may have as many resources as spans.
 const OWNER_VALUES_MAX: usize = 64 * 1024;
 
 /// Attached to an open block, and shared by all its row groups.
@@ -67,11 +67,11 @@ impl RowGroupChunk {
             .lock()
             .get(&(group, scope))
             .map(Weak::clone)?;
-        self.fetching.caches.names.find(&known)
+        self.fetch_context.caches.names.find(&known)
     }
 
     pub(super) fn cache_keys(&self, group: usize, scope: Scope, keys: Vec<Arc<str>>) -> NameList {
-        let (list, known) = self.fetching.caches.names.keep(self.block.index().tenant(), keys);
+        let (list, known) = self.fetch_context.caches.names.keep(self.block.index().tenant(), keys);
         self.attribute_cache().keys.lock().insert((group, scope), known);
         list
     }

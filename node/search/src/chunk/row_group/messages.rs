@@ -39,8 +39,8 @@ impl RowGroupChunk {
         Ok(self.tail.get_or_init(|| tail))
     }
 
-    /// Whether no event or link here has an attribute of this key, by the index or by the keys cached from earlier
-    /// scans.
+    /// Whether the index, or the keys cached by earlier scans, show that no event or link of the row group has an
+    /// attribute with this key.
     pub(super) fn lacks_nested(&self, scope: Scope, key: &Arc<str>) -> bool {
         if let Some(listed) = self.listed_keys(scope) {
             return listed.binary_search_by(|known| (**known).cmp(key.as_bytes())).is_err();
@@ -49,7 +49,7 @@ impl RowGroupChunk {
         known.is_some_and(|keys| !keys.contains(key))
     }
 
-    /// Keys of events' or links' attributes as the block's index lists them.
+    /// The attribute keys of events or links, if the block's index lists them.
     pub(super) fn listed_keys(&self, scope: Scope) -> Option<&[Box<[u8]>]> {
         match scope {
             Scope::Event => self.block.index().event_keys(),
@@ -82,7 +82,7 @@ impl RowGroupChunk {
             return Ok(Vec::new());
         }
         let tail = self.messages(Field::Tail)?;
-        self.fetching.budget.check()?;
+        self.fetch_context.budget.check()?;
         nested::tail_keys(tail.raw()).map_err(|error| corrupt("attributes of a block", error))
     }
 
@@ -142,7 +142,7 @@ fn damaged(error: Malformed) -> query::Error {
     corrupt("events or links of a block", error)
 }
 
-/// The bytes of a binary column, dictionary resolved.
+/// The offsets and bytes of a binary column, with any dictionary expanded.
 fn plain_bytes(values: OwnedValues) -> (Vec<u32>, Vec<u8>) {
     let (mut plain_offsets, mut plain) = (vec![0], Vec::new());
     match values {

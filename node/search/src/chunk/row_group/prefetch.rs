@@ -10,10 +10,10 @@ use query::source::{ColumnRef, Expected};
 use super::{RowGroupChunk, SHARED_ID_HINTS, Stored};
 use crate::caches::decoded_cache::Part;
 
-/// Most row groups fetched concurrently.
-const READS_AT_ONCE: usize = 16;
+/// Maximum number of row groups fetched concurrently.
+const CONCURRENT_READS: usize = 16;
 
-/// Prefetches the expected columns of chunks that one thread scans together, concurrently. A read error is reported
+/// Concurrently prefetches the expected columns of chunks that one thread scans together. A read error is reported
 /// later, when the column is used.
 pub(crate) fn prefetch_all<'c>(
     chunks: impl Iterator<Item = &'c RowGroupChunk>,
@@ -26,7 +26,7 @@ pub(crate) fn prefetch_all<'c>(
             missing.push((chunk, columns));
         }
     }
-    let Some(fetching) = missing.first().map(|(first, _)| &first.fetching) else {
+    let Some(fetch_context) = missing.first().map(|(first, _)| &first.fetch_context) else {
         return Ok(());
     };
     let reading = missing.into_iter().map(|(chunk, columns)| async move {
@@ -37,8 +37,8 @@ pub(crate) fn prefetch_all<'c>(
             .await;
         (chunk, columns, read)
     });
-    let reading = futures::stream::iter(reading).buffer_unordered(READS_AT_ONCE);
-    for (chunk, columns, read) in fetching.wait(reading.collect::<Vec<_>>()) {
+    let reading = futures::stream::iter(reading).buffer_unordered(CONCURRENT_READS);
+    for (chunk, columns, read) in fetch_context.wait(reading.collect::<Vec<_>>()) {
         if read.is_ok() {
             chunk.keep_prefetched(columns, chunk.take_fetched(read)?)?;
         }
@@ -60,16 +60,16 @@ impl RowGroupChunk {
         if !matches!(column, ColumnRef::Attribute(Scope::Span, _)) {
             return Ok(());
         }
-        let mut its = Vec::new();
-        self.stored_columns(column, &mut its)?;
+        let mut own_columns = Vec::new();
+        self.stored_columns(column, &mut own_columns)?;
         let mut bytes = 0;
         self.prefetched.lock().retain(|(columns, fetched)| {
-            let is_its = columns.iter().all(|column| its.contains(column));
-            bytes += if is_its { fetched.bytes() } else { 0 };
-            !is_its
+            let is_own = columns.iter().all(|column| own_columns.contains(column));
+            bytes += if is_own { fetched.bytes() } else { 0 };
+            !is_own
         });
         self.held.fetch_sub(bytes, Ordering::Relaxed);
-        self.fetching.budget.release(bytes);
+        self.fetch_context.budget.release(bytes);
         Ok(())
     }
 

@@ -1,4 +1,5 @@
-//! Row group pruning: answers from the block's index and Bloom filters, without reading a column.
+//! Row group pruning: evaluates predicates on the block's index and Bloom filters, without reading
+//! a column.
 
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ impl RowGroupChunk {
                 // An array may hold the text; arrays have no filter.
                 filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
             }
-            // Numbers have no filter; the catalogue only says which types a key has.
+            // Numbers have no filter; the catalogue records only which types a key has.
             (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
                 let types: &[ValueType] = match value {
                     Static::Bool(_) => &[ValueType::Bool, ValueType::Raw],
@@ -48,7 +49,7 @@ impl RowGroupChunk {
                     return true;
                 };
                 values.is_some_and(|dict| match &*dict {
-                    Dict::Values(values) => values.iter().flatten().any(|held| may_equal(held, value)),
+                    Dict::Values(values) => values.iter().flatten().any(|stored| may_equal(stored, value)),
                     Dict::Bytes { .. } => true,
                 })
             }
@@ -84,11 +85,11 @@ impl RowGroupChunk {
     }
 }
 
-/// False only if a stored value and one that a query wants cannot be equal.
-fn may_equal(held: &Value, wanted: &Static) -> bool {
-    match (held, wanted) {
-        (Value::String(held), Static::Str(wanted)) => **held == **wanted,
-        (Value::Bool(held), Static::Bool(wanted)) => held == wanted,
+/// False only if the stored value cannot equal the query's value.
+fn may_equal(stored: &Value, wanted: &Static) -> bool {
+    match (stored, wanted) {
+        (Value::String(stored), Static::Str(wanted)) => **stored == **wanted,
+        (Value::Bool(stored), Static::Bool(wanted)) => stored == wanted,
         (Value::Empty, _)
         | (Value::String(_), Static::Int(_) | Static::Float(_) | Static::Bool(_))
         | (Value::Int(_) | Value::Double(_), Static::Str(_) | Static::Bool(_))

@@ -10,32 +10,37 @@ use query::source::{Chunk as _, ColumnRef, Distinct};
 use super::{RowGroupChunk, Stored};
 use crate::caches::decoded_cache::{Decoded, Part};
 
-type Judge<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
+type Predicate<'a> = &'a dyn Fn(Distinct<'_>) -> Vec<Verdict>;
 
 impl RowGroupChunk {
     /// See [`query::source::Chunk::sort_rows`].
-    pub(super) fn sorted(&self, column: &ColumnRef, wanted: &[u64], judge: Judge<'_>) -> query::Result<Option<Sorted>> {
+    pub(super) fn sorted(
+        &self,
+        column: &ColumnRef,
+        wanted: &[u64],
+        predicate: Predicate<'_>,
+    ) -> query::Result<Option<Sorted>> {
         if self.is_decoded(column) {
             return Ok(None);
         }
-        let values = |dict: &Dict| judge(Distinct::Values(dict.view()));
-        let sort_by = |field, judge: &dyn Fn(&Dict) -> Vec<Verdict>| {
-            self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, judge))
+        let values = |dict: &Dict| predicate(Distinct::Values(dict.view()));
+        let sort_by = |field, predicate: &dyn Fn(&Dict) -> Vec<Verdict>| {
+            self.fetch_fields(&[field], |row_group| row_group.sort_rows_by(field, wanted, predicate))
         };
         match self.stored(column)? {
             Stored::Field(field @ (Field::Name | Field::Kind | Field::Status | Field::Service)) => {
                 sort_by(field, &values)
             }
             Stored::Field(Field::Duration) => {
-                let ranges = |dict: &Dict| judge(Distinct::Ranges(&duration_ranges(dict)));
+                let ranges = |dict: &Dict| predicate(Distinct::Ranges(&duration_ranges(dict)));
                 sort_by(Field::DurationBucket, &ranges)
             }
             Stored::Attribute(_, columns) if columns.len() == 1 && columns[0] != Field::Tail.ordinal() => {
                 self.fetch(&columns, |row_group| row_group.sort_rows(columns[0], wanted, &values))
             }
             Stored::Owner(field, owners) => {
-                let of_owners = values(&owners);
-                let verdict = |id: Option<i64>| of_owners.get(usize::try_from(id?).ok()?).copied();
+                let owner_verdicts = values(&owners);
+                let verdict = |id: Option<i64>| owner_verdicts.get(usize::try_from(id?).ok()?).copied();
                 sort_by(field, &|ids| {
                     numbers(ids).map(|id| verdict(id).unwrap_or(Verdict::No)).collect()
                 })

@@ -1,4 +1,4 @@
-//! Maps the columns that queries ask for to the columns of a block's file. Reads nothing but the block's index.
+//! Maps the columns of queries to the columns of a block's file. Reads only the block's index.
 
 use std::sync::Arc;
 
