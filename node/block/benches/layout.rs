@@ -1,14 +1,11 @@
-//! The gates of the block layout, each a ratio of two numbers measured in this run.
+//! Benchmark of the block layout, with performance gates. Most gates are the ratio of two measurements of the same run.
 //!
-//! `cargo bench -p vivace-block` prints them for 2 M spans; `VIVACE_BENCH_SPANS=200000` for fewer. Times are CPU time of
-//! this thread, because the machine is shared. A gate that fails is marked and makes the run fail with
-//! `VIVACE_BENCH_STRICT=1`.
+//! `cargo bench -p vivace-block` prints them for 2 M spans; `VIVACE_BENCH_SPANS=200000` uses fewer. Times are CPU time
+//! of this thread, because the machine is shared. A failed gate is marked in the output, and with
+//! `VIVACE_BENCH_STRICT=1` it also fails the run.
 
-#![allow(clippy::unwrap_used, reason = "a measurement stops at the first surprise")]
-#![expect(
-    unsafe_code,
-    reason = "counting what the allocator hands out is the only way to see peak heap"
-)]
+#![allow(clippy::unwrap_used, reason = "a benchmark panics on any error")]
+#![expect(unsafe_code, reason = "only a counting allocator can measure peak heap")]
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::hint::black_box;
@@ -27,7 +24,7 @@ use prost::Message;
 #[path = "layout/data.rs"]
 mod data;
 
-struct Counting(tikv_jemallocator::Jemalloc);
+struct CountingAllocator(tikv_jemallocator::Jemalloc);
 
 static LIVE: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
@@ -38,27 +35,27 @@ fn grow(bytes: usize) {
 }
 
 // SAFETY: every call is passed on unchanged; the counters do not touch the memory.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         grow(layout.size());
-        // SAFETY: the caller's contract is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { self.0.alloc(layout) }
     }
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
         LIVE.fetch_sub(layout.size(), Ordering::Relaxed);
-        // SAFETY: the caller's contract is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { self.0.dealloc(pointer, layout) }
     }
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         LIVE.fetch_sub(layout.size(), Ordering::Relaxed);
         grow(size);
-        // SAFETY: the caller's contract is ours.
+        // SAFETY: the caller upholds the same contract.
         unsafe { self.0.realloc(pointer, layout, size) }
     }
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting(tikv_jemallocator::Jemalloc);
+static ALLOCATOR: CountingAllocator = CountingAllocator(tikv_jemallocator::Jemalloc);
 
 /// CPU nanoseconds of this thread so far.
 fn cpu_nanos() -> f64 {
@@ -148,7 +145,7 @@ fn main() {
         &format!("{:.0} ns/span", walk / n),
     );
 
-    // OTLP into live tables. One warm-up run, so that the allocator has its pages as on a running node.
+    // Appends OTLP to live tables. One warm-up run gives the allocator its pages, as on a running node.
     drop(append(&data.requests));
     let before = LIVE.load(Ordering::Relaxed);
     let (append, tables) = time(1, || append(&data.requests));
@@ -166,7 +163,7 @@ fn main() {
         &format!("{:.0} B/span", table_heap / n),
     );
 
-    // Tables into a block that streams out, as an upload does; with one warm-up run.
+    // Writes the tables to a streaming sink, as an upload does, after one warm-up run.
     let tenant = TenantId::single();
     let (first_write, _) = time(1, || write(&tenant, &tables, std::io::sink()));
     let live = LIVE.load(Ordering::Relaxed);
@@ -200,7 +197,7 @@ fn main() {
     );
     println!("{}", sizes(&bytes, &block, n));
 
-    // Scans, all row groups in memory.
+    // Scans, with all row groups in memory.
     let reader = Arc::new(MemoryReader::new(Bytes::from(bytes)));
     let location = SectionLocation::from(&block.sections[0]);
     let opened = wait(Block::open(reader, "bench", &location, &tenant)).unwrap();
@@ -211,7 +208,7 @@ fn main() {
     let service = data::service_name(3);
     scans(&mut gates, &groups, &data, &service, read, n, rounds);
 
-    // A trace by id.
+    // Lookup by trace id.
     let mut ids: Vec<TraceId> = data.trace_ids.iter().map(|id| TraceId(*id)).collect();
     ids.truncate(200);
     let (lookup, found) = time(rounds, || {
@@ -251,7 +248,7 @@ fn main() {
     }
 }
 
-/// Compaction: two blocks that hold parts of the same traces become one.
+/// Compaction: merges two blocks that hold parts of the same traces.
 fn merge_halves(tables: &[SpanTable], tenant: &TenantId, n: f64) {
     let half = |odd: usize| {
         let mut stats = BlockStats::default();
@@ -301,7 +298,7 @@ fn zstd_bytes(requests: &[Vec<u8>]) -> usize {
     total + zstd::bulk::compress(&frame, 1).unwrap().len()
 }
 
-/// Counts texts among the attributes.
+/// Counts the string attributes.
 struct Walk(usize);
 
 impl<'a> Visit<'a> for Walk {
@@ -339,7 +336,7 @@ fn walk(request: &[u8]) -> usize {
 struct Append<'t, 'a> {
     table: &'t mut SpanTable,
     spans: Vec<&'a [u8]>,
-    /// Scope, and the first of its spans.
+    /// Each scope's id, and the index of its first span.
     scopes: Vec<(u32, usize)>,
     first: usize,
 }
@@ -527,7 +524,7 @@ fn scans(gates: &mut Gates, groups: &[RowGroup], data: &data::Data, service: &st
         let Dict::Values(values) = dict else {
             panic!("seconds are integers")
         };
-        // Per second: where the counters of its minute start.
+        // For each second, the offset of its minute's counters.
         let width = names.view().len() as u32;
         let minute = |v: &Option<Value>| {
             if let Some(Value::Int(s)) = v {

@@ -1,12 +1,12 @@
-//! The Arrow schema that a block carries for readers that use Arrow: with it, text comes back as dictionaries instead of one string
-//! per row.
+//! The Arrow schema embedded in a block. With it, Arrow readers return string columns as dictionaries instead of one
+//! string per row.
 //!
 //! The schema is the value of the key [`KEY`] in the Parquet footer: base64 of an Arrow IPC message, which is a
 //! FlatBuffer. Its tables are those of Arrow's `Schema.fbs` and `Message.fbs`; the numbers below are the indexes of
-//! their fields. Writing the few types that blocks have takes little code, whereas the Arrow crates take longer to
-//! compile than the rest of this crate.
+//! their fields. It is encoded by hand because blocks use few types, and the Arrow crates take longer to compile than
+//! the rest of this crate.
 //!
-//! Nothing here reads a schema: a block is read by its index.
+//! This crate never reads the schema: it reads a block through the block's index.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -26,7 +26,7 @@ const HEADER_IS_SCHEMA: u8 = 1;
 
 type Table = WIPOffset<TableFinishedWIPOffset>;
 
-/// The members of the union `Type` that blocks have, by their numbers.
+/// The members of Arrow's union `Type` that blocks use, with their tags.
 #[derive(Debug, Clone, Copy)]
 #[repr(u8)]
 enum Type {

@@ -1,8 +1,8 @@
-//! Collects, while a section is written, the [`crate::index::AttributeSummary`] of each attribute.
+//! Collects the statistics of each attribute ([`crate::index::AttributeSummary`]) while a section is written.
 //!
-//! Bounded in keys, in listed values per key and in bytes altogether: the excess is counted but not listed, and the
-//! index says so. Keys beyond the bound are listed apart ([`OtherKeys`]), so that readers need not look for them in the
-//! spans.
+//! The number of keys, the listed values per key and the total bytes are bounded. The excess is counted but not listed,
+//! and the index records that. Keys beyond the limit are listed separately ([`OtherKeys`]), so that readers need not
+//! scan the spans for them.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::schema::AttributeKey;
 struct Entry {
     /// Without `listed`, which is filled in at the end.
     summary: AttributeSummary,
-    /// `None` once there were too many.
+    /// `None` once there are too many values.
     listed: Option<DistinctTexts>,
 }
 
@@ -33,7 +33,7 @@ impl Entry {
     }
 }
 
-/// A bounded set of distinct texts.
+/// A bounded set of distinct strings.
 #[derive(Debug, Default)]
 pub(crate) struct DistinctTexts {
     values: BTreeSet<Box<[u8]>>,
@@ -61,7 +61,7 @@ impl DistinctTexts {
     }
 }
 
-/// Keys of attributes for which the statistics have no room.
+/// Attribute keys beyond the capacity of the statistics.
 #[derive(Debug)]
 pub(crate) struct OtherKeys(Option<DistinctTexts>);
 
@@ -80,12 +80,12 @@ impl OtherKeys {
         }
     }
 
-    /// Whether the statistics had room for every key.
+    /// Whether every key fits in the statistics.
     pub(crate) fn is_whole(&self) -> bool {
         self.0.as_ref().is_some_and(|keys| keys.values.is_empty())
     }
 
-    /// The keys, ascending; `None` once there were too many.
+    /// The keys, ascending; `None` if there were too many.
     pub(crate) fn listed(&self) -> Option<Vec<&[u8]>> {
         self.0.as_ref().map(|keys| keys.iter().collect())
     }
@@ -100,7 +100,7 @@ pub(crate) struct AttributeStats {
 }
 
 impl AttributeStats {
-    /// The number of an attribute; `None` when there is no room for another.
+    /// The number of an attribute's entry, which is created if needed; `None` if the statistics are full.
     pub(crate) fn number(&mut self, key: &[u8], value_type: ValueType) -> Option<u32> {
         let attribute = AttributeKey::new(key, value_type);
         if let Some(number) = self.by_key.get(&attribute) {
@@ -125,7 +125,8 @@ impl AttributeStats {
         Some(number)
     }
 
-    /// Counts text: `values` occurrences of `distinct` texts, summed over row groups, all of which are among `texts`.
+    /// Counts string values: `values` occurrences of `distinct` strings, summed over row groups. `texts` contains all
+    /// of these strings.
     pub(crate) fn count_texts<'a>(
         &mut self,
         number: Option<u32>,
@@ -138,20 +139,20 @@ impl AttributeStats {
         };
         entry.summary.values += values;
         let bytes: usize = texts.clone().map(<[u8]>::len).sum();
-        let kept = match &mut entry.listed {
+        let is_listed = match &mut entry.listed {
             // The count alone shows that there are too many values.
             Some(_) if texts.len() > CATALOGUE_VALUES_MAX || bytes > CATALOGUE_VALUE_BYTES_MAX => false,
             Some(listed) => listed.add(texts.clone(), CATALOGUE_VALUES_MAX, CATALOGUE_VALUE_BYTES_MAX),
             None => false,
         };
-        if !kept {
+        if !is_listed {
             entry.unlist();
             entry.summary.distinct += distinct;
             entry.summary.distinct_bytes += (bytes as u64 * distinct).checked_div(texts.len() as u64).unwrap_or(0);
         }
     }
 
-    /// Counts text whose distinct values are not in memory: about `distinct` of them.
+    /// Counts string values that are not in memory; `distinct` is an estimate.
     pub(crate) fn count_unlisted(&mut self, number: Option<u32>, values: u64, distinct: u64, distinct_bytes: u64) {
         let Some(entry) = number.and_then(|n| self.entries.get_mut(n as usize)) else {
             return;
@@ -162,7 +163,7 @@ impl AttributeStats {
         entry.summary.distinct_bytes += distinct_bytes;
     }
 
-    /// Counts values of other types.
+    /// Counts values without listing them.
     pub(crate) fn count_others(&mut self, number: Option<u32>, values: u64, range: Option<(f64, f64)>) {
         let Some(entry) = number.and_then(|n| self.entries.get_mut(n as usize)) else {
             return;
@@ -174,15 +175,15 @@ impl AttributeStats {
         };
     }
 
-    /// The finished statistics, and the keys for which they had no room. Attributes keep their numbers.
+    /// The finished statistics, and the keys that did not fit in them. Attributes keep their numbers.
     pub(crate) fn finish(self) -> (Vec<AttributeSummary>, OtherKeys) {
-        let mut room = CATALOGUE_BYTES_MAX;
+        let mut bytes_left = CATALOGUE_BYTES_MAX;
         let finish = |Entry { mut summary, listed }| {
             if let Some(listed) = listed {
                 summary.distinct = listed.values.len() as u64;
                 summary.distinct_bytes = listed.bytes as u64;
-                if listed.bytes <= room {
-                    room -= listed.bytes;
+                if listed.bytes <= bytes_left {
+                    bytes_left -= listed.bytes;
                     summary.listed = Some(listed.values.into_iter().collect());
                 }
             }

@@ -1,7 +1,7 @@
-//! Encodes a batch of laid-out rows, column by column over all its row groups.
+//! Encodes a batch of sorted rows into column chunks, one column at a time across all row groups.
 //!
-//! Column by column, because only one column's values are then held beside the encoded bytes: about a tenth of the
-//! OTLP bytes for the chunks and eight bytes per span for the current column.
+//! This order keeps only one column's values in memory besides the encoded bytes: about a tenth of the OTLP bytes for
+//! the chunks, and eight bytes per span for the current column.
 
 mod attribute;
 mod tail;
@@ -13,7 +13,7 @@ use hashbrown::HashMap;
 use crate::encode::{Chunker, EncodedChunk, EncodedColumn, Heat};
 use crate::error::{Error, Result};
 use crate::format::{duration, second};
-use crate::gather::{Placed, dense};
+use crate::gather::{Reordered, dense};
 use crate::nested::Nested;
 use crate::order::{Group, Layout, NONE, TraceSlot, bases};
 use crate::page::{Compress, Data, Extent};
@@ -21,16 +21,16 @@ use crate::rows::{RowsView, SparseView, TextView, interned};
 use crate::schema::{Field, Form, Schema};
 use crate::section::Section;
 
-/// A batch encoded: its columns in file order, and per row group the statistics for its fence.
+/// An encoded batch: its columns in file order, and the statistics for each row group's fence.
 #[derive(Debug)]
 pub(crate) struct EncodedBatch {
     pub columns: Vec<EncodedColumn>,
-    pub facts: Vec<GroupFacts>,
+    pub group_stats: Vec<GroupStats>,
 }
 
 /// Statistics of one row group, collected during encoding.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct GroupFacts {
+pub(crate) struct GroupStats {
     pub min_start: u64,
     pub max_start: u64,
     pub max_end: u64,
@@ -45,7 +45,7 @@ struct Batch<'a> {
     section: &'a mut Section,
     chunker: &'a mut Chunker,
     columns: Vec<EncodedColumn>,
-    facts: Vec<GroupFacts>,
+    group_stats: Vec<GroupStats>,
     // Scratch buffers for the current chunk: the rows that have a value, and their ids or numbers.
     rows: Vec<u32>,
     payloads: Vec<u32>,
@@ -55,7 +55,7 @@ struct Batch<'a> {
 /// Selects a sparse column of a source.
 type PickSparse<'a> = fn(&RowsView<'a>) -> SparseView<'a>;
 
-/// Encodes all rows of `sources` as laid out.
+/// Encodes all rows of `sources` in the order of `layout`.
 pub(crate) fn encode_batch<'a>(
     sources: &'a [RowsView<'a>],
     layout: &'a Layout,
@@ -70,7 +70,7 @@ pub(crate) fn encode_batch<'a>(
         section,
         chunker,
         columns: Vec::with_capacity(schema.len()),
-        facts: vec![GroupFacts::default(); layout.groups.len()],
+        group_stats: vec![GroupStats::default(); layout.groups.len()],
         rows: Vec::new(),
         payloads: Vec::new(),
         numbers: Vec::new(),
@@ -91,7 +91,7 @@ pub(crate) fn encode_batch<'a>(
     debug_assert_eq!(batch.columns.len(), schema.len());
     Ok(EncodedBatch {
         columns: batch.columns,
-        facts: batch.facts,
+        group_stats: batch.group_stats,
     })
 }
 
@@ -113,7 +113,7 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
-    /// Tenant, trace id, span id and parent span id.
+    /// Encodes tenant, trace id, span id and parent span id.
     fn identity(&mut self) -> Result<()> {
         let tenant = self.section.tenant.clone();
         self.field(Field::Tenant, |batch, group| {
@@ -143,8 +143,8 @@ impl<'a> Batch<'a> {
             for at in group.start..group.end {
                 let parent = parents[at as usize];
                 let is_adopted = adopted.next_if_eq(&at).is_some();
-                let is_top = layout.pdelta[at as usize] == 0;
-                if (is_top && parent != [0; 8]) || (is_adopted && !is_top) {
+                let is_root_or_orphan = layout.pdelta[at as usize] == 0;
+                if (is_root_or_orphan && parent != [0; 8]) || (is_adopted && !is_root_or_orphan) {
                     batch.rows.push(at - group.start);
                     stored.push(parent);
                 }
@@ -156,7 +156,8 @@ impl<'a> Batch<'a> {
         })
     }
 
-    /// A required column with one dictionary entry per trace of the row group, `entry` in PLAIN encoding.
+    /// Encodes a required column with one dictionary entry per trace of the row group. `entry` returns the PLAIN
+    /// encoding.
     fn per_trace<const N: usize>(&mut self, field: Field, entry: impl Fn(&TraceSlot) -> [u8; N]) -> Result<()> {
         self.field(field, |batch, group| {
             let slots = batch.layout.traces_of(group);
@@ -183,7 +184,7 @@ impl<'a> Batch<'a> {
         self.required(Field::ParentDistance, |at| layout.pdelta[at].into())
     }
 
-    /// A required column of numbers, `value` by position.
+    /// Encodes a required numeric column. `value` maps a position to its value.
     fn required(&mut self, field: Field, value: impl Fn(usize) -> u64) -> Result<()> {
         self.field(field, |batch, group| {
             batch.numbers.clear();
@@ -196,13 +197,15 @@ impl<'a> Batch<'a> {
     fn times(&mut self) -> Result<()> {
         let starts = dense(self.sources, self.layout, |s| s.start, |_, v| v);
         let durations = dense(self.sources, self.layout, |s| s.duration, |_, v| v);
-        for (group, facts) in self.layout.groups.iter().zip(&mut self.facts) {
-            facts.min_start = u64::MAX;
+        for (group, group_stats) in self.layout.groups.iter().zip(&mut self.group_stats) {
+            group_stats.min_start = u64::MAX;
             for at in group.positions() {
                 let start = starts[at];
-                facts.min_start = facts.min_start.min(start);
-                facts.max_start = facts.max_start.max(start);
-                facts.max_end = facts.max_end.max(start.max(start.wrapping_add_signed(durations[at])));
+                group_stats.min_start = group_stats.min_start.min(start);
+                group_stats.max_start = group_stats.max_start.max(start);
+                group_stats.max_end = group_stats
+                    .max_end
+                    .max(start.max(start.wrapping_add_signed(durations[at])));
             }
         }
         self.per_trace(Field::TraceStart, |slot| slot.min_start.to_le_bytes())?;
@@ -259,7 +262,7 @@ impl<'a> Batch<'a> {
         self.optional_ids(Field::RootName, |slot, _| root(&names, slot), &global.values)
     }
 
-    /// Per position the section's number of a resource or scope.
+    /// For each position, the section's id of the row's resource or scope.
     fn resource_ids(
         &mut self,
         column: impl Fn(&'a RowsView<'a>) -> (&'a [u32], TextView<'a>),
@@ -281,7 +284,7 @@ impl<'a> Batch<'a> {
         Ok(dense(self.sources, self.layout, |s| column(s).0, renumber))
     }
 
-    /// An optional column of interned text, ids by trace and position.
+    /// Encodes an optional column of interned strings. `id` maps a trace and a position to an index into `values`.
     fn optional_ids(&mut self, field: Field, id: impl Fn(&TraceSlot, usize) -> u32, values: &[&[u8]]) -> Result<()> {
         self.field(field, |batch, group| {
             batch.rows.clear();
@@ -311,9 +314,9 @@ impl<'a> Batch<'a> {
                 .zip(self.sources)
                 .map(|(base, s)| (*base, s.dropped[which]));
             let columns = columns.map(|(base, c)| (base, c.rows, c.counts.iter().copied()));
-            let placed = Placed::new(self.layout, columns);
+            let reordered = Reordered::new(self.layout, columns);
             self.field(field, |batch, group| {
-                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
                 batch.numbers.clear();
                 batch.numbers.extend(batch.payloads.iter().map(|v| u64::from(*v)));
                 batch.chunker.numbers(extent, &batch.numbers, field.form(), Heat::Cold)
@@ -328,25 +331,25 @@ impl<'a> Batch<'a> {
         self.sparse_text(Field::Extra, |s| s.extra)
     }
 
-    /// An optional column of byte strings. Only text is tried with a dictionary.
+    /// Encodes an optional column of byte strings. Dictionary encoding is tried only for [`Form::Text`].
     fn sparse_text(&mut self, field: Field, pick: PickSparse<'a>) -> Result<()> {
         let columns = self.sources.iter().map(pick);
         let texts = |c: SparseView<'a>| (0..c.rows.len()).map(move |i| c.text.get(i));
         let values: Vec<&[u8]> = columns.clone().flat_map(texts).collect();
         let rows = self.bases.iter().zip(columns).map(|(base, c)| (*base, c.rows));
-        let placed = Placed::new(self.layout, numbered(rows));
+        let reordered = Reordered::new(self.layout, numbered(rows));
         self.field(field, |batch, group| {
-            let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
-            let places = &batch.payloads;
+            let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
+            let indexes = &batch.payloads;
             match field.form() {
-                Form::Text => Ok(batch.chunker.text(extent, places, &values, Heat::Cold, None)?.0),
-                _ => batch.chunker.blobs(extent, places, &values),
+                Form::Text => Ok(batch.chunker.text(extent, indexes, &values, Heat::Cold, None)?.0),
+                _ => batch.chunker.blobs(extent, indexes, &values),
             }
         })
     }
 }
 
-/// Numbers the values of several columns consecutively, as payloads for [`Placed::new`].
+/// Numbers the values of several columns consecutively, as payloads for [`Reordered::new`].
 fn numbered<'a>(
     columns: impl Iterator<Item = (u32, &'a [u32])> + Clone,
 ) -> impl Iterator<Item = (u32, &'a [u32], std::ops::Range<u32>)> + Clone {
@@ -360,7 +363,7 @@ fn numbered<'a>(
 /// The merged dictionary of several sources.
 struct GlobalText<'a> {
     values: Vec<&'a [u8]>,
-    /// Per source; `None` when there is only one, whose ids then are the global ones.
+    /// Per source, maps local ids to global ids. `None` if there is only one source, whose ids are then global.
     maps: Option<Vec<Vec<u32>>>,
 }
 

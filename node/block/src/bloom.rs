@@ -1,12 +1,13 @@
-//! Bloom filters for trace ids and for attributes that look like ids.
+//! Bloom filters for trace ids and for high-cardinality, id-like attributes.
 //!
 //! A split-block filter as Parquet specifies it (eight odd multipliers, 256-bit blocks, the block picked by
-//! multiply-shift), but of any number of blocks: Parquet's own writer rounds up to a power of two and so spends up to
-//! twice the bytes. Parquet's table gives 16.9 bits a key for 0.1 % and 10.5 for 1 %.
+//! multiply-shift), but with any number of blocks: Parquet's own writer rounds up to a power of two, which takes up to
+//! twice the bytes. Parquet's sizing table gives 16.9 bits per key for a false positive rate of 0.1 %, and 10.5 for 1
+//! %.
 //!
-//! A section's filters are laid out one after the other, each 32-byte words in little endian, and named by the
-//! directory at their front (see [`crate::format`]). Hashes are xxh3-64 with a seed per column, so that the same value
-//! in two columns is two keys and one shared filter can serve every tail attribute.
+//! A section's filters are stored consecutively, as little-endian 32-byte blocks, after a directory that lists them
+//! (see [`crate::format`]). Hashes are xxh3-64 with a seed per column, so that the same value in two columns gives two
+//! keys and one shared filter can serve every tail attribute.
 //!
 //! A filter has false positives, but no false negatives.
 
@@ -26,7 +27,7 @@ const SALT: [u32; 8] = [
 /// Bytes of one block of a filter.
 pub(crate) const BLOCK_BYTES: usize = 32;
 
-/// Hashes a filter key. `seed` names the column ([`crate::schema::ColumnKey::seed`]).
+/// Hashes a filter key. `seed` identifies the column ([`crate::AttributeKey::seed`]).
 pub fn hash(seed: u64, value: &[u8]) -> u64 {
     XxHash3_64::oneshot_with_seed(seed, value)
 }
@@ -39,7 +40,7 @@ fn block_of(hash: u64, blocks: usize) -> usize {
     (((hash >> 32) * blocks as u64) >> 32) as usize
 }
 
-/// Bytes a filter takes for `keys` distinct keys.
+/// The size in bytes of a filter for `keys` distinct keys.
 pub(crate) fn bytes_for(keys: usize, bits_per_key: f64) -> usize {
     ((keys as f64 * bits_per_key / 8.0) as usize)
         .div_ceil(BLOCK_BYTES)
@@ -83,10 +84,13 @@ mod tests {
             let keys: Vec<u64> = (0..20_000u64).map(|i| hash(7, &i.to_le_bytes())).collect();
             let filter = build(&keys, bytes_for(keys.len(), bits));
             assert!(keys.iter().all(|k| may_contain(&filter, *k)));
-            let wrong = (0..200_000u64)
+            let false_positives = (0..200_000u64)
                 .filter(|i| may_contain(&filter, hash(8, &i.to_le_bytes())))
                 .count();
-            assert!((wrong as f64) < 200_000.0 * rate * 1.2, "{wrong} at {rate}");
+            assert!(
+                (false_positives as f64) < 200_000.0 * rate * 1.2,
+                "{false_positives} at {rate}"
+            );
         }
     }
 

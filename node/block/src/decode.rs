@@ -1,8 +1,8 @@
 //! Decodes the pages of one column chunk into plain vectors.
 //!
-//! The index describes every page, so page headers are not parsed. A page is trusted only after its CRC; ids are
-//! checked against the dictionary's size, text lengths against the page's end. A decoded column keeps its dictionary:
-//! nothing here builds one string per row.
+//! The index describes every page, so page headers are not parsed. A page is used only after its CRC is verified; ids
+//! are checked against the dictionary's size, and string lengths against the page's end. A decoded column keeps its
+//! dictionary: the decoder never builds one string per row.
 
 use model::column::{Column, Dict, OwnedValues};
 use model::{ByteReader, Value};
@@ -13,12 +13,13 @@ use crate::rows::Text;
 use crate::schema::Form;
 use crate::{rle, split};
 
-/// A page may decompress to this many bytes, whatever its stored size.
+/// A page may decompress to this many bytes, regardless of its stored size.
 const PAGE_BYTES_FREE: u64 = 64 << 20;
-/// Beyond that, the largest compression ratio accepted, against decompression bombs. Ordinary pages stay below ten.
+/// The largest compression ratio accepted above [`PAGE_BYTES_FREE`], against decompression bombs. Ordinary pages stay
+/// below ten.
 const PAGE_RATIO_MAX: u64 = 4_096;
 
-/// Corrupt bytes at this offset of the chunk.
+/// The location and description of corrupt bytes in a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CorruptPage {
     /// Offset in the chunk.
@@ -35,7 +36,7 @@ impl CorruptPage {
 /// Values of some rows of a chunk.
 #[derive(Debug, Clone)]
 pub(crate) struct Decoded {
-    /// The rows that have a value, relative to the first row decoded; `None`: all of them.
+    /// The rows that have a value, relative to the first decoded row; `None` if every row has one.
     pub rows: Option<Vec<u32>>,
     pub values: Plain,
 }
@@ -60,7 +61,7 @@ pub(crate) enum Dictionary {
 }
 
 impl Dictionary {
-    /// As a [`model::column`] dictionary; `None` for trace ids.
+    /// Converts to a [`model::column`] dictionary; `None` for trace ids.
     pub(crate) fn into_dict(self) -> Option<Dict> {
         match self {
             Dictionary::Text(Text { offsets, bytes }) => Some(Dict::Bytes { offsets, bytes }),
@@ -81,7 +82,7 @@ impl Dictionary {
     }
 }
 
-/// A data page of some rows.
+/// A verified, decompressed data page.
 #[derive(Debug)]
 pub(crate) struct DataPage<'a> {
     /// Counted from the start of the row group.
@@ -94,7 +95,7 @@ pub(crate) struct DataPage<'a> {
     pub count: usize,
 }
 
-/// One column chunk: its bytes and how to read them.
+/// One column chunk: its bytes and their metadata.
 #[derive(Debug)]
 pub(crate) struct Chunk<'a> {
     pub meta: &'a ChunkMeta,
@@ -106,7 +107,7 @@ pub(crate) struct Chunk<'a> {
 }
 
 impl Chunk<'_> {
-    /// The dictionary alone; `None` when the chunk has none.
+    /// Decodes only the dictionary; `None` if the chunk has none.
     pub(crate) fn dictionary(&self) -> Result<Option<Dictionary>, CorruptPage> {
         let Some(page) = &self.meta.dictionary else {
             return Ok(None);
@@ -134,7 +135,8 @@ impl Chunk<'_> {
         Ok(())
     }
 
-    /// The pages `from..to`. Rows count from page `from`'s first, and are listed if some have no value.
+    /// Decodes the pages `from..to`. Rows are numbered from the start of page `from`, and are listed only if some are
+    /// null.
     pub(crate) fn decode(&self, from: usize, to: usize) -> Result<Decoded, CorruptPage> {
         let first_row = from as u32 * PAGE_ROWS;
         let mut rows: Option<Vec<u32>> = None;
@@ -166,21 +168,21 @@ impl Chunk<'_> {
         })
     }
 
-    /// The values at the ascending rows `wanted`, for those that have one. The result lists its rows, counted from the
-    /// chunk's first.
+    /// Decodes the non-null values of the ascending rows `wanted`. The result lists its rows, numbered from the start
+    /// of the chunk.
     pub(crate) fn decode_at(&self, wanted: &[u32]) -> Result<Decoded, CorruptPage> {
         let dictionary = self.dictionary()?;
         let mut sink = Plain::new(self.form, dictionary, wanted.len());
         let mut found = Vec::with_capacity(wanted.len());
-        let (mut present, mut places, mut ids) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut present, mut indexes, mut ids) = (Vec::new(), Vec::new(), Vec::new());
         let mut by_page = wanted.chunk_by(|a, b| a / PAGE_ROWS == b / PAGE_ROWS);
         let pages = by_page.clone().map(|rows| (rows[0] / PAGE_ROWS) as usize);
         self.each_page(pages, |page| {
             let rows = by_page.next()?;
-            places.clear();
+            indexes.clear();
             if page.count == page.rows as usize {
                 found.extend_from_slice(rows);
-                places.extend(rows.iter().map(|row| (row - page.first_row) as usize));
+                indexes.extend(rows.iter().map(|row| (row - page.first_row) as usize));
             } else {
                 present.clear();
                 if rle::decode_rows(page.levels, page.rows as usize, page.first_row, &mut present)? != page.count {
@@ -191,11 +193,11 @@ impl Chunk<'_> {
                     from += present[from..].partition_point(|known| known < row);
                     if present.get(from) == Some(row) {
                         found.push(*row);
-                        places.push(from);
+                        indexes.push(from);
                     }
                 }
             }
-            sink.push_some(self, &page, &places, &mut ids)
+            sink.push_selected(self, &page, &indexes, &mut ids)
         })?;
         Ok(Decoded {
             rows: Some(found),
@@ -203,11 +205,11 @@ impl Chunk<'_> {
         })
     }
 
-    /// Visits the ascending data pages one by one, verified and decompressed.
+    /// Verifies and decompresses each of the ascending `pages`, and passes it to `visit`.
     pub(crate) fn each_page(
         &self,
         pages: impl Iterator<Item = usize>,
-        mut take: impl FnMut(DataPage<'_>) -> Option<()>,
+        mut visit: impl FnMut(DataPage<'_>) -> Option<()>,
     ) -> Result<(), CorruptPage> {
         let known = self.meta.pages.as_slice();
         let bad = CorruptPage::new(0, "page list");
@@ -229,20 +231,20 @@ impl Chunk<'_> {
             if page.values > rows || (!self.optional && (page.values != rows || !levels.is_empty())) {
                 return Err(bad);
             }
-            let page_of = DataPage {
+            let data_page = DataPage {
                 first_row,
                 rows,
                 levels,
                 values: values_of(page, stored, &mut scratch).ok_or(bad)?,
                 count: page.values as usize,
             };
-            take(page_of).ok_or(bad)?;
+            visit(data_page).ok_or(bad)?;
             at += page.len();
         }
         Ok(())
     }
 
-    /// The bytes of a page whose header starts at `at`, checked.
+    /// The CRC-checked bytes of the page whose header starts at `at`.
     fn stored(&self, at: u32, page: &PageMeta, bad: CorruptPage) -> Result<&[u8], CorruptPage> {
         let start = at as usize + page.header as usize;
         let stored = self.bytes.get(start..start + page.stored as usize).ok_or(bad)?;
@@ -250,7 +252,7 @@ impl Chunk<'_> {
     }
 }
 
-/// The values of a page behind its levels, decompressed if need be.
+/// The values of a page, which follow its definition levels, decompressed if necessary.
 fn values_of<'a>(page: &PageMeta, stored: &'a [u8], scratch: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     let packed = stored.get(page.levels as usize..)?;
     if !page.zstd {
@@ -272,7 +274,7 @@ pub(crate) fn decompress_into(packed: &[u8], length: usize, out: &mut Vec<u8>) -
 }
 
 thread_local! {
-    // A decompression context is 150 KiB that one thread can use again for every page.
+    // A decompression context takes 150 KiB, so each thread reuses one for all pages.
     static DECOMPRESSOR: std::cell::RefCell<Option<zstd::bulk::Decompressor<'static>>> =
         std::cell::RefCell::new(zstd::bulk::Decompressor::new().ok());
 }
@@ -316,7 +318,7 @@ fn read_numbers(bytes: &[u8], form: Form, n: usize) -> Option<Vec<u64>> {
 }
 
 impl Plain {
-    /// Empty, with room for `values`.
+    /// An empty vector with capacity for `values` values.
     fn new(form: Form, dictionary: Option<Dictionary>, values: usize) -> Self {
         if let Some(dictionary) = dictionary {
             return Self::Ids {
@@ -370,38 +372,38 @@ impl Plain {
         }
     }
 
-    /// Appends only the values at the ascending `places` of a page. `scratch` is for encodings that must unpack all
+    /// Appends only the values at the ascending `indexes` of a page. `scratch` is for encodings that must unpack all
     /// values.
-    fn push_some(
+    fn push_selected(
         &mut self,
         chunk: &Chunk<'_>,
         page: &DataPage<'_>,
-        places: &[usize],
+        indexes: &[usize],
         scratch: &mut Vec<u32>,
     ) -> Option<()> {
         let bytes = page.values;
         match self {
             Self::Ids { ids, .. } => {
                 let Some((width, packed)) = bytes.split_first() else {
-                    return places.is_empty().then_some(());
+                    return indexes.is_empty().then_some(());
                 };
                 scratch.resize(page.count, 0);
                 rle::decode(packed, *width, scratch)?;
-                pick(scratch, places, ids)
+                pick(scratch, indexes, ids)
             }
             Self::Text(text) => {
                 let view = read_text(bytes, page.count)?;
-                places.iter().for_each(|at| text.push(view.view().get(*at)));
+                indexes.iter().for_each(|at| text.push(view.view().get(*at)));
                 Some(())
             }
             Self::Numbers(values) if chunk.meta.encoding == Encoding::Split => {
-                split::pick(bytes, page.count, places, values)
+                split::pick(bytes, page.count, indexes, values)
             }
-            Self::Numbers(values) => pick(&read_numbers(bytes, chunk.form, page.count)?, places, values),
-            Self::Fixed8(values) => pick(bytes.as_chunks::<8>().0, places, values),
-            Self::Fixed16(values) => pick(bytes.as_chunks::<16>().0, places, values),
+            Self::Numbers(values) => pick(&read_numbers(bytes, chunk.form, page.count)?, indexes, values),
+            Self::Fixed8(values) => pick(bytes.as_chunks::<8>().0, indexes, values),
+            Self::Fixed16(values) => pick(bytes.as_chunks::<16>().0, indexes, values),
             Self::Bits(values) => {
-                for at in places {
+                for at in indexes {
                     values.push(bytes.get(at / 8)? >> (at % 8) & 1 != 0);
                 }
                 Some(())
@@ -409,7 +411,7 @@ impl Plain {
         }
     }
 
-    /// Refuses ids beyond the dictionary.
+    /// Rejects ids outside the dictionary.
     fn checked(self) -> Result<Self, CorruptPage> {
         if let Self::Ids { ids, dictionary } = &self {
             let bad = CorruptPage::new(0, "data page");
@@ -424,7 +426,7 @@ impl Plain {
 }
 
 impl Decoded {
-    /// Keeps the rows `from..to` and counts them from `from`.
+    /// Keeps the rows `from..to` and renumbers them from zero.
     pub(crate) fn trim(mut self, from: u32, to: u32) -> Self {
         let (start, end) = match &mut self.rows {
             None => (from as usize, to as usize),
@@ -451,7 +453,7 @@ impl Decoded {
         self
     }
 
-    /// As a [`model::column`] column.
+    /// Converts to a [`model::column`] column.
     pub(crate) fn into_column(self, form: Form) -> Column {
         let signed = |values: Vec<u64>| values.into_iter().map(u64::cast_signed).collect();
         let values = match self.values {
@@ -481,7 +483,7 @@ impl Decoded {
 }
 
 impl Plain {
-    /// The numbers, dictionary resolved. `None` when they are not numbers.
+    /// The numbers, with any dictionary expanded. `None` if the values are not numbers.
     pub(crate) fn into_numbers(self) -> Option<Vec<u64>> {
         match self {
             Plain::Numbers(values) => Some(values),
@@ -511,8 +513,8 @@ impl Plain {
     }
 }
 
-fn pick<T: Copy>(values: &[T], places: &[usize], out: &mut Vec<T>) -> Option<()> {
-    for at in places {
+fn pick<T: Copy>(values: &[T], indexes: &[usize], out: &mut Vec<T>) -> Option<()> {
+    for at in indexes {
         out.push(*values.get(*at)?);
     }
     Some(())

@@ -1,16 +1,16 @@
-//! Dictionary encoding: turns the values of one column in one row group into its chunk, builds the dictionary local to
-//! the row group and picks the encoding.
+//! Dictionary encoding: turns the values of one column in one row group into a chunk. Builds the row group's dictionary
+//! and chooses the encoding.
 //!
-//! Ids arrive numbered for the whole batch and are renumbered in order of appearance, so a row group's dictionary holds
-//! only its own values. Text that was not interned is tried with a dictionary per row group: rows are sorted by trace,
-//! so an id that was unique in arrival order repeats here. The choice between dictionary and PLAIN is made on the row
-//! group's own values, never on a guess.
+//! Input ids are numbered for the whole batch and are renumbered in order of appearance, so a row group's dictionary
+//! holds only its own values. Dictionary encoding is also tried for strings that were not interned: rows are sorted by
+//! trace, so a value that looked unique in arrival order may repeat here. The choice between dictionary and PLAIN
+//! depends only on the row group's own values.
 
 use std::io;
 
 use bytes::Bytes;
 
-use crate::format::{dictionary_pays, number_dictionary_pays};
+use crate::format::{should_use_dictionary, should_use_number_dictionary};
 use crate::order::NONE;
 use crate::page::{ChunkEncoder, ChunkMeta, Compress, Data, Extent};
 use crate::schema::Form;
@@ -19,10 +19,10 @@ use crate::schema::Form;
 const SMALL_DICTIONARY_BYTES: usize = 256;
 /// The number of values sampled before a text dictionary may be abandoned.
 const TEXT_SAMPLE: usize = 2048;
-/// Numbers that lie this close together are looked up by difference instead of by hash.
+/// Numbers within a range of this size are looked up in an array instead of a hash table.
 const DIRECT_RANGE: u64 = 1 << 16;
 
-/// A callback for each distinct text of a chunk: the hash sink of a filter, if the column has one.
+/// Called for each distinct string of a chunk, to feed the column's Bloom filter if it has one.
 pub(crate) type OnDistinct<'a> = Option<&'a mut dyn FnMut(&[u8])>;
 
 /// Encodes the chunks of one writer. Keeps every scratch buffer between chunks.
@@ -42,7 +42,7 @@ pub(crate) struct Chunker {
     chunk: Vec<u8>,
 }
 
-/// How scans use a column.
+/// How often scans read a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Heat {
     /// Scanned often: ids stay uncompressed.
@@ -80,9 +80,9 @@ impl Chunker {
         })
     }
 
-    fn finish(&mut self, extent: Extent<'_>, what: Encoded<'_>, compress: Compress) -> io::Result<EncodedChunk> {
+    fn finish(&mut self, extent: Extent<'_>, input: Encoded<'_>, compress: Compress) -> io::Result<EncodedChunk> {
         self.chunk.clear();
-        let data = match what {
+        let data = match input {
             Encoded::Ids(distinct) => Data::Dict {
                 ids: &self.ids,
                 distinct,
@@ -143,7 +143,7 @@ impl Chunker {
         if let Some(on_distinct) = on_distinct {
             self.touched.iter().for_each(|id| on_distinct(values[*id as usize]));
         }
-        let chunk = if distinct > 0 && dictionary_pays(ids.len(), distinct) {
+        let chunk = if distinct > 0 && should_use_dictionary(ids.len(), distinct) {
             self.dictionary_chunk(extent, distinct, heat)?
         } else {
             self.blobs(extent, ids, values)?
@@ -151,21 +151,21 @@ impl Chunker {
         Ok((chunk, distinct))
     }
 
-    /// Encodes text that was not interned: `places` index into `values`. Also returns the chunk's number of distinct
-    /// values, or of all values if the dictionary was abandoned.
+    /// Encodes strings that were not interned; `indexes` point into `values`. Also returns the chunk's number of
+    /// distinct values, or of all values if the dictionary was abandoned.
     pub(crate) fn text(
         &mut self,
         extent: Extent<'_>,
-        places: &[u32],
+        indexes: &[u32],
         values: &[&[u8]],
         heat: Heat,
         on_distinct: OnDistinct<'_>,
     ) -> io::Result<(EncodedChunk, usize)> {
-        let Some(distinct) = self.number_texts(places, values) else {
+        let Some(distinct) = self.build_text_dictionary(indexes, values) else {
             if let Some(on_distinct) = on_distinct {
-                places.iter().for_each(|p| on_distinct(values[*p as usize]));
+                indexes.iter().for_each(|p| on_distinct(values[*p as usize]));
             }
-            return Ok((self.blobs(extent, places, values)?, places.len()));
+            return Ok((self.blobs(extent, indexes, values)?, indexes.len()));
         };
         if let Some(on_distinct) = on_distinct {
             for (from, to) in &self.entry_starts {
@@ -175,26 +175,26 @@ impl Chunker {
         Ok((self.dictionary_chunk(extent, distinct, heat)?, distinct))
     }
 
-    /// Byte strings without a dictionary: events, links, nested values, and text that does not repeat enough.
-    pub(crate) fn blobs(&mut self, extent: Extent<'_>, places: &[u32], values: &[&[u8]]) -> io::Result<EncodedChunk> {
+    /// Encodes byte strings without a dictionary: events, links, nested values, and strings that do not repeat enough.
+    pub(crate) fn blobs(&mut self, extent: Extent<'_>, indexes: &[u32], values: &[&[u8]]) -> io::Result<EncodedChunk> {
         self.ends.clear();
         self.bytes.clear();
-        for &place in places {
-            self.bytes.extend_from_slice(values[place as usize]);
+        for &index in indexes {
+            self.bytes.extend_from_slice(values[index as usize]);
             self.ends.push(self.bytes.len() as u32);
         }
         self.finish(extent, Encoded::Bytes, Compress::Everything)
     }
 
-    /// Builds ids and dictionary for text by hashing; `None` once a dictionary does not pay.
-    fn number_texts(&mut self, places: &[u32], values: &[&[u8]]) -> Option<usize> {
+    /// Builds ids and a dictionary for strings by hashing; `None` if too many values are distinct.
+    fn build_text_dictionary(&mut self, indexes: &[u32], values: &[&[u8]]) -> Option<usize> {
         self.ids.clear();
         self.dictionary.clear();
         self.entry_starts.clear();
-        self.clear_table(places.len());
+        self.clear_table(indexes.len());
         let mask = self.table.len() - 1;
-        for (done, &place) in places.iter().enumerate() {
-            let value = values[place as usize];
+        for (done, &index) in indexes.iter().enumerate() {
+            let value = values[index as usize];
             let mut at = twox_hash::XxHash3_64::oneshot(value) as usize & mask;
             let id = loop {
                 let slot = self.table[at];
@@ -214,13 +214,13 @@ impl Chunker {
                 at = (at + 1) & mask;
             };
             self.ids.push(id);
-            if done == TEXT_SAMPLE && !dictionary_pays(done, self.entry_starts.len()) {
+            if done == TEXT_SAMPLE && !should_use_dictionary(done, self.entry_starts.len()) {
                 return None;
             }
         }
         // A chunk without any value is PLAIN: no dictionary page to write.
         let distinct = self.entry_starts.len();
-        (distinct > 0 && dictionary_pays(places.len(), distinct)).then_some(distinct)
+        (distinct > 0 && should_use_dictionary(indexes.len(), distinct)).then_some(distinct)
     }
 
     fn clear_table(&mut self, entries: usize) {
@@ -229,7 +229,8 @@ impl Chunker {
         self.table.resize(slots, NONE);
     }
 
-    /// Encodes integers: a dictionary where it pays, else BYTE_STREAM_SPLIT for eight bytes and PLAIN for four.
+    /// Encodes integers: with a dictionary if few are distinct, else as BYTE_STREAM_SPLIT (eight bytes) or PLAIN
+    /// (four).
     pub(crate) fn numbers(
         &mut self,
         extent: Extent<'_>,
@@ -238,7 +239,7 @@ impl Chunker {
         heat: Heat,
     ) -> io::Result<EncodedChunk> {
         let width = form.width();
-        if let Some(distinct) = self.number_numbers(values) {
+        if let Some(distinct) = self.build_number_dictionary(values) {
             self.dictionary.clear();
             for v in &self.distinct_numbers {
                 self.dictionary.extend_from_slice(&v.to_le_bytes()[..width]);
@@ -252,8 +253,8 @@ impl Chunker {
         self.given(extent, Data::Fixed { bytes: &bytes, width }, Compress::Everything)
     }
 
-    /// Builds ids for numbers; `None` once a dictionary does not pay.
-    fn number_numbers(&mut self, values: &[u64]) -> Option<usize> {
+    /// Builds ids and a dictionary for numbers; `None` if too many values are distinct.
+    fn build_number_dictionary(&mut self, values: &[u64]) -> Option<usize> {
         self.ids.clear();
         self.ids.reserve(values.len());
         self.distinct_numbers.clear();
@@ -291,13 +292,13 @@ impl Chunker {
                     at = (at + 1) & mask;
                 };
                 self.ids.push(id);
-                if done == TEXT_SAMPLE && !dictionary_pays(done, self.distinct_numbers.len()) {
+                if done == TEXT_SAMPLE && !should_use_dictionary(done, self.distinct_numbers.len()) {
                     return None;
                 }
             }
         }
         let distinct = self.distinct_numbers.len();
-        (distinct > 0 && number_dictionary_pays(values.len(), distinct)).then_some(distinct)
+        (distinct > 0 && should_use_number_dictionary(values.len(), distinct)).then_some(distinct)
     }
 
     /// Encodes values in the encoding that the caller chose.

@@ -1,20 +1,20 @@
 //! Errors of reading and writing blocks, classified by the caller's next step.
 //!
-//! Every variant about bytes names the object and the offset in it. This crate retries nothing; [`Kind`] tells the
-//! caller whether a retry would help.
+//! Every variant about stored bytes carries the object and the offset. [`Kind`] tells the caller whether a retry would
+//! help.
 
 use std::sync::Arc;
 
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// The input cannot become a block, or the request is invalid: fix the caller.
+    /// The input cannot be written as a block, or the request is invalid: fix the caller.
     Rejected,
-    /// The object store did not answer: try again later.
+    /// The object store is unavailable: retry later.
     Unavailable,
-    /// The object is gone: refresh the catalog, it was compacted or deleted.
+    /// The object no longer exists, because it was compacted or deleted: refresh the catalog.
     Missing,
-    /// The bytes are corrupt: repair from another copy, never answer from them.
+    /// The bytes are corrupt: repair them from another copy, and never use them in a result.
     Corrupt,
     /// Written by a newer version: upgrade this node.
     TooNew,
@@ -29,19 +29,19 @@ pub enum Error {
     #[error("block {object}: {what} at byte {offset} is corrupt")]
     Corrupt {
         object: Arc<str>,
-        /// Where in the object, in bytes.
+        /// The byte offset in the object.
         offset: u64,
         what: &'static str,
     },
-    /// A format version this code does not know.
+    /// The format version is newer than this code supports.
     #[error("block {object}: format version {found} is newer than {known}")]
     TooNew {
         object: Arc<str>,
         found: u16,
-        /// The newest version understood.
+        /// The newest supported version.
         known: u16,
     },
-    /// The section belongs to another tenant than the catalog said.
+    /// The section belongs to a different tenant than the catalog records.
     #[error("block {object}: section at byte {offset} belongs to another tenant")]
     WrongTenant {
         object: Arc<str>,
@@ -52,9 +52,9 @@ pub enum Error {
     #[error("block {object}: reading bytes {start}..{end}")]
     Store {
         object: Arc<str>,
-        /// First byte asked for.
+        /// The first requested byte.
         start: u64,
-        /// One past the last byte asked for.
+        /// One past the last requested byte.
         end: u64,
         #[source]
         source: Arc<object_store::Error>,
@@ -62,13 +62,13 @@ pub enum Error {
     /// The Parquet writer rejected its input.
     #[error("writing parquet")]
     Parquet(#[source] Arc<parquet::errors::ParquetError>),
-    /// The sink refused the bytes.
+    /// Writing to the sink failed.
     #[error("writing the block's bytes")]
     Sink(#[source] Arc<std::io::Error>),
-    /// The spans do not fit into the format's bounds.
+    /// The spans exceed a limit of the format.
     #[error("{what} is {found}, above the limit of {limit}")]
     TooLarge { what: &'static str, found: u64, limit: u64 },
-    /// A column, row group or section was asked for that the block does not have.
+    /// The requested column, row group or section does not exist in the block.
     #[error("{what} {number} does not exist in this block")]
     NoSuch { what: &'static str, number: u64 },
     /// The span table rejected data decoded by this crate.
@@ -106,7 +106,7 @@ impl Error {
     }
 }
 
-/// Refuses more than `limit` of `what`.
+/// Returns [`Error::TooLarge`] if `found` exceeds `limit`.
 pub(crate) fn check_limit(what: &'static str, found: u64, limit: u64) -> Result<()> {
     if found > limit {
         return Err(Error::TooLarge { what, found, limit });

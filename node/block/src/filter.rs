@@ -1,4 +1,4 @@
-//! A section's open Bloom filters, which rule out traces and attribute values.
+//! Reads and probes a section's Bloom filters, which rule out trace ids and attribute values.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::index::BlockIndex;
 use crate::range::{RangeReader, read_checked};
 use crate::schema::AttributeKey;
 use crate::section::{
-    DIRECTORY_BYTES_MAX, FilterPlace, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters,
+    DIRECTORY_BYTES_MAX, FilterLocation, TAIL_SEED, TRACE_CHECK_SEED, TRACE_SEED, read_directory, read_filters,
     trace_check,
 };
 
@@ -40,7 +40,7 @@ pub struct TraceFilter {
 }
 
 impl TraceFilter {
-    /// Reads the front of a bloom section with about `traces` traces: one request, rarely two.
+    /// Reads the start of a bloom section with about `traces` traces: one request, rarely two.
     pub async fn read(reader: &Arc<dyn RangeReader>, object: &str, section: Range<u64>, traces: u64) -> Result<Self> {
         let object: Arc<str> = object.into();
         let traces = usize::try_from(traces).unwrap_or(usize::MAX / 64);
@@ -50,9 +50,9 @@ impl TraceFilter {
         // `None`: the filters extend beyond these bytes.
         let open = |bytes: Bytes| {
             let directory = read_directory(&bytes).ok_or_else(corrupt)?;
-            let is_here = |place: &FilterPlace| place.range.end <= bytes.len();
-            let is_of_traces = |place: &FilterPlace| [TRACE_SEED, TRACE_CHECK_SEED].contains(&place.seed);
-            if !directory.iter().filter(|place| is_of_traces(place)).all(is_here) {
+            let is_fetched = |place: &FilterLocation| place.range.end <= bytes.len();
+            let is_trace_filter = |place: &FilterLocation| [TRACE_SEED, TRACE_CHECK_SEED].contains(&place.seed);
+            if !directory.iter().filter(|place| is_trace_filter(place)).all(is_fetched) {
                 return Ok(None);
             }
             let part = |seed| match directory.iter().find(|place| place.seed == seed) {
@@ -74,7 +74,7 @@ impl TraceFilter {
         bloom::may_contain(&self.ids, trace.id) && bloom::may_contain(&self.checks, trace.check)
     }
 
-    /// Bytes held on the heap, unless they are a part of [`Filters`].
+    /// The size of the filters. They share their memory with [`Filters`] if they were taken from one.
     pub fn memory_bytes(&self) -> usize {
         self.ids.len() + self.checks.len()
     }
@@ -101,7 +101,7 @@ impl Filters {
         read_checked(reader, &object, range.clone(), open).await
     }
 
-    /// The trace-id filters alone.
+    /// Only the trace-id filters.
     pub fn of_traces(&self) -> TraceFilter {
         let part = |seed| {
             self.filter(seed)
@@ -125,7 +125,7 @@ impl Filters {
         may_hold(TRACE_SEED, id) && may_hold(TRACE_CHECK_SEED, check)
     }
 
-    /// False only if no span of the section has `attribute` with the text `value`. Uses the filter of the attribute's
+    /// False only if no span of the section has `attribute` with the string `value`. Uses the filter of the attribute's
     /// column, the list of its values, or the filter of the tail, whichever applies.
     pub fn may_contain(&self, index: &BlockIndex, attribute: &AttributeKey, value: &[u8]) -> bool {
         let Some(number) = index.catalogue_number(attribute) else {
@@ -192,14 +192,14 @@ mod tests {
         let (reader, bloom) = section(20_000);
         let filter = block_on(TraceFilter::read(&reader, "block", bloom.clone(), 20_000)).unwrap();
         assert!((0..20_000).all(|n| filter.may_contain((&id(n)).into())));
-        let strangers = || (1_000_000..1_500_000).map(|n| TraceHash::from(&id(n)));
-        assert_eq!(strangers().filter(|hash| filter.may_contain(*hash)).count(), 0);
-        // As in blocks that have one filter.
-        let former = TraceFilter {
+        let absent_traces = || (1_000_000..1_500_000).map(|n| TraceHash::from(&id(n)));
+        assert_eq!(absent_traces().filter(|hash| filter.may_contain(*hash)).count(), 0);
+        // Simulates a block of an earlier release, which has only the first filter.
+        let single_filter = TraceFilter {
             checks: Bytes::new(),
             ..filter.clone()
         };
-        assert!(strangers().any(|hash| former.may_contain(hash)));
+        assert!(absent_traces().any(|hash| single_filter.may_contain(hash)));
         let all = block_on(Filters::read(&reader, "block", bloom)).unwrap();
         assert_eq!(all.of_traces().ids, filter.ids);
         assert!(all.may_contain_trace(&id(5)) && !all.may_contain_trace(&id(1_000_000)));

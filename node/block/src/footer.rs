@@ -1,4 +1,4 @@
-//! Reads a block's sections from its Parquet footer, for tools that have nothing but the object.
+//! Reads a block's sections from its Parquet footer, for tools that have only the object.
 //!
 //! Queries never read the footer, because the catalog records where sections lie. Catalog rebuild and fsck do.
 
@@ -13,19 +13,19 @@ use crate::error::{Error, Result};
 use crate::format::{FOOTER_KEY, VERSION};
 use crate::reader::SectionLocation;
 
-/// A section as the footer names it.
+/// A section as the footer lists it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NamedSection {
     pub tenant: TenantId,
     pub row_groups: Range<u32>,
-    /// Where its index and its filters lie.
+    /// The location of the section's index and filters.
     pub location: SectionLocation,
 }
 
-/// The sections that the footer of a whole object names, in their order. They lie one behind the other inside the
-/// object; their contents are checked when they are opened.
+/// The sections that the footer of a complete object lists, in order. Their row groups are checked to be consecutive
+/// and their ranges to lie inside the object; their contents are checked when they are opened.
 ///
-/// Errors: [`Error::Corrupt`] when this is not a block of ours, or not all of it; [`Error::TooNew`].
+/// Errors: [`Error::Corrupt`] if the object is not a Vivace block or is truncated; [`Error::TooNew`].
 pub fn sections(object: &Arc<str>, bytes: &Bytes) -> Result<Vec<NamedSection>> {
     let bad = |what| Error::corrupt(object, 0, what);
     let footer = ParquetMetaDataReader::new().parse_and_finish(bytes);

@@ -7,7 +7,7 @@
 //!         │ row group 1 …                    a row group holds one tenant, whole traces, rows by (trace id, preorder)
 //!         │ bloom section of tenant 1 … n    directory + filters, see `bloom`
 //!         │ summary, index of tenant 1 … n   counts by service and time, see `summary`; head + four zstd parts, see below
-//!         │ parquet offset index, footer ── key-value metadata "vivace.block" names the sections as the writer does
+//!         │ parquet offset index, footer ── key-value metadata "vivace.block" lists the sections
 //!         └ "PAR1"
 //!
 //! index section ── "VBIX" version:u16 flags:u16
@@ -18,148 +18,150 @@
 //!                │ part 2 attributes attribute keys with counts and, when few, their distinct values
 //!                │ part 3 chunks     per row group and column: where the pages lie and how to decode them
 //!                │ if flag 1 is set: { stored:u32 plain:u32 crc:u32 } and the keys of events' and links' attributes
-//!                └ if flag 8 is set: the same head, and the keys of spans' attributes for which part 2 had no room
+//!                └ if flag 8 is set: the same head, and the keys of spans' attributes that do not fit in part 2
 //!
 //! bloom section ── "VBLM" version:u16 count:u16 { seed:u64 offset:u32 length:u32 crc:u32 } x count, crc:u32, filters
 //! ```
-//! Integers outside Parquet's own structures are little endian or LEB128. Every byte that our reader uses is covered by
-//! a CRC: pages by their own (stored in the chunks part), the index by its part's, filters by the directory's.
+//! Integers outside Parquet's own structures are little endian or LEB128. Every byte that this crate's reader uses is
+//! covered by a CRC: each page has one in the chunks part, each index part in the index head, and each filter in the
+//! bloom directory.
 //!
-//! Rows. `desc` counts the rows of a span's subtree below it, so the subtree of row `r` is `r + 1 .. r + 1 + desc`.
-//! `pdelta` is the distance up to the parent's row, 0 for a root or an orphan. `parent_span_id` is only written where the
-//! parent's row does not say it: where `pdelta` is 0 and there was one, and for server spans that stand below the client
-//! span whose id they share, where it is all zero if there was none. A trace longer than [`TRACE_ROWS_MAX`] rows is cut
-//! into several row groups; in each piece the rows whose parent stands in an earlier piece are orphans.
+//! Rows: `desc` is the number of a span's descendants, so the subtree below row `r` is `r + 1 .. r + 1 + desc`.
+//! `pdelta` is the distance back to the parent's row, 0 for a root or an orphan. `parent_span_id` is written only where
+//! it cannot be derived from the parent's row: for orphans, and for server spans stored as children of the client span
+//! whose id they share (all zeros if they had no parent id). A trace longer than [`TRACE_ROWS_MAX`] rows is split into
+//! several row groups; a row whose parent is in an earlier piece becomes an orphan.
 //!
 //! Compatibility: a reader accepts every version up to [`VERSION`]; files of every released version are kept under
-//! `testdata/` and must open for ever. A new version is needed when an old reader would give a wrong answer; new
-//! columns, keys and parts behind the known ones are not.
+//! `testdata/` and must stay readable. A new version is needed if an old reader would return a wrong result. New
+//! columns, keys and parts after the known ones need none.
 
 /// The format version this code writes, and the newest it reads.
 pub const VERSION: u16 = 1;
 
-/// Rows of a row group, at most, unless a single trace is longer. 64k spans are about 3.5 MB, so that one request reads
-/// a trace with everything around it; 256k would cost four times the bytes per trace lookup and save 0.4 bytes a span.
+/// Maximum rows of a row group, unless a single trace is longer. 64k spans are about 3.5 MB, which a trace lookup reads
+/// in one request; 256k would read four times the bytes per lookup and save 0.4 bytes per span.
 pub const ROW_GROUP_ROWS: u32 = 65_536;
 
-/// Raw bytes of text in a row group, at most, unless a single trace has more: eight times the text of 64k ordinary
-/// spans, so that only senders of huge values see smaller row groups.
+/// Maximum uncompressed string bytes of a row group, unless a single trace has more. This is eight times the strings of
+/// 64k ordinary spans, so only huge values lead to smaller row groups.
 pub const ROW_GROUP_TEXT_BYTES: u64 = 64 << 20;
 
-/// Rows of one trace in one row group, at most: five times the live limit per trace, so that only a trace assembled
-/// from many late pieces is ever cut.
+/// Maximum rows of one trace in one row group: five times the live limit per trace, so that only a trace assembled from
+/// many late pieces is ever split.
 pub const TRACE_ROWS_MAX: u32 = 262_144;
 
-/// Rows of a data page: the unit of decoding for a trace lookup. 20,000 would save 0.3 bytes a span and double the work
-/// per trace.
+/// Rows of a data page: the unit of decoding for a trace lookup. 20,000 would save 0.3 bytes per span and double the
+/// work per trace.
 pub const PAGE_ROWS: u32 = 8_192;
 
-/// Attribute columns of a block, at most: the knee of bytes per span (52.9 at 64; 55.9 at 32; 54.0 at 127).
+/// Maximum attribute columns of a block, chosen to minimize bytes per span (55.9 at 32; 52.9 at 64; 54.0 at 127).
 pub const ATTRIBUTE_COLUMNS_MAX: usize = 64;
 
-/// One in this many spans must have an attribute for a column of its own: 0.5 %. Below that the column's metadata and
-/// levels cost more than its place in the tail.
+/// An attribute gets its own column only if at least one in this many spans has it: 0.5 %. Below that, the column's
+/// metadata and definition levels cost more than storing the values in the tail.
 pub const PRESENCE_FLOOR_DIVISOR: u64 = 200;
 
-/// One in this many spans has the attribute: then its ids are stored uncompressed, because scans will want them.
+/// If more than one in this many spans has an attribute, its dictionary ids are stored uncompressed, for fast scans.
 pub(crate) const HOT_DIVISOR: u64 = 10;
 
-/// zstd level of everything compressed; level 3 saves 0.3 bytes a span and costs a third of the encoding.
+/// The zstd level of all compressed data. Level 3 would save 0.3 bytes per span and cost a third of the encoding time.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
-/// A dictionary is given up when more than three quarters of the values are distinct.
-pub(crate) fn dictionary_pays(values: usize, distinct: usize) -> bool {
+/// Whether to use a dictionary: not if more than three quarters of the values are distinct.
+pub(crate) fn should_use_dictionary(values: usize, distinct: usize) -> bool {
     distinct * 4 <= values * 3 || values < 64
 }
 
-/// Numbers are eight bytes before compression and their dictionary is decoded for every scan, so it must be small.
-pub(crate) fn number_dictionary_pays(values: usize, distinct: usize) -> bool {
+/// Whether to use a dictionary for numbers. It must be small, because a plain number takes only eight bytes before
+/// compression and the dictionary is decoded for every scan.
+pub(crate) fn should_use_number_dictionary(values: usize, distinct: usize) -> bool {
     distinct * 4 <= values || values < 64
 }
 
-/// A text column with at least this many distinct values per 64k rows counts as id-like and gets a filter. A request id
-/// is repeated in every span of its trace, so 64k spans have about two thousand. A filter costs ten bits per distinct
-/// value, so a wrong choice is cheap.
+/// A string column with at least this many distinct values per 64k rows counts as id-like and gets a Bloom filter. A
+/// request id is repeated in every span of its trace, so 64k spans have about two thousand. A filter costs ten bits per
+/// distinct value, so a wrong choice is cheap.
 pub(crate) const ID_LIKE_DISTINCT: u64 = 1_024;
-/// An id-like column's values are at most this long on average; longer text is not searched by equality.
+/// Maximum mean length of an id-like column's values; longer strings are not searched by equality.
 pub(crate) const ID_LIKE_MEAN_BYTES: u64 = 64;
-/// Bits per key of the trace-id filter: 0.1 %, one block in a thousand is opened for nothing.
+/// Bits per key of the trace-id filter, for a false positive rate of 0.1 %.
 pub(crate) const TRACE_FILTER_BITS: f64 = 16.9;
-/// Bits per key of attribute filters: 1 %.
+/// Bits per key of attribute filters, for a false positive rate of 1 %.
 pub(crate) const VALUE_FILTER_BITS: f64 = 10.5;
-/// One part in this many of the row groups' bytes may go to attribute filters: 1.5 %.
+/// Attribute filters may take the row groups' bytes divided by this: 1.5 %.
 pub(crate) const VALUE_FILTER_DIVISOR: u64 = 66;
 
-/// Most distinct values of a key that the attribute statistics list. The lists feed autocompletion.
+/// Maximum distinct values per key that the catalogue (the attribute statistics) lists. The lists feed autocompletion.
 pub const CATALOGUE_VALUES_MAX: usize = 256;
-/// Most bytes of the listed values of one key.
+/// Maximum bytes of the listed values of one key.
 pub const CATALOGUE_VALUE_BYTES_MAX: usize = 16 << 10;
-/// Keys the attribute statistics describe; the rest are counted. The same bound as the live table's columns.
+/// Maximum keys that the catalogue describes; the rest are only counted. Equal to the column limit of a live table.
 pub const CATALOGUE_KEYS_MAX: usize = 4_096;
-/// Keys that are listed without their values: those of spans for which the attribute statistics had no room, those of
-/// events and those of links. Some ten times the keys of a careless service.
+/// Maximum length of each list of keys without values: span keys that do not fit in the catalogue, event keys, and link
+/// keys. About ten times the keys of a carelessly instrumented service.
 pub(crate) const OTHER_KEYS_MAX: usize = 65_536;
-/// See [`OTHER_KEYS_MAX`].
+/// Maximum bytes of each list that [`OTHER_KEYS_MAX`] bounds.
 pub(crate) const OTHER_KEYS_BYTES_MAX: usize = 2 << 20;
-/// Values of all keys together.
+/// Maximum bytes of the listed values of all keys together.
 pub const CATALOGUE_BYTES_MAX: usize = 1 << 20;
 
-/// Decompressed bytes of one index part that a reader accepts: 64 row groups need about 1 MiB, so this is a block of
-/// a hundred million spans.
+/// Maximum decompressed bytes of one index part that a reader accepts. 64 row groups need about 1 MiB, so this is
+/// enough for a block of a hundred million spans.
 pub(crate) const PART_BYTES_MAX: u32 = 256 << 20;
 
-/// Decompressed bytes per stored byte of an index part beyond the first MiB: page lists reach about ten.
+/// Maximum compression ratio of an index part beyond its first MiB. Page lists reach about ten.
 const PART_RATIO_MAX: u64 = 256;
 
-/// Whether a part of `stored` bytes may claim to be `plain` bytes long: a bomb may not.
+/// Whether `stored` bytes may plausibly decompress to `plain` bytes. Rejects decompression bombs.
 pub(crate) fn part_is_sane(stored: usize, plain: u32) -> bool {
     plain <= PART_BYTES_MAX && u64::from(plain) <= (1 << 20) + stored as u64 * PART_RATIO_MAX
 }
 
-/// Columns of a block that a reader accepts.
+/// Maximum columns of a block that a reader accepts.
 pub(crate) const COLUMNS_MAX: usize = 1_024;
 
-/// Row groups of one section, at most.
+/// Maximum row groups of one section.
 pub(crate) const ROW_GROUPS_MAX: usize = 65_536;
 
-/// Marks an index section.
+/// The magic bytes of an index section.
 pub(crate) const INDEX_MAGIC: [u8; 4] = *b"VBIX";
 /// A flag of an index section: the attribute keys of events and links follow its parts.
 pub(crate) const HAS_NESTED_KEYS: u16 = 1;
-/// A flag of an index section: [`crate::Field::StartSeconds`] is rounded up. The first blocks rounded down, which
-/// cannot tell whether a span starts exactly at the second that ends an interval.
+/// A flag of an index section: [`crate::Field::StartSeconds`] is rounded up. The earliest blocks rounded down, which
+/// does not show whether a span starts exactly at the second that ends an interval.
 pub(crate) const SECONDS_ARE_ROUNDED_UP: u16 = 2;
 /// A flag of an index section: a server span is stored as the child of the client span whose id it shares. In blocks
 /// without the flag they are siblings, and their children may be below either.
 pub(crate) const SERVERS_STAND_BELOW_CLIENTS: u16 = 4;
-/// A flag of an index section: its last part lists the span attribute keys for which the statistics had no room.
-/// Without it, a reader that needs all keys must read the spans.
+/// A flag of an index section: its last part lists the span attribute keys that do not fit in the catalogue. Without
+/// it, a reader that needs all keys must read the spans.
 pub(crate) const HAS_OTHER_KEYS: u16 = 8;
 /// A flag of an index section: a [`crate::summary`] ends where the section begins.
 pub(crate) const HAS_SUMMARY: u16 = 16;
-/// Marks a bloom section.
+/// The magic bytes of a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.
 pub(crate) const INDEX_HEAD_BYTES: usize = 8 + 4 * 16 + 4;
-/// The footer key under which the sections are named.
+/// The footer key under which the sections are listed.
 pub const FOOTER_KEY: &str = "vivace.block";
 
 const _: () = assert!(ROW_GROUP_ROWS.is_multiple_of(PAGE_ROWS) && TRACE_ROWS_MAX >= ROW_GROUP_ROWS);
 
-/// Starts in whole seconds, rounded up and clamped to 31 bits: the intervals that metrics count in end at a whole second and
-/// include it, so all spans of one number here are in the same interval.
+/// Start times in whole seconds, rounded up and clamped to 31 bits. The intervals of metrics queries end at a whole
+/// second and include it, so all spans with the same second are in the same interval.
 pub mod second {
     const NANOS: u64 = 1_000_000_000;
     const LAST: u32 = i32::MAX as u32;
 
-    /// The second of a start, in nanoseconds since the epoch.
+    /// The second of a start time that is given in nanoseconds since the epoch.
     pub fn of(start_unix_nanos: u64) -> u32 {
         u32::try_from(start_unix_nanos.div_ceil(NANOS))
             .unwrap_or(LAST)
             .min(LAST)
     }
 
-    /// First and last start that have this number.
+    /// The first and last start time, in nanoseconds, that map to this second.
     pub fn bounds(second: u32) -> (u64, u64) {
         let end = u64::from(second) * NANOS;
         let start = end.checked_sub(NANOS).map_or(0, |before| before + 1);
@@ -197,12 +199,13 @@ pub mod second {
     }
 }
 
-/// Duration buckets: every power of two, eight steps per octave from a microsecond up, and the round numbers people
-/// type (1, 2, 3, 5 times a power of ten), so that a comparison with one of them is decided by the bucket alone.
+/// Duration buckets. The edges are every power of two, eight steps per octave from a microsecond up, and the round
+/// numbers common in queries (1, 2, 3, 5 times a power of ten), so that the bucket alone decides a comparison with one
+/// of them.
 pub mod duration {
     use std::sync::LazyLock;
 
-    /// Lower edges in nanoseconds, ascending, the first is 0.
+    /// Lower edges in nanoseconds, ascending from 0.
     static EDGES: LazyLock<Vec<u64>> = LazyLock::new(|| {
         let mut edges = vec![0];
         for octave in 0..=62u32 {
@@ -220,7 +223,7 @@ pub mod duration {
         edges
     });
 
-    /// For every octave and eighth, the last edge at or below its start.
+    /// For each eighth of each octave, the index of the last edge at or below its start.
     static STARTS: LazyLock<Vec<u16>> = LazyLock::new(|| {
         (0..64 * 8u64)
             .map(|i| {
@@ -231,7 +234,7 @@ pub mod duration {
             .collect()
     });
 
-    /// The bucket of a duration; negative ones share bucket 0 with zero.
+    /// The bucket of a duration; negative durations share bucket 0 with zero.
     pub fn bucket(nanos: i64) -> u16 {
         let Ok(nanos @ 1..) = u64::try_from(nanos) else {
             return 0;
@@ -249,8 +252,8 @@ pub mod duration {
         at
     }
 
-    /// Lower edge (inclusive) and upper edge (exclusive, `None` for the last) of a bucket, in nanoseconds. Bucket 0 also
-    /// holds everything negative.
+    /// Lower edge (inclusive) and upper edge (exclusive, `None` for the last) of a bucket, in nanoseconds. Bucket 0
+    /// also holds all negative durations.
     pub fn bounds(bucket: u16) -> (u64, Option<u64>) {
         let lower = EDGES.get(usize::from(bucket)).copied().unwrap_or(u64::MAX);
         (lower, EDGES.get(usize::from(bucket) + 1).copied())

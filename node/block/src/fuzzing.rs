@@ -1,8 +1,7 @@
-//! Fuzz targets: one per reader of bytes of an object, for the fuzzer (`fuzz/`) and for the test that replays its
-//! corpus.
+//! Fuzz targets: one per parser of stored bytes, for the fuzzer (`fuzz/`) and for the test that replays its corpus.
 //!
-//! Checksums reject nearly every mutation, so the decoders behind them have their own targets. Each takes any bytes and
-//! must not panic, loop or allocate beyond its bounds.
+//! Checksums reject nearly every mutation, so the decoders that run after them have their own targets. Each takes any
+//! bytes and must not panic, hang or allocate beyond its limits.
 
 use std::sync::Arc;
 
@@ -20,8 +19,8 @@ use crate::schema::Form;
 use crate::section::read_filters;
 use crate::trace_index::TraceIndex;
 
-/// Opens the block of tenant `acme` whose index and bloom sections lie where the first sixteen bytes say, and reads all of
-/// it: `[index start][index end][bloom start][bloom end]`, 32 bits each, then the object.
+/// Opens a block of tenant `acme` and reads all of it. The input is `[index start][index end][bloom start][bloom end]`,
+/// 32 bits each, followed by the object.
 pub fn block_open(data: &[u8]) {
     let Some((head, object)) = data.split_at_checked(16) else {
         return;
@@ -32,21 +31,21 @@ pub fn block_open(data: &[u8]) {
         bloom: number(2)..number(3),
     };
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(object)));
-    let tenant = TenantId::new("acme").expect("it is a tenant");
+    let tenant = TenantId::new("acme").expect("the tenant name is valid");
     let read = async {
         let block = Block::open(reader, "fuzz", &location, &tenant).await.ok()?;
         let filters = block.filters(&location).await.ok();
         for group in 0..block.index().fences().len() {
             for trace in block.trace_ids(group).await.unwrap_or_default() {
                 let is_known = filters.as_ref().is_none_or(|filters| filters.may_contain_trace(&trace));
-                assert!(is_known, "a trace that its filter does not know");
+                assert!(is_known, "the trace filter has a false negative");
                 let _ = block.trace(&trace).await;
             }
         }
         Some(())
     };
-    // Memory answers at once.
-    let _ = read.now_or_never().expect("nothing waits");
+    // Reads from memory complete immediately.
+    let _ = read.now_or_never().expect("reads from memory never block");
 }
 
 /// Opens a block's index section.
@@ -54,12 +53,12 @@ pub fn block_index(data: &[u8]) {
     let _ = BlockIndex::open_any(&"fuzz".into(), 0, data);
 }
 
-/// The parts of an index behind their checksums.
+/// Decodes the parts of an index, bypassing their checksums.
 pub fn block_parts(data: &[u8]) {
     fuzz_parts(data);
 }
 
-/// The parts of a summary behind their checksums.
+/// Decodes the parts of a summary, bypassing their checksums.
 pub fn block_summary(data: &[u8]) {
     crate::summary::fuzz(data);
 }
@@ -69,10 +68,10 @@ pub fn block_filters(data: &[u8]) {
     let _ = read_filters(data);
 }
 
-/// Opens a trace-id index of tenant `acme` and looks for two traces.
+/// Opens a trace-id index of tenant `acme` and looks up two traces.
 pub fn trace_index(data: &[u8]) {
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(Bytes::copy_from_slice(data)));
-    let tenant = TenantId::new("acme").expect("it is a tenant");
+    let tenant = TenantId::new("acme").expect("the tenant name is valid");
     // The directory's offset, normally from the catalog: the first field of the last 28 bytes.
     let directory = data.len().checked_sub(28).and_then(|at| data[at..].first_chunk::<8>());
     let Some(directory) = directory.map(|bytes| u64::from_le_bytes(*bytes)) else {
@@ -89,11 +88,11 @@ pub fn trace_index(data: &[u8]) {
         }
         Some(())
     };
-    let _ = read.now_or_never().expect("nothing waits");
+    let _ = read.now_or_never().expect("reads from memory never block");
 }
 
-/// A column chunk: `[form][rows low][rows high][length of the page list][page list][chunk bytes]`, page checksums made
-/// right.
+/// Decodes a column chunk, with its page checksums recomputed. The input is `[form][rows low][rows high][length of the
+/// page list][page list][chunk bytes]`.
 pub fn column_chunk(data: &[u8]) {
     let [form, low, high, list, rest @ ..] = data else {
         return;

@@ -1,8 +1,8 @@
 //! Reorders the values of one column from source order into row order, one row group at a time.
 //!
-//! A column that many spans have is scattered into one array by position; a rare one is sorted by position instead, so
-//! that four hundred rare keys do not cost four hundred arrays. Either way a column holds at most eight bytes per span
-//! while it is encoded and nothing afterwards.
+//! A dense column is scattered into an array indexed by position. A sparse column is sorted by position instead, so
+//! that four hundred rare keys do not cost four hundred arrays. Either way a column takes at most eight bytes per span
+//! while it is encoded, and no memory afterwards.
 
 use crate::order::{Group, Layout, NONE};
 use crate::page::Extent;
@@ -11,17 +11,17 @@ use crate::rows::RowsView;
 /// A column with fewer values than one in this many rows is sorted instead of scattered.
 const SPARSE_DIVISOR: usize = 8;
 
-/// A 32-bit payload (a dictionary id, or the place of a value) for some positions.
+/// A 32-bit payload (a dictionary id, or the index of a value) for some positions.
 #[derive(Debug)]
-pub(crate) enum Placed {
+pub(crate) enum Reordered {
     /// By position, [`NONE`] where there is none.
     Dense(Vec<u32>),
     /// `position << 32 | payload`, ascending.
     Sorted(Vec<u64>),
 }
 
-impl Placed {
-    /// Places `columns`: for each the first global row of its source, its rows, and payloads in row order.
+impl Reordered {
+    /// Reorders `columns`. Each is (first global row of its source, rows, payloads in row order).
     pub(crate) fn new<'a, I>(layout: &Layout, columns: impl Iterator<Item = (u32, &'a [u32], I)> + Clone) -> Self
     where
         I: Iterator<Item = u32>,
@@ -39,7 +39,7 @@ impl Placed {
                     }
                 }
             }
-            // A sender's count may equal the marker of an empty slot.
+            // A dropped count set by the sender may equal [`NONE`], which the dense form cannot represent.
             if !has_marker {
                 return Self::Dense(dense);
             }
@@ -58,7 +58,8 @@ impl Placed {
         Self::Sorted(sorted)
     }
 
-    /// Fills `rows` with the rows (relative to the group) that have a payload, and `payloads` with theirs.
+    /// Fills `rows` with the group's rows that have a payload (relative to the group), and `payloads` with their
+    /// payloads.
     pub(crate) fn group<'r>(&self, group: &Group, rows: &'r mut Vec<u32>, payloads: &mut Vec<u32>) -> Extent<'r> {
         rows.clear();
         payloads.clear();
@@ -83,7 +84,7 @@ impl Placed {
     }
 }
 
-/// Brings a dense column into position order.
+/// Reorders a dense column by position.
 pub(crate) fn dense<'a, T: Copy + Default, U: Copy + 'a>(
     sources: &'a [RowsView<'a>],
     layout: &Layout,

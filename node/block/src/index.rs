@@ -1,11 +1,11 @@
-//! The index section: all a reader needs to know of one tenant's part of a block, so that it never reads the footer.
+//! The index section: all metadata of one tenant's part of a block, so that a reader never needs the Parquet footer.
 //!
-//! [`BlockIndex`] is opened from the section's bytes, holds the small parts decoded and the per-chunk page lists as
-//! bytes that are looked into on demand (about 0.15 bytes per span), and is meant to be cached by the caller
-//! ([`BlockIndex::memory_bytes`]). The byte layout is drawn in [`crate::format`].
+//! [`BlockIndex`] is opened from the section's bytes. It holds the small parts decoded, and the per-chunk page lists as
+//! bytes that are decoded on demand (about 0.15 bytes per span). The caller should cache it
+//! ([`BlockIndex::memory_bytes`]). [`crate::format`] shows the byte layout.
 //!
-//! Invariants after [`BlockIndex::open`]: fences ascend by trace id and by offset, lie inside the row-group range, and
-//! every page list was bounds-checked when it was looked up.
+//! Invariants after [`BlockIndex::open`]: fences ascend by trace id and by offset and lie inside the row-group range;
+//! every page list is bounds-checked when it is looked up.
 
 mod parts;
 mod stats;
@@ -45,26 +45,26 @@ pub struct Fence {
     pub min_start: u64,
     /// Latest start of a span.
     pub max_start: u64,
-    /// Latest end of a span (its start where the end lies before it).
+    /// Latest end of a span. A span that ends before its start counts with its start.
     pub max_end: u64,
-    /// Catalogue entries whose attributes occur in the tail column here, ascending.
+    /// The catalogue entries of the attributes in this row group's tail column, ascending.
     pub tail_keys: Vec<u32>,
-    /// Whether the tail also holds attributes the catalogue had no room for.
+    /// Whether the tail also holds attributes that do not fit in the catalogue.
     pub tail_is_open: bool,
 }
 
-/// A block's statistics for one span attribute.
+/// A block's statistics for one span attribute: an entry of the section's catalogue.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AttributeSummary {
     pub attribute: AttributeKey,
-    /// Spans that have it.
+    /// The number of spans with this attribute.
     pub values: u64,
-    /// Distinct values: exact when [`AttributeSummary::listed`], else those of each row group added up, which decides
-    /// whether a column looks like ids. 0 for other types than text.
+    /// The number of distinct values, which decides whether a column is id-like. Exact if [`AttributeSummary::listed`]
+    /// is set, else the sum over the row groups. 0 for non-string types.
     pub distinct: u64,
-    /// Bytes of those distinct values together (text).
+    /// Total bytes of the distinct strings.
     pub distinct_bytes: u64,
-    /// All distinct values of a text column, sorted; `None` when there are too many.
+    /// All distinct values of a string column, sorted; `None` if there are too many.
     pub listed: Option<Vec<Box<[u8]>>>,
     /// Smallest and largest number; `None` for other types and for a column of NaNs.
     pub range: Option<(f64, f64)>,
@@ -74,7 +74,7 @@ pub struct AttributeSummary {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Totals {
     pub spans: u64,
-    /// Traces, those cut into pieces counted once.
+    /// A trace that is split over several row groups counts once.
     pub traces: u64,
     /// Earliest start, nanoseconds since the epoch.
     pub min_start: u64,
@@ -84,7 +84,7 @@ pub struct Totals {
     pub max_end: u64,
 }
 
-/// One tenant's part of a block, opened.
+/// The opened index of one tenant's part of a block.
 #[derive(Debug, Clone)]
 pub struct BlockIndex {
     tenant: TenantId,
@@ -97,12 +97,12 @@ pub struct BlockIndex {
     names: Option<Vec<Box<[u8]>>>,
     attribute_stats: StoredStats,
     catalogue_is_whole: bool,
-    /// Keys for which the statistics had no room; `None` where they are not listed.
+    /// Keys that do not fit in the catalogue; `None` if they are not listed.
     other_keys: Option<Vec<Box<[u8]>>>,
     nested: nested::Keys,
-    /// From the head, see [`crate::format`].
+    /// The flags of the index head; see [`crate::format`].
     flags: u16,
-    /// Offset in the object; `None` for blocks of releases without summaries.
+    /// The offset in the object at which the summary ends; `None` for blocks of releases without summaries.
     pub(crate) summary_end: Option<u64>,
 
     chunks: Vec<u8>,
@@ -144,10 +144,10 @@ fn read_page(c: &mut ByteReader<'_>) -> Option<PageMeta> {
 }
 
 impl BlockIndex {
-    /// Opens a section. `offset` is where `bytes` start in `object`; both are only for error messages.
+    /// Opens a section. `offset` is where `bytes` start in `object`.
     ///
-    /// Errors: `Corrupt` when any byte is damaged, `TooNew` for a later version, `Corrupt` too ([`Error::WrongTenant`])
-    /// when the section is another tenant's than the catalog believes.
+    /// Errors: `Corrupt` if any byte is damaged or the section belongs to another tenant ([`Error::WrongTenant`]);
+    /// `TooNew` for a later version.
     pub fn open(object: &Arc<str>, offset: u64, bytes: &[u8], tenant: &TenantId) -> Result<Self> {
         let index = Self::open_any(object, offset, bytes)?;
         if index.tenant != *tenant {
@@ -159,7 +159,7 @@ impl BlockIndex {
         Ok(index)
     }
 
-    /// Opens a section of whatever tenant.
+    /// Opens a section without checking its tenant.
     pub(crate) fn open_any(object: &Arc<str>, offset: u64, bytes: &[u8]) -> Result<Self> {
         let corrupt = |what, at: usize| Error::corrupt(object, offset + at as u64, what);
         let head = bytes.get(..INDEX_HEAD_BYTES).ok_or_else(|| corrupt("index head", 0))?;
@@ -207,7 +207,7 @@ impl BlockIndex {
         index.read_chunks(chunks).ok_or_else(|| malformed(names[3]))?;
         index.summary_end = (flags & HAS_SUMMARY != 0).then_some(offset);
         index.flags = flags;
-        // Parts behind the four that the head names, one after the other.
+        // The optional parts follow the four that the head lists.
         let mut read_next = |what| {
             let mut c = ByteReader::new(bytes.get(end..).unwrap_or_default());
             let (Some(stored), Some(plain), Some(crc)) = (c.u32(), c.u32(), c.u32()) else {
@@ -318,7 +318,7 @@ impl BlockIndex {
         (at == self.chunks.len()).then_some(())
     }
 
-    /// Where a column's bytes lie, relative to its row group, and its pages. `None`: the index contradicts itself.
+    /// A column's offset in its row group, and its pages. `None` if the index is inconsistent.
     pub(crate) fn chunk(&self, group: usize, column: usize) -> Option<(u32, ChunkMeta)> {
         let (directory, lists) = self.group_chunks(group)?;
         let [bytes, list] = directory_ranges(directory, column)?;
@@ -326,7 +326,7 @@ impl BlockIndex {
         (u64::from(bytes.start) + meta.len() == u64::from(bytes.end)).then_some((bytes.start, meta))
     }
 
-    /// The bytes of a column, relative to its row group.
+    /// The byte range of a column, relative to its row group.
     pub(crate) fn chunk_range(&self, group: usize, column: usize) -> Option<Range<u32>> {
         let [range, _] = directory_ranges(self.group_chunks(group)?.0, column)?;
         (range.start <= range.end && u64::from(range.end) <= self.fences.get(group)?.length).then_some(range)
@@ -354,7 +354,7 @@ impl BlockIndex {
         &self.fences
     }
 
-    /// Resources and scopes as they arrived.
+    /// Resources and scopes, as received.
     pub fn owners(&self) -> &Arc<Owners> {
         &self.owners
     }
@@ -380,13 +380,13 @@ impl BlockIndex {
         self.attribute_stats()
     }
 
-    /// Whether [`BlockIndex::attribute_stats`] names every attribute that occurs.
+    /// Whether [`BlockIndex::attribute_stats`] covers every attribute of the section.
     pub fn catalogue_is_whole(&self) -> bool {
         self.catalogue_is_whole
     }
 
-    /// Keys of all attributes that spans have, ascending and each once; `None` when some of them are neither in the statistics
-    /// nor listed beside them.
+    /// The distinct keys of all span attributes, ascending; `None` if some keys are in neither the statistics nor the
+    /// list of other keys.
     pub fn span_keys(&self) -> Option<Vec<&[u8]>> {
         if !self.lists_span_keys() {
             return None;
@@ -405,7 +405,7 @@ impl BlockIndex {
         self.catalogue_is_whole || self.other_keys.is_some()
     }
 
-    /// Keys of those attributes that the statistics describe, ascending and each once.
+    /// The distinct keys of the attributes that the statistics cover, ascending.
     pub fn known_span_keys(&self) -> Vec<&[u8]> {
         let mut keys: Vec<&[u8]> = self.attribute_stats.keys().collect();
         keys.dedup();
@@ -421,7 +421,7 @@ impl BlockIndex {
         }
     }
 
-    /// Whether `value` is among an attribute's listed values; `None` where they are not listed.
+    /// Whether `value` is among an attribute's listed values; `None` if they are not listed.
     pub(crate) fn lists_value(&self, number: u32, value: &[u8]) -> Option<bool> {
         self.attribute_stats.lists(number, value)
     }
@@ -437,12 +437,12 @@ impl BlockIndex {
         self.flags & SERVERS_STAND_BELOW_CLIENTS != 0
     }
 
-    /// Keys of the attributes that events have, ascending; `None` when they are not listed.
+    /// The keys of event attributes, ascending; `None` if they are not listed.
     pub fn event_keys(&self) -> Option<&[Box<[u8]>]> {
         self.nested[Nested::Events as usize].as_deref()
     }
 
-    /// Keys of the attributes that links have, ascending; `None` when they are not listed.
+    /// The keys of link attributes, ascending; `None` if they are not listed.
     pub fn link_keys(&self) -> Option<&[Box<[u8]>]> {
         self.nested[Nested::Links as usize].as_deref()
     }
@@ -458,12 +458,12 @@ impl BlockIndex {
         self.attribute_stats.number(attribute)
     }
 
-    /// The file column of an attribute; `None` when it is in the tail or nowhere.
+    /// The file column of an attribute; `None` if it is in the tail or absent.
     pub fn attribute_column(&self, attribute: &AttributeKey) -> Option<usize> {
         self.columns.get(attribute).copied()
     }
 
-    /// The attributes that have a file column, in no order.
+    /// The attributes that have a file column, in no particular order.
     pub fn attribute_columns(&self) -> impl Iterator<Item = &AttributeKey> {
         self.columns.keys()
     }
@@ -479,7 +479,7 @@ impl BlockIndex {
         }
     }
 
-    /// The row groups that can hold a trace: one, or several neighbours for a trace cut into pieces.
+    /// The row groups that can hold a trace: one, or several adjacent ones for a split trace.
     pub fn groups_of_trace(&self, trace: &TraceId) -> Range<usize> {
         let start = self.fences.partition_point(|f| f.last_trace < *trace);
         let mut end = start;
@@ -502,7 +502,7 @@ impl BlockIndex {
         }
     }
 
-    /// Bytes held on the heap, near enough for a cache budget.
+    /// Approximate heap bytes, for a cache's budget.
     pub fn memory_bytes(&self) -> usize {
         let text = |t: &Text| t.bytes.len() + t.offsets.len() * 4;
         let list = |l: &[Box<[u8]>]| l.iter().map(|v| v.len() + 16).sum::<usize>();
@@ -523,7 +523,7 @@ impl BlockIndex {
     }
 }
 
-/// Where a column's bytes lie in its row group, and where its page list lies among the lists.
+/// A column's byte range in its row group, and the range of its page list among the lists.
 fn directory_ranges(directory: &[u8], column: usize) -> Option<[Range<u32>; 2]> {
     let ends = |column: usize| {
         let mut c = ByteReader::new(directory.as_chunks::<8>().0.get(column)?);
@@ -596,7 +596,7 @@ fn read_resources(bytes: &[u8]) -> Option<Owners> {
     c.is_empty().then_some(owners)
 }
 
-/// The decoders behind the parts' checksums, for the fuzzer.
+/// Runs the decoders of the parts without their checksums, for the fuzzer.
 pub(crate) fn fuzz_parts(bytes: &[u8]) {
     let _ = (read_resources(bytes), nested::read(bytes));
     let Some((cut, rest)) = bytes.split_first() else { return };
@@ -611,5 +611,5 @@ pub(crate) fn fuzz_parts(bytes: &[u8]) {
     }
 }
 
-/// The bound that [`BlockIndex::names`] and the services list share with catalogue values.
+/// Maximum length of [`BlockIndex::names`].
 pub(crate) const LISTED_NAMES_MAX: usize = 4 * CATALOGUE_VALUES_MAX;

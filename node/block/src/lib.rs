@@ -1,13 +1,14 @@
 //! Blocks: immutable Parquet objects of spans, written once, read by range.
 //!
-//! [`BlockWriter`] turns live tables into one object; [`Block`] reads trace, column or row group back out of any store
-//! behind [`RangeReader`]; [`merge()`] makes one large block of many small ones. The bytes are drawn in [`format`].
+//! [`BlockWriter`] turns live tables into one object; [`Block`] reads a trace, column or row group from any store that
+//! implements [`RangeReader`]; [`merge()`] combines many small blocks into a large one. [`format`] shows the byte
+//! layout.
 //!
 //! Invariants:
-//! - lossless: a written span comes back as the same OTLP span, up to the order of attributes;
+//! - lossless: a span is read back as the same OTLP span, up to the order of attributes;
 //! - open: every column is plain Parquet that pyarrow and DuckDB read;
-//! - checked: whatever byte is looked at lies under a CRC, and a wrong one is an error that names object and offset,
-//!   never a wrong row;
+//! - checked: every byte that is read is covered by a CRC, and a corrupt byte gives an error with the object and
+//!   offset, never a wrong row;
 //! - a block, once written, never changes.
 //!
 //! Out of scope: which blocks exist (the catalog), caches (the caller's, behind [`RangeReader`]), predicates (`query`), clocks

@@ -1,13 +1,13 @@
-//! The merge step of compaction: makes one larger block of several blocks of one tenant.
+//! The merge step of compaction: combines several blocks of one tenant into a larger one.
 //!
-//! A merge walks all inputs in trace order, in batches of a few row groups. It takes every trace below a bound up to
-//! which all inputs have been read, lays the rows out again (pieces of a trace meet here, so subtrees and parent
-//! distances are recomputed) and appends them to the writer. Identical spans are kept once. The summaries of the inputs
-//! are added up, because they may count spans that the rows no longer hold.
+//! A merge reads all inputs in trace order, in batches of a few row groups. Each batch takes the traces below a bound
+//! up to which all inputs have been read, sorts their rows again and appends them to the writer. Pieces of a trace from
+//! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once. The
+//! summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input (about 4 MB each) and one decoded batch
-//! ([`MergeOptions::batch_rows`], about 350 bytes a row), whatever the size of the inputs. A merge is CPU-bound and may
-//! run for seconds without yielding, so run it on a blocking thread.
+//! ([`MergeOptions::batch_rows`], about 350 bytes per row), regardless of the size of the inputs. A merge is CPU-bound
+//! and may run for seconds without yielding, so run it on a blocking thread.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -24,14 +24,15 @@ use crate::schema::{BlockStats, Schema};
 use crate::summary::Summary;
 use crate::writer::{BlockSummary, BlockWriter};
 
-/// Blocks in one merge, at most: one row group of each fits into 512 MiB of compaction memory.
+/// Maximum blocks in one merge, so that one row group of each fits into 512 MiB of compaction memory.
 pub const MERGE_INPUTS_MAX: usize = 100;
 
-/// How much a merge holds at a time.
+/// Bounds the memory of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MergeOptions {
-    /// Rows decoded at a time. Four row groups: enough that the last, partly filled one that is put back for the next
-    /// batch is a small part, at about 90 MB. Fewer rows than a row group make small row groups.
+    /// Rows decoded at a time. The default is four row groups (about 90 MB), so that the last, partly filled row group,
+    /// which is deferred to the next batch, is a small share. A value below the size of a row group gives small row
+    /// groups.
     pub batch_rows: u32,
 }
 
@@ -43,11 +44,10 @@ impl Default for MergeOptions {
     }
 }
 
-/// Merges all spans of `inputs`, sections of one tenant, into one block of one section written to `sink`.
+/// Merges all spans of `inputs`, which are sections of one tenant, into a single-section block written to `sink`.
 ///
-/// Errors: `Rejected` when the tenants differ or there are too many inputs; those of reading and writing. Nothing of the
-/// output is usable after an error.
-/// Cancel: the sink holds a beginning without a footer.
+/// Errors: `Corrupt` ([`Error::WrongTenant`]) if the tenants differ, `Rejected` if there are too many inputs, and read
+/// and write errors. After an error the output is unusable. Cancel: the sink holds a partial block without a footer.
 pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOptions) -> Result<(W, BlockSummary)> {
     let Some(first) = inputs.first() else {
         return Err(Error::no_such("input of a merge", 0));
@@ -81,7 +81,7 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
         let limit = inputs.iter().filter_map(Input::unread_from).min();
         let bound = choose_bound(&inputs, limit, target);
         if inputs.iter().all(|input| input.rows_below(bound) == 0) {
-            // Nothing is complete yet: a trace goes on in the next row group of the inputs that hold the limit.
+            // No trace is complete yet: the first one continues in the next row group of the inputs at the limit.
             let Some(limit) = limit else { break };
             for input in inputs.iter_mut().filter(|i| i.unread_from() == Some(limit)) {
                 input.open_next().await?;
@@ -98,10 +98,10 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     writer.finish()
 }
 
-/// Traces below this id; `None`: all of them.
+/// An exclusive upper bound on trace ids; `None` is unbounded.
 type Bound = Option<TraceId>;
 
-/// The largest bound that keeps a batch within `target` rows and does not pass `limit`, but at least one trace.
+/// The largest bound that keeps a batch within `target` rows and does not exceed `limit`. Includes at least one trace.
 fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     let rows = |bound: Bound| inputs.iter().map(|i| i.rows_below(bound)).sum::<u64>();
     if rows(limit) <= target {
@@ -120,7 +120,7 @@ fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     if rows(Some(bound)) > 0 {
         return Some(bound);
     }
-    // One trace alone is longer than a batch. Its successor is the bound, unless that is beyond the limit.
+    // A single trace is longer than a batch. The next id is the bound, unless that is beyond the limit.
     let next = low.checked_add(1).map(|id| TraceId(id.to_be_bytes()));
     match (next, limit) {
         (Some(next), Some(limit)) => Some(next.min(limit)),
@@ -128,8 +128,8 @@ fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     }
 }
 
-/// Decodes, lays out and writes all rows below `bound`, except a small last row group. Returns the bound below which
-/// everything was written.
+/// Decodes, sorts and writes all rows below `bound`, except a small last row group. Returns the bound below which all
+/// rows were written.
 fn write_batch<W: Write + Send>(
     writer: &mut BlockWriter<W>,
     inputs: &[Input<'_>],
@@ -155,9 +155,9 @@ fn write_batch<W: Write + Send>(
     }
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let mut layout = order::lay_out(&views, Duplicates::Drop);
-    let put_back = if is_last { None } else { layout.put_back_small_group() };
+    let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
-    Ok(put_back.or(bound))
+    Ok(deferred.or(bound))
 }
 
 /// One input of a merge and its read position.
@@ -165,20 +165,20 @@ fn write_batch<W: Write + Send>(
 struct Input<'a> {
     block: &'a Block,
     next_group: usize,
-    open: VecDeque<Open>,
+    open: VecDeque<OpenGroup>,
 }
 
 /// A fetched row group, consumed up to a row.
 #[derive(Debug)]
-struct Open {
+struct OpenGroup {
     rows: RowGroup,
     ids: Vec<TraceId>,
-    /// First row of each trace, and the number of rows.
+    /// The first row of each trace, followed by the number of rows.
     starts: Vec<u32>,
     next_row: u32,
 }
 
-impl Open {
+impl OpenGroup {
     /// First row whose trace is not below the bound.
     fn row_of(&self, bound: Bound) -> u32 {
         let trace = bound.map_or(self.ids.len(), |b| self.ids.partition_point(|id| *id < b));
@@ -195,7 +195,7 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// The first trace that has not been fetched; `None` when everything was.
+    /// The first trace that has not been fetched; `None` if all row groups were fetched.
     fn unread_from(&self) -> Bound {
         self.block.index().fences().get(self.next_group).map(|f| f.first_trace)
     }
@@ -223,7 +223,7 @@ impl<'a> Input<'a> {
             .map(|t| ordinals.partition_point(|o| *o < t) as u32)
             .collect();
         starts.push(ordinals.len() as u32);
-        self.open.push_back(Open {
+        self.open.push_back(OpenGroup {
             rows,
             ids,
             starts,

@@ -1,7 +1,7 @@
-//! Keys of the attributes that events and links have, collected for a whole section.
+//! Collects the attribute keys of a section's events and links.
 //!
-//! Events and links are kept as they arrived, so without this list every one of them would have to be read to say which
-//! attributes there are. Bounded: a list that grows too long is left out, and a reader looks at the columns.
+//! Events and links are stored as received, so listing their attribute keys would otherwise require reading all of
+//! them. A list that grows too long is omitted, and readers then scan the columns.
 
 use model::proto::{Fields, Malformed, write_varint};
 use model::{ByteReader, otlp};
@@ -35,11 +35,11 @@ impl NestedKeys {
     /// Records the keys in raw events or links, tags included. Malformed input discards the list but does not fail the
     /// block.
     pub(crate) fn add(&mut self, nested: Nested, raw: SparseView<'_>) {
-        let place = &mut self.0[nested as usize];
-        if let Some(listed) = place
+        let list = &mut self.0[nested as usize];
+        if let Some(listed) = list
             && !matches!(add_all(listed, ATTRIBUTES_OF[nested as usize], raw), Ok(true))
         {
-            *place = None;
+            *list = None;
         }
     }
 
@@ -71,16 +71,16 @@ fn add_all(listed: &mut DistinctTexts, number: u32, raw: SparseView<'_>) -> Resu
     Ok(true)
 }
 
-/// Keys by [`Nested`], ascending; `None` where there were too many, or none were collected.
+/// Ascending keys, indexed by [`Nested`]; `None` if there were too many or the block has no list.
 pub(crate) type Keys = [Option<Vec<Box<[u8]>>>; 2];
 
 /// Reads the output of [`NestedKeys::encode`].
 pub(crate) fn read(bytes: &[u8]) -> Option<Keys> {
     let mut c = ByteReader::new(bytes);
     let mut keys = Keys::default();
-    for place in &mut keys {
+    for list in &mut keys {
         if c.varint()? != 0 {
-            *place = Some(read_list(&mut c)?);
+            *list = Some(read_list(&mut c)?);
         }
     }
     Some(keys)

@@ -1,11 +1,11 @@
 //! The sort order of a block: traces by id, spans of a trace in depth-first preorder, row groups of whole traces.
 //!
-//! Pure: rows in, a [`Layout`] out. Preorder makes structure arithmetic: the subtree of row `r` is the `desc` rows
-//! after it, and its parent is `pdelta` rows before it. [`model::tree`] assigns the parents. Where following the
-//! distance back does not give the very id that the span named, that id is stored beside it: parents that never
-//! arrived, spans that name themselves, links in a cycle, and server spans that share the id of their client's.
+//! A pure function from rows to a [`Layout`]. In preorder, structural queries are arithmetic on row numbers: the
+//! subtree of row `r` is the `desc` rows after it, and its parent is `pdelta` rows before it. [`model::tree`] assigns
+//! the parents. A span's parent id is stored explicitly only if it differs from the id of that row: for parents that
+//! never arrived, spans that are their own parent, links in a cycle, and server spans that share their client's id.
 //!
-//! Siblings are ordered by start, then span id, so that the same spans give the same order wherever they come from.
+//! Siblings are ordered by start, then span id, so that the order does not depend on the source of the spans.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use model::tree::{Linker, Node};
 use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
 use crate::rows::RowsView;
 
-/// Stands for "no row".
+/// The sentinel for "no row".
 pub(crate) const NONE: u32 = model::tree::NONE;
 
 /// One trace of the batch, in id order.
@@ -59,21 +59,21 @@ impl Group {
 /// The order of a batch of rows.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
-    /// Per source row (sources one after the other): its position, [`NONE`] for a dropped duplicate.
+    /// Per source row (sources concatenated): its position, or [`NONE`] for a dropped duplicate.
     pub position: Vec<u32>,
-    /// Per position: rows of the subtree below.
+    /// Per position: the number of descendants.
     pub desc: Vec<u32>,
     /// Per position: distance up to the parent, 0 for none.
     pub pdelta: Vec<u32>,
     pub traces: Vec<TraceSlot>,
     pub groups: Vec<Group>,
-    /// Ascending positions of spans whose parent in the tree is not the one that their parent id names, see
-    /// [`model::tree`]. Usually empty.
+    /// Ascending positions of spans whose parent in the tree does not have their parent id; see [`model::tree`].
+    /// Usually empty.
     pub adopted: Vec<u32>,
 }
 
 impl Layout {
-    /// Rows laid out.
+    /// The number of rows in the layout.
     pub(crate) fn rows(&self) -> usize {
         self.desc.len()
     }
@@ -82,9 +82,9 @@ impl Layout {
         &self.traces[group.first_trace as usize..group.end_trace as usize]
     }
 
-    /// Removes the last row group if it is less than half full and not the only one, and returns its first trace; its
-    /// rows are written with the next batch. A piece of a cut trace is never removed.
-    pub(crate) fn put_back_small_group(&mut self) -> Option<TraceId> {
+    /// Removes the last row group if it is at most half full and not the only one, and returns its first trace; its
+    /// rows are written with the next batch. A piece of a split trace is never removed.
+    pub(crate) fn defer_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
         };
@@ -124,7 +124,7 @@ struct Scratch {
     place: Vec<u32>,
 }
 
-/// Lays out all rows of `sources`.
+/// Sorts all rows of `sources` and divides them into row groups.
 pub(crate) fn lay_out(sources: &[RowsView<'_>], duplicates: Duplicates) -> Layout {
     let total: usize = sources.iter().map(RowsView::len).sum();
     let (ids, ranks) = rank_traces(sources);
@@ -281,8 +281,8 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
     link(scratch, kind);
     let n = scratch.nodes.len();
     if place_trees(base, scratch, layout) < n {
-        // Spans unreachable from any root or orphan hang from cycles. Each cycle is broken at its earliest span, which
-        // then is an orphan like any other and takes its place among them.
+        // Spans that no root or orphan reaches are in or below a cycle. Each cycle is broken at its earliest span,
+        // which becomes an ordinary orphan.
         break_cycles(scratch);
         layout.desc.truncate(base as usize);
         layout.pdelta.truncate(base as usize);
@@ -325,7 +325,7 @@ fn place_trace(id: TraceId, scratch: &mut Scratch, kind: impl Fn(&Node) -> u8, l
     });
 }
 
-/// Places every span that a root or orphan leads to, in preorder, and returns their number.
+/// Assigns preorder positions to every span reachable from a root or orphan, and returns how many there are.
 fn place_trees(base: u32, scratch: &mut Scratch, layout: &mut Layout) -> usize {
     let Scratch {
         nodes,
@@ -378,7 +378,7 @@ fn break_cycles(scratch: &mut Scratch) {
         if place[from as usize] != NONE {
             continue;
         }
-        // Following parents from a span that no root leads to ends in a cycle; the span itself need not be in it.
+        // Following parents from an unreachable span ends in a cycle; the span itself need not be in it.
         let mut at = from;
         while walked_for[at as usize] != from {
             walked_for[at as usize] = from;
@@ -430,7 +430,7 @@ fn descend(
     }
 }
 
-/// Finds every span's parent among the trace's spans and threads the children of each parent in order.
+/// Finds every span's parent among the trace's spans, and links the children of each parent into an ordered list.
 fn link(scratch: &mut Scratch, kind: impl Fn(&Node) -> u8) {
     let Scratch {
         nodes,
@@ -453,7 +453,7 @@ fn link(scratch: &mut Scratch, kind: impl Fn(&Node) -> u8) {
     }
 }
 
-/// Cuts the ordered traces into row groups.
+/// Divides the ordered traces into row groups.
 fn fill_groups(sources: &[RowsView<'_>], layout: &mut Layout) {
     let weights = text_weights(sources, layout);
     let weight = |from: u32, to: u32| weights.as_ref().map_or(0, |w| w[to as usize] - w[from as usize]);
@@ -508,7 +508,7 @@ fn cut(layout: &mut Layout, from: u32, to: u32) {
     }
 }
 
-/// Running sums of text bytes by position; `None` when the batch is ordinary and row counts alone decide.
+/// Prefix sums of string bytes by position; `None` if the strings are small enough that row counts alone decide.
 fn text_weights(sources: &[RowsView<'_>], layout: &Layout) -> Option<Vec<u64>> {
     let total: usize = sources
         .iter()

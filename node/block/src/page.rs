@@ -1,13 +1,14 @@
-//! One Parquet column chunk, encoded by hand from values that are already interned.
+//! Encodes the pages of one Parquet column chunk from values that are already interned.
 //!
-//! The crate's own writers hash every value again to build a dictionary; the table has done that once already. So pages
-//! are written here: DataPage V2, 8,192 rows, CRC-32 on every page, and the finished bytes are spliced into the file by
-//! `SerializedRowGroupWriter::append_column`. A chunk uses one of three encodings: dictionary ids, PLAIN, or
-//! BYTE_STREAM_SPLIT for eight-byte numbers; all are as old as pyarrow, DuckDB and Spark need.
+//! The `parquet` crate's writers would hash every value to build a dictionary, which the span table has already done.
+//! So this module writes the pages itself: DataPage V2, 8,192 rows, CRC-32 on every page.
+//! `SerializedRowGroupWriter::append_column` splices the finished bytes into the file. A chunk uses one of three
+//! encodings: dictionary ids, PLAIN, or BYTE_STREAM_SPLIT for eight-byte numbers; pyarrow, DuckDB and Spark read all
+//! three.
 //!
-//! Page headers are Thrift compact structs, written with literal field tags: they are three shapes of a dozen bytes.
-//! Our reader does not parse them: the metadata that it needs is in [`ChunkMeta`], which goes into the index section
-//! under its checksum, so that a flipped bit in a header affects only foreign readers (which have the page CRC).
+//! Page headers are Thrift compact structs, written with literal field tags, because there are only three shapes of a
+//! dozen bytes each. This crate's reader does not parse them. It uses [`ChunkMeta`], which is stored in the checksummed
+//! index section, so a flipped bit in a header affects only third-party readers (which have the page CRC).
 
 use model::proto::write_varint;
 
@@ -19,7 +20,7 @@ use crate::{rle, split};
 pub(crate) enum Encoding {
     /// A dictionary page, then ids.
     Dict,
-    /// Values one after the other; byte arrays with a four-byte length.
+    /// PLAIN: consecutive values; byte arrays have a four-byte length prefix.
     Plain,
     /// BYTE_STREAM_SPLIT.
     Split,
@@ -40,7 +41,7 @@ pub(crate) struct PageMeta {
     pub values: u32,
     /// Whether the values are compressed.
     pub zstd: bool,
-    /// CRC-32 (the zlib one, as Parquet says) over the `stored` bytes.
+    /// CRC-32 (zlib's, as Parquet specifies) of the `stored` bytes.
     pub crc: u32,
 }
 
@@ -51,7 +52,7 @@ impl PageMeta {
     }
 }
 
-/// Everything the reader needs to know of one column chunk. `None` dictionary for other encodings.
+/// The metadata that the reader needs for one column chunk. Only [`Encoding::Dict`] has a dictionary page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ChunkMeta {
     pub encoding: Encoding,
@@ -117,22 +118,22 @@ pub(crate) enum Data<'a> {
     Fixed { bytes: &'a [u8], width: usize },
     /// Eight-byte numbers for BYTE_STREAM_SPLIT.
     Split(&'a [u64]),
-    /// Truth values, a bit each.
+    /// Booleans, one bit each.
     Bits(&'a [bool]),
 }
 
 /// Where zstd is used in a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compress {
-    /// Nowhere: hot columns.
+    /// No compression, for hot columns.
     Nothing,
-    /// Only in the dictionary page; ids stay as they are (DataPage V2 says so page by page).
+    /// Only the dictionary page; ids stay uncompressed (DataPage V2 has a compression flag per page).
     Dictionary,
-    /// Everywhere it pays.
+    /// Every page that compression shrinks enough.
     Everything,
 }
 
-/// Encodes chunks one after the other, keeping its scratch buffers.
+/// Encodes chunks, reusing its scratch buffers.
 pub(crate) struct ChunkEncoder {
     zstd: zstd::bulk::Compressor<'static>,
     values: Vec<u8>,
@@ -245,7 +246,7 @@ impl ChunkEncoder {
         compress: bool,
         out: &mut Vec<u8>,
     ) -> std::io::Result<PageMeta> {
-        // A dictionary page has no flag of its own: when the chunk's codec is zstd it must be compressed.
+        // A dictionary page has no compression flag: if the chunk's codec is zstd, it must be compressed.
         let stored: &[u8] = if compress {
             self.packed.clear();
             self.packed.reserve(zstd::zstd_safe::compress_bound(dictionary.len()));

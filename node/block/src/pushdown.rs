@@ -2,7 +2,7 @@
 //! column.
 //!
 //! A filter is evaluated once per dictionary entry. If it matches none, no data page is decoded. Otherwise ids are
-//! turned into bits as they are unpacked, a page at a time, so no intermediate buffer is longer than a page.
+//! turned into bits as they are unpacked, one page at a time, so no intermediate buffer is longer than a page.
 
 use model::column::{Dict, Sorted, Verdict};
 
@@ -14,41 +14,45 @@ use crate::rle;
 use crate::schema::Field;
 
 impl RowGroup {
-    /// Classifies the rows of a column by the verdict of `judge` on each entry of its dictionary. `None` if the column
-    /// has none.
+    /// Classifies the rows of a column by the verdict of `predicate` on each entry of its dictionary. `None` if the
+    /// column has no dictionary.
     ///
-    /// Only rows of `wanted` need to be in the answer: row `r` is bit `r % 64` of word `r / 64`, and rows past its end
-    /// are not wanted.
+    /// Only the rows in the bitmap `wanted` need to be classified: row `r` is bit `r % 64` of word `r / 64`, and rows
+    /// past its end are not wanted.
     pub fn sort_rows(
         &self,
         column: usize,
         wanted: &[u64],
-        judge: &dyn Fn(&Dict) -> Vec<Verdict>,
+        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
     ) -> Result<Option<Sorted>> {
-        self.chunk(column, |chunk| chunk.sort_rows(wanted, judge))
+        self.chunk(column, |chunk| chunk.sort_rows(wanted, predicate))
     }
 
-    /// Classifies the rows of a fixed column in the query's terms, see [`RowGroup::field`].
+    /// Classifies the rows of a fixed column, with its values as [`RowGroup::field`] returns them.
     pub fn sort_rows_by(
         &self,
         field: Field,
         wanted: &[u64],
-        judge: &dyn Fn(&Dict) -> Vec<Verdict>,
+        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
     ) -> Result<Option<Sorted>> {
-        let of_status = |dict: &Dict| judge(&without_absent_status(dict.clone()));
+        let of_status = |dict: &Dict| predicate(&without_absent_status(dict.clone()));
         match field {
             Field::Status => self.sort_rows(field.ordinal(), wanted, &of_status),
-            _ => self.sort_rows(field.ordinal(), wanted, judge),
+            _ => self.sort_rows(field.ordinal(), wanted, predicate),
         }
     }
 }
 
 impl Chunk<'_> {
-    fn sort_rows(&self, wanted: &[u64], judge: &dyn Fn(&Dict) -> Vec<Verdict>) -> Result<Option<Sorted>, CorruptPage> {
+    fn sort_rows(
+        &self,
+        wanted: &[u64],
+        predicate: &dyn Fn(&Dict) -> Vec<Verdict>,
+    ) -> Result<Option<Sorted>, CorruptPage> {
         let Some(dict) = self.dictionary()?.and_then(crate::decode::Dictionary::into_dict) else {
             return Ok(None);
         };
-        let verdicts = judge(&dict);
+        let verdicts = predicate(&dict);
         let words = (self.rows as usize).div_ceil(64);
         let is_any = |wanted: Verdict| verdicts.contains(&wanted);
         let mut sorted = Sorted {
@@ -58,7 +62,7 @@ impl Chunk<'_> {
         if !is_any(Verdict::Yes) && !is_any(Verdict::Unsure) {
             return Ok(Some(sorted));
         }
-        let table = Table::new(&verdicts);
+        let table = VerdictTable::new(&verdicts);
         let (mut ids, mut rows) = (Vec::new(), Vec::new());
         const PAGE_WORDS: usize = PAGE_ROWS as usize / 64;
         let pages = wanted.chunks(PAGE_WORDS).take(self.meta.pages.len()).enumerate();
@@ -95,19 +99,20 @@ impl Chunk<'_> {
     }
 }
 
-/// Verdict bits of a value, spaced so that those of eight rows, each shifted by one more, form one byte per verdict.
+/// The bit of each verdict. They are eight bits apart, so that the verdicts of eight rows, each shifted by its row
+/// number, form one byte per verdict.
 const KEPT: u32 = 1;
 const UNSURE: u32 = 1 << 8;
 const NO_ENTRY: u32 = 1 << 16;
 
 /// Verdicts by id.
-enum Table {
+enum VerdictTable {
     /// Ids of up to eight bits cannot be out of range, so rows need no bounds check.
     Small(Box<[u32; 256]>),
     Large(Vec<u32>),
 }
 
-impl Table {
+impl VerdictTable {
     fn new(verdicts: &[Verdict]) -> Self {
         let of = |verdict: &Verdict| match verdict {
             Verdict::No => 0,
@@ -133,7 +138,8 @@ impl Table {
         }
     }
 
-    /// Writes the verdicts of a page's ids, of `width` bits, into the bits of its rows. `None` if one is not in the dictionary.
+    /// Writes the verdicts of a page's ids (`width` bits each) into the row bitmaps. `None` if an id is outside the
+    /// dictionary.
     fn pack(&self, ids: &[u32], width: u8, kept: &mut [u64], unsure: &mut [u64]) -> Option<()> {
         match self {
             Self::Small(table) if width <= 8 => pack(ids, |id| table[usize::from(id as u8)], kept, unsure),
@@ -146,16 +152,16 @@ impl Table {
 fn pack(ids: &[u32], of: impl Fn(u32) -> u32, kept: &mut [u64], unsure: &mut [u64]) -> Option<()> {
     let mut all = 0;
     for (at, ids) in ids.chunks(64).enumerate() {
-        let (mut yes, mut doubt) = (0, 0);
+        let (mut yes, mut maybe) = (0, 0);
         for (byte, eight) in ids.chunks(8).enumerate() {
             let bits = (0..).zip(eight).fold(0, |bits, (row, id)| bits | of(*id) << row);
             yes |= u64::from(bits as u8) << (8 * byte);
-            doubt |= u64::from((bits >> 8) as u8) << (8 * byte);
+            maybe |= u64::from((bits >> 8) as u8) << (8 * byte);
             all |= bits;
         }
         *kept.get_mut(at)? = yes;
         if let Some(unsure) = unsure.get_mut(at) {
-            *unsure = doubt;
+            *unsure = maybe;
         }
     }
     (all < NO_ENTRY).then_some(())
@@ -170,7 +176,7 @@ mod tests {
         for entries in [3, 256, 300] {
             let verdict = |id: usize| [Verdict::No, Verdict::Yes, Verdict::Unsure][id * 7 % 3];
             let verdicts: Vec<Verdict> = (0..entries).map(verdict).collect();
-            let table = Table::new(&verdicts);
+            let table = VerdictTable::new(&verdicts);
             for rows in [1, 8, 63, 64, 65, 200] {
                 let ids: Vec<u32> = (0..rows).map(|row| row * row * 5 % entries as u32).collect();
                 let words = rows.div_ceil(64) as usize;
@@ -184,9 +190,9 @@ mod tests {
                     assert_eq!(bit(&kept), expected == Verdict::Yes, "{entries} {rows} {row}");
                     assert_eq!(bit(&unsure), expected == Verdict::Unsure, "{entries} {rows} {row}");
                 }
-                let beside = [&ids[..], &[entries as u32]].concat();
+                let with_invalid_id = [&ids[..], &[entries as u32]].concat();
                 if entries != 256 {
-                    assert!(table.pack(&beside, 9, &mut [0; 8], &mut []).is_none());
+                    assert!(table.pack(&with_invalid_id, 9, &mut [0; 8], &mut []).is_none());
                 }
             }
         }

@@ -1,10 +1,10 @@
-//! Range reads: the source of a block's bytes.
+//! Byte range reads of a block's object, with coalescing of nearby ranges.
 //!
 //! [`RangeReader`] abstracts the object store, so that a cache or a circuit breaker can be put in front of it. It
 //! returns whole ranges or an error, never fewer bytes.
 //!
-//! A read that fails its checksum is repeated once before the error is reported: bits flip on the wire more often than
-//! at rest.
+//! A read that fails its checksum is retried once before the error is reported: bits flip in transit more often than at
+//! rest.
 
 use std::fmt::Debug;
 use std::ops::Range;
@@ -18,15 +18,15 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::error::{Error, Kind, Result};
 
-/// Two wanted ranges closer than this are read as one. A request costs about as much as 256 KiB at the 10-20 MB/s
-/// a busy connection to S3 gives within its first-byte latency; smaller gaps only make more requests.
+/// Two ranges closer than this are coalesced into one read. A request costs about as much as reading 256 KiB, at the
+/// first-byte latency and the 10-20 MB/s of a busy connection to S3; a smaller limit only causes more requests.
 pub const GAP_BYTES_MAX: u64 = 256 << 10;
 
 /// Reads byte ranges of objects.
 pub trait RangeReader: Debug + Send + Sync {
-    /// The bytes of `ranges`, in order, each of exactly the length asked for.
+    /// The bytes of `ranges`, in order, each of exactly the requested length.
     ///
-    /// Cancel: nothing is left behind.
+    /// Cancel: safe; no state is left behind.
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>>;
 
     /// Rereads ranges whose bytes failed their checksums, bypassing any cache.
@@ -62,7 +62,7 @@ impl ReadAttempt {
         }
     }
 
-    /// Whether this outcome calls for a second read. Reports to the reader if the second read was corrupt too.
+    /// Whether this outcome needs a retry. If the retry was corrupt too, reports that to the reader.
     pub(crate) fn should_retry<T>(self, reader: &Arc<dyn RangeReader>, outcome: &Result<T>) -> bool {
         match outcome {
             Err(error) if error.kind() == Kind::Corrupt => {
@@ -97,7 +97,7 @@ pub(crate) async fn read_checked<T>(
     again
 }
 
-/// Reads straight from the object store, one request per range, all at once.
+/// Reads directly from the object store, with one concurrent request per range.
 #[derive(Debug, Clone)]
 pub struct StoreReader {
     store: Arc<dyn ObjectStore>,
@@ -115,7 +115,7 @@ impl StoreReader {
             end: range.end,
             source: Arc::new(source),
         };
-        // The object's path as it is: converting it would encode its percent signs once more.
+        // Parse the path instead of converting it, which would percent-encode it a second time.
         let path = Path::parse(&**object).map_err(|source| failed(source.into()))?;
         let truncated = |at| Error::corrupt(object, at, "end of object");
         match self.store.get_range(&path, range.clone()).await {
@@ -163,7 +163,7 @@ impl JoiningReader {
     }
 }
 
-/// Ranges with gaps of more than [`GAP_BYTES_MAX`] between them that hold all of `ranges`, ascending.
+/// Coalesces `ranges` into ascending ranges that are more than [`GAP_BYTES_MAX`] apart.
 fn joined(ranges: &[Range<u64>]) -> Vec<Range<u64>> {
     let mut sorted = ranges.to_vec();
     sorted.sort_by_key(|range| range.start);
@@ -177,7 +177,7 @@ fn joined(ranges: &[Range<u64>]) -> Vec<Range<u64>> {
     joined
 }
 
-/// The parts of `read`, the bytes of `joined`, that were asked for.
+/// Extracts the requested `ranges` from `read`, the bytes of the coalesced ranges `joined`.
 fn split_ranges(ranges: &[Range<u64>], joined: &[Range<u64>], read: &[Bytes]) -> Vec<Bytes> {
     let part = |range: &Range<u64>| {
         let at = joined
@@ -244,19 +244,19 @@ mod tests {
     /// Records the requests; byte `n` of its object is `n` modulo 251.
     #[derive(Debug, Default)]
     struct Source {
-        asked: Mutex<Vec<Range<u64>>>,
+        requested: Mutex<Vec<Range<u64>>>,
     }
 
     impl RangeReader for Source {
         fn read<'a>(&'a self, _: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
-            self.asked.lock().unwrap().extend_from_slice(ranges);
+            self.requested.lock().unwrap().extend_from_slice(ranges);
             let bytes = |range: &Range<u64>| range.clone().map(|at| (at % 251) as u8).collect();
             futures::future::ready(Ok(ranges.iter().map(bytes).collect())).boxed()
         }
     }
 
     #[test]
-    fn close_ranges_are_one_read_and_answers_keep_their_order() {
+    fn nearby_ranges_are_coalesced_and_results_keep_their_order() {
         let gap = GAP_BYTES_MAX;
         let ranges = |of: &[(u64, u64)]| of.iter().map(|(start, end)| *start..*end).collect::<Vec<_>>();
         let cases = [
@@ -270,18 +270,18 @@ mod tests {
                 ranges(&[(0, 4), (5 + gap, 6 + gap)]),
             ),
         ];
-        for (ranges, asked) in cases {
+        for (ranges, requested) in cases {
             let source = Arc::new(Source::default());
             let reader = JoiningReader::new(Arc::clone(&source) as _);
             let object: Arc<str> = "o".into();
             let read = reader.read(&object, &ranges).now_or_never().unwrap().unwrap();
-            assert_eq!(*source.asked.lock().unwrap(), asked);
-            let alone = Source::default()
+            assert_eq!(*source.requested.lock().unwrap(), requested);
+            let uncoalesced = Source::default()
                 .read(&object, &ranges)
                 .now_or_never()
                 .unwrap()
                 .unwrap();
-            assert_eq!(read, alone);
+            assert_eq!(read, uncoalesced);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The Parquet reader: opens a section, fetches column chunks by range, and decodes columns and traces.
 //!
-//! [`Block`] is cheap to make from a cached [`BlockIndex`]; it holds no bytes of the object. [`Block::row_group`]
-//! fetches the requested columns, one range each, and gives a [`RowGroup`], from which columns are decoded on demand,
-//! without further IO. A trace costs one request: the whole row group ([`Block::trace`]).
+//! A [`Block`] holds a cached [`BlockIndex`] and no bytes of the object, so it is cheap. [`Block::row_group`] fetches
+//! the requested columns, one range each, and returns a [`RowGroup`], which decodes columns on demand without further
+//! I/O. A trace costs one request, for its whole row group ([`Block::trace`]).
 //!
-//! Everything handed out was checked by CRC when it was decoded. Nothing is cached here.
+//! All returned data was CRC-checked when it was decoded. This module caches nothing.
 
 mod assemble;
 mod attribute;
@@ -36,7 +36,7 @@ pub struct Block {
     index: Arc<BlockIndex>,
 }
 
-/// Where a section lies in its object, as the catalog remembers.
+/// The location of a section in its object, as the catalog records it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SectionLocation {
     /// Bytes of the index section.
@@ -83,7 +83,7 @@ impl Block {
         })
     }
 
-    /// The index, to be cached.
+    /// The section's index; callers should cache it.
     pub fn index(&self) -> &Arc<BlockIndex> {
         &self.index
     }
@@ -93,13 +93,13 @@ impl Block {
         &self.object
     }
 
-    /// Reads the filters: one request. To be cached.
+    /// Reads the filters with one request; callers should cache them.
     pub async fn filters(&self, location: &SectionLocation) -> Result<Filters> {
         Filters::read(&self.reader, &self.object, location.bloom.clone()).await
     }
 
-    /// The object ranges that [`Block::row_group`] asks for, ascending: one for each column, so that caches keep
-    /// columns and not the bytes between them. [`crate::JoiningReader`] makes fewer reads of them.
+    /// The object ranges that [`Block::row_group`] requests, ascending: one per column, so that caches hold columns and
+    /// not the bytes between them. [`crate::JoiningReader`] coalesces them into fewer reads.
     pub fn ranges(&self, group: usize, columns: Columns<'_>) -> Result<Vec<Range<u64>>> {
         let fence = self
             .index
@@ -121,7 +121,7 @@ impl Block {
         Ok(wanted)
     }
 
-    /// Fetches columns of a row group and hands them to `read`, once more if they turn out to be damaged.
+    /// Fetches columns of a row group and passes them to `read`. Retries once if they are corrupt.
     pub async fn read_row_group<T>(
         &self,
         group: usize,
@@ -139,8 +139,8 @@ impl Block {
         again
     }
 
-    /// Fetches columns of a row group. Nothing is checked before it is decoded; [`Block::read_row_group`] retries
-    /// corrupt reads.
+    /// Fetches columns of a row group. They are checked only when decoded; [`Block::read_row_group`] retries corrupt
+    /// reads.
     pub async fn row_group(&self, group: usize, columns: Columns<'_>) -> Result<RowGroup> {
         self.fetch(group, columns, ReadAttempt::First).await
     }
@@ -193,8 +193,8 @@ impl Block {
         read_checked(&self.reader, &self.object, range, ids).await
     }
 
-    /// All spans of a trace, in preorder; empty when it is not here. One request, or one per piece of a trace that was
-    /// cut. Ask [`Block::filters`] first.
+    /// All spans of a trace, in preorder; empty if the block does not hold it. Takes one request per row group of the
+    /// trace. Check [`Block::filters`] first.
     pub async fn trace(&self, trace: &TraceId) -> Result<Vec<SpanRows>> {
         let mut found = Vec::new();
         for group in self.index.groups_of_trace(trace) {
@@ -203,7 +203,7 @@ impl Block {
         Ok(found)
     }
 
-    /// The spans of a trace in one row group, in preorder; `None` when it is not there. One request.
+    /// The spans of a trace in one row group, in preorder; `None` if the row group does not hold it. Takes one request.
     pub async fn trace_in(&self, group: usize, trace: &TraceId) -> Result<Option<SpanRows>> {
         self.read_row_group(group, Columns::All, |row_group| {
             let rows = row_group.trace_rows(trace)?;
@@ -224,7 +224,7 @@ pub struct RowGroup {
 }
 
 impl RowGroup {
-    /// A row group from the bytes of its whole range, fetched by the caller beside the index.
+    /// Builds a row group from the bytes of its whole range, which the caller fetched concurrently with the index.
     pub fn from_bytes(object: &Arc<str>, index: Arc<BlockIndex>, group: usize, bytes: Bytes) -> Result<Self> {
         let fence = index.fences().get(group).ok_or(Error::no_such("row group", group))?;
         if bytes.len() as u64 != fence.length {
@@ -257,7 +257,7 @@ impl RowGroup {
         false
     }
 
-    /// Whether these columns are among those that were fetched.
+    /// Whether all of `columns` were fetched.
     pub fn has(&self, columns: &[usize]) -> bool {
         columns.iter().all(|column| {
             let Some(wanted) = self.index.chunk_range(self.group, *column) else {
@@ -311,12 +311,11 @@ impl RowGroup {
         read(&chunk).map_err(|bad| self.corrupt(column, bad.at, bad.what))
     }
 
-    /// Checks every page of the columns that were fetched, which decoding does too but only for the pages that it
-    /// needs.
+    /// Verifies every page of the fetched columns. Decoding verifies only the pages that it reads.
     pub fn verify(&self) -> Result<()> {
         for column in 0..self.index.schema().len() {
             match self.chunk(column, |chunk| chunk.verify()) {
-                // Not among the columns that were asked for.
+                // The column was not fetched.
                 Err(Error::NoSuch { .. }) => {}
                 checked => checked?,
             }
@@ -328,7 +327,7 @@ impl RowGroup {
         self.chunk(column, |chunk| chunk.decode(0, chunk.meta.pages.len()))
     }
 
-    /// The rows `rows` of a column, counted from `rows.start`. Decodes only the pages they lie in.
+    /// Decodes `rows` of a column, renumbered from zero. Reads only the pages that hold them.
     fn decode_rows(&self, column: usize, rows: &Range<u32>) -> Result<Decoded> {
         if rows.start == 0 && rows.end as usize == self.len() {
             return self.decode(column);
@@ -355,8 +354,8 @@ impl RowGroup {
         self.chunk(column, |chunk| chunk.decode_at(rows))
     }
 
-    /// The distinct values of a dictionary column without its ids: one page instead of nine. `None` when the chunk has no
-    /// dictionary of text. A value that is not here is in no row.
+    /// The distinct values of a dictionary-encoded string column. Decodes only the dictionary page: one page instead of
+    /// nine. `None` if the chunk has no string dictionary. A value that is not in the result occurs in no row.
     pub fn distinct_texts(&self, column: usize) -> Result<Option<Dict>> {
         Ok(match self.chunk(column, |chunk| chunk.dictionary())? {
             Some(Dictionary::Text(Text { offsets, bytes })) => Some(Dict::Bytes { offsets, bytes }),
@@ -364,8 +363,8 @@ impl RowGroup {
         })
     }
 
-    /// A fixed column in the query's terms: [`Field::Start`] as absolute times (needs [`Field::TraceStart`] too),
-    /// [`Field::Status`] with no value where the span has no status, all others as stored.
+    /// A fixed column as queries use it: [`Field::Start`] as absolute times (also needs [`Field::TraceStart`]),
+    /// [`Field::Status`] with no value for spans without a status, and all others as stored.
     pub fn field(&self, field: Field) -> Result<Column> {
         match field {
             Field::Start => {
@@ -381,7 +380,7 @@ impl RowGroup {
         }
     }
 
-    /// [`RowGroup::field`] for `rows` only (ascending).
+    /// Like [`RowGroup::field`], but only for the ascending `rows`.
     pub fn field_at(&self, field: Field, rows: &[u32]) -> Result<Column> {
         match field {
             Field::Start => {
@@ -407,7 +406,7 @@ impl RowGroup {
         numbers.ok_or_else(|| self.corrupt_field(field, "numbers"))
     }
 
-    /// Per row: index of its trace, and the trace ids by index, ascending.
+    /// The index of each row's trace, and the ascending trace ids that these indexes refer to.
     pub fn traces(&self) -> Result<(Vec<u32>, Vec<TraceId>)> {
         self.traces_in(&(0..self.len() as u32))
     }
@@ -425,7 +424,7 @@ impl RowGroup {
 
     /// Earliest start of each trace of [`RowGroup::traces`], by index. Needs [`Field::TraceStart`].
     ///
-    /// For a trace that was cut, the earliest start of all its pieces.
+    /// For a trace that is split over row groups, the earliest start of all its pieces.
     pub fn trace_starts(&self) -> Result<Vec<u64>> {
         let column = Field::TraceStart.ordinal();
         match self.chunk(column, |chunk| chunk.dictionary())? {
@@ -434,7 +433,7 @@ impl RowGroup {
         }
     }
 
-    /// When spans start, to the second; `None` where the block does not say. Needs [`Field::StartSeconds`].
+    /// Span start times, to the second; `None` for old blocks, which rounded them down. Needs [`Field::StartSeconds`].
     pub fn start_seconds(&self) -> Result<Option<Seconds>> {
         if !self.index.seconds_are_rounded_up() {
             return Ok(None);
@@ -454,7 +453,7 @@ impl RowGroup {
         })
     }
 
-    /// Per row: rows of the subtree below, and distance up to the parent (0 for roots and orphans).
+    /// Per row: the number of descendants, and the distance back to the parent (0 for roots and orphans).
     pub fn structure(&self) -> Result<(Vec<u32>, Vec<u32>)> {
         let rows = 0..self.len() as u32;
         Ok((
@@ -463,7 +462,7 @@ impl RowGroup {
         ))
     }
 
-    /// A required column of whole numbers, dictionary resolved.
+    /// A required integer column, with any dictionary expanded.
     fn numbers(&self, field: Field, rows: &Range<u32>) -> Result<Vec<u64>> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let complete = decoded.values.into_numbers().filter(|n| n.len() == rows.len());
@@ -486,8 +485,8 @@ impl RowGroup {
             dictionary: Dictionary::Numbers(bases),
         } = &bases
         {
-            // The inverse of the writer's encoding. Builds no list of the bases, which would be as long as that of the
-            // starts.
+            // The inverse of the writer's encoding. Looks bases up in the dictionary, to avoid a second vector with one
+            // entry per row.
             if ids.len() != starts.len() {
                 return Err(corrupt());
             }
@@ -529,7 +528,7 @@ fn with_absent_status_left_out(mut column: Column) -> Column {
     match &mut column.values {
         OwnedValues::Dict { dict, .. } => *dict = Arc::new(without_absent_status((**dict).clone())),
         OwnedValues::Int(values) => {
-            // Never written so (few values always make a dictionary), but the format allows it.
+            // The writer always uses a dictionary for so few distinct values, but the format allows plain values.
             values.iter_mut().filter(|v| **v == -1).for_each(|v| *v = 0);
         }
         _ => {}

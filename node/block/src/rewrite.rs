@@ -1,7 +1,8 @@
-//! Writes a block again without some of its traces: the operation behind thinning and erasure.
+//! Rewrites a block without some of its traces, for thinning and erasure.
 //!
-//! Kept spans are copied into a fresh table, as if they had just arrived, and the columns are chosen from them. So no
-//! dictionary, resource, filter or statistic carries anything of a removed span over. Only the summary stays as it is.
+//! Kept spans are copied into a new table, as if they had just been received, and the columns are chosen from them. No
+//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied
+//! unchanged.
 //!
 //! Memory: one decoded row group of the input, and one of the result.
 
@@ -21,7 +22,7 @@ use crate::writer::{BlockSummary, BlockWriter};
 /// Writes the traces of `input` that `keeps` accepts, and its whole summary, to `sink`. The section has no rows if none is
 /// kept.
 ///
-/// Errors, cancel: as [`crate::merge()`].
+/// Errors and cancellation: the same as for [`crate::merge()`].
 pub async fn rewrite<W: Write + Send>(
     input: &Block,
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
@@ -37,7 +38,7 @@ pub async fn rewrite<W: Write + Send>(
         }
         let spans = input.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
         let (mut rows, mut end) = (Vec::new(), 0);
-        let mut is_heavy = table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
+        let mut is_over_byte_limit = table.heap_bytes() as u64 > ROW_GROUP_TEXT_BYTES / 2;
         for run in spans.trace.chunk_by(|a, b| a == b) {
             let start = end;
             end += run.len() as u32;
@@ -47,10 +48,10 @@ pub async fn rewrite<W: Write + Send>(
             }
             // The pieces of a trace that fills several row groups have to be appended together.
             let is_next_trace = last.replace(trace).is_some_and(|last| last != trace);
-            if is_next_trace && (is_heavy || table.len() + rows.len() + run.len() > ROW_GROUP_ROWS as usize) {
+            if is_next_trace && (is_over_byte_limit || table.len() + rows.len() + run.len() > ROW_GROUP_ROWS as usize) {
                 spans.append_rows_to(rows.drain(..), &mut table)?;
                 output = Output::Writing(output.append(tenant, &table)?);
-                (table, is_heavy) = (SpanTable::new(), false);
+                (table, is_over_byte_limit) = (SpanTable::new(), false);
             }
             rows.extend(start..end);
         }
@@ -59,7 +60,8 @@ pub async fn rewrite<W: Write + Send>(
     output.append(tenant, &table)?.finish()
 }
 
-/// The writer starts with the first row group, a fair sample for the choice of columns since trace ids are random.
+/// The writer is created with the first row group, from which it chooses the columns. That is a fair sample, because
+/// trace ids are random.
 enum Output<W: Write + Send> {
     Waiting(W, Summary),
     Writing(Box<BlockWriter<W>>),

@@ -1,11 +1,11 @@
 //! Parquet's RLE / bit-packed hybrid: dictionary ids and definition levels.
 //!
-//! Encoding takes a page's ids in one slice, so that runs are found by looking ahead instead of by buffering eight
-//! values at a time. Decoding unpacks groups of eight with the bit width as a constant, which is the key to fast scans
-//! of hot columns: one page of 8,192 ids is 1,024 groups of straight-line shifts.
+//! The encoder takes a page's ids in one slice, so it finds runs by looking ahead instead of by buffering eight values
+//! at a time. The decoder unpacks groups of eight with the bit width as a constant, which makes scans of hot columns
+//! fast: one page of 8,192 ids is 1,024 groups of branch-free shifts.
 //!
 //! The decoders return `None` for malformed bytes; they never read outside the slice and never produce more values than
-//! were asked for.
+//! requested.
 
 use model::ByteReader;
 use model::proto::write_varint;
@@ -19,7 +19,7 @@ pub(crate) fn bit_width(max: u32) -> u8 {
     (32 - max.leading_zeros()) as u8
 }
 
-/// Appends `ids` as one hybrid of `width` bits.
+/// Appends `ids` in the hybrid encoding, with `width` bits per id.
 pub(crate) fn encode(ids: &[u32], width: u8, out: &mut Vec<u8>) {
     let n = ids.len();
     let (mut literal, mut i) = (0, 0);
@@ -29,7 +29,7 @@ pub(crate) fn encode(ids: &[u32], width: u8, out: &mut Vec<u8>) {
         while end < n && ids[end] == v {
             end += 1;
         }
-        // Literal runs come in groups of eight: the run lends its first values to fill the last group.
+        // Literal runs come in groups of eight, so the first values of this run pad the preceding literal group.
         let pad = (8 - (i - literal) % 8) % 8;
         if end - i >= RUN_MIN + pad || (i == literal && end == n && end - i >= 8) {
             if i > literal {
@@ -81,7 +81,7 @@ enum Piece<'a> {
     Literal { packed: &'a [u8], count: usize },
 }
 
-/// Takes the next run, bounded by the `left` values still wanted.
+/// Reads the next run, bounded by the `left` values that are still expected.
 #[inline]
 fn next_piece<'a>(bytes: &mut ByteReader<'a>, width: u8, left: usize) -> Option<Piece<'a>> {
     let header = bytes.varint()?;
@@ -110,7 +110,7 @@ fn next_piece<'a>(bytes: &mut ByteReader<'a>, width: u8, left: usize) -> Option<
     })
 }
 
-/// Fills `out` with as many ids as it has room for, which must be all there are.
+/// Decodes ids into `out`, whose length must equal the number of encoded ids.
 pub(crate) fn decode(bytes: &[u8], width: u8, out: &mut [u32]) -> Option<()> {
     if width > 32 {
         return None;
@@ -176,7 +176,7 @@ pub(crate) fn encode_rows(present: &[u32], count: usize, out: &mut Vec<u8>) {
         bits[r as usize / 8] |= 1 << (r % 8);
     }
     if !count.is_multiple_of(8) && present.len() == count {
-        // A full page is one run whatever its length.
+        // A page without nulls is one run, regardless of its length.
         run(1, count, 1, out);
         return;
     }
@@ -282,7 +282,7 @@ fn unpack_width<const W: usize>(packed: &[u8], out: &mut [u32]) {
 mod tests {
     use super::*;
 
-    fn round(ids: &[u32], width: u8) {
+    fn assert_round_trip(ids: &[u32], width: u8) {
         let mut bytes = Vec::new();
         encode(ids, width, &mut bytes);
         let mut back = vec![7; ids.len()];
@@ -304,15 +304,15 @@ mod tests {
             let mask = ((1u64 << width) - 1) as u32;
             for len in [0usize, 1, 7, 8, 9, 15, 16, 17, 63, 64, 65, 100, 1000, 8192] {
                 let random: Vec<u32> = (0..len).map(|_| next() & mask).collect();
-                round(&random, width);
+                assert_round_trip(&random, width);
                 let mut runs = Vec::new();
                 while runs.len() < len {
                     let (v, n) = (next() & mask, 1 + next() as usize % 40);
                     runs.extend(std::iter::repeat_n(v, n));
                 }
                 runs.truncate(len);
-                round(&runs, width);
-                round(&vec![mask; len], width);
+                assert_round_trip(&runs, width);
+                assert_round_trip(&vec![mask; len], width);
             }
         }
     }

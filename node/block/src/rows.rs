@@ -1,8 +1,8 @@
-//! Spans in columns, as the writer takes them: borrowed from a live table or from rows decoded out of a block.
+//! Spans in columnar form, as input of the writer: borrowed from a live table or from rows decoded from a block.
 //!
-//! [`RowsView`] is the one input of the writer, so that a flush and a merge are the same code. [`SpanRows`] is its
-//! owned form, the result of decoding a row group. Both are lossless: [`SpanRows::write_span`] gives the OTLP span
-//! back, equal field by field up to attribute order, which means nothing in OTLP.
+//! [`RowsView`] is the writer's only input, so flushes and merges share their code. [`SpanRows`] is its owned form, the
+//! result of decoding a row group. Both are lossless: [`SpanRows::write_span`] returns the original OTLP span, up to
+//! attribute order, which has no meaning in OTLP.
 
 mod builder;
 mod by_row;
@@ -17,7 +17,7 @@ pub(crate) use self::builder::Builder;
 use self::by_row::AttributesByRow;
 use crate::schema::AttributeKey;
 
-/// Byte strings end to end; `offsets` has one entry more than there are strings.
+/// Concatenated byte strings; `offsets` has one entry more than there are strings.
 #[derive(Debug, Clone, Copy)]
 pub struct TextView<'a> {
     /// Where string `i` starts.
@@ -34,7 +34,7 @@ impl<'a> TextView<'a> {
         self.len() == 0
     }
 
-    /// String `index`; empty when there is none.
+    /// String `index`; empty if `index` is out of range.
     pub fn get(&self, index: usize) -> &'a [u8] {
         slice_at(self.offsets, self.bytes, index)
     }
@@ -44,14 +44,14 @@ impl<'a> TextView<'a> {
     }
 }
 
-/// Byte strings of some rows, ascending.
+/// A sparse column of byte strings; `rows` ascend.
 #[derive(Debug, Clone, Copy)]
 pub struct SparseView<'a> {
     pub rows: &'a [u32],
     pub text: TextView<'a>,
 }
 
-/// Numbers of some rows, ascending.
+/// A sparse column of counts; `rows` ascend.
 #[derive(Debug, Clone, Copy)]
 pub struct CountsView<'a> {
     pub rows: &'a [u32],
@@ -63,7 +63,7 @@ pub struct CountsView<'a> {
 pub struct AttributeView<'a> {
     pub key: &'a [u8],
     pub value_type: ValueType,
-    /// Rows and values. Rows are sparse, each once.
+    /// The rows are sparse and distinct.
     pub column: ColumnView<'a>,
 }
 
@@ -108,7 +108,7 @@ pub struct RowsView<'a> {
     pub extra: SparseView<'a>,
     /// Raw `attributes` fields without a column.
     pub tail: SparseView<'a>,
-    /// Attributes, events, links the sender dropped.
+    /// The numbers of attributes, events and links that the sender dropped.
     pub dropped: [CountsView<'a>; 3],
     /// Attribute columns, in any order.
     pub attributes: Vec<AttributeView<'a>>,
@@ -226,8 +226,8 @@ impl<'a> RowsView<'a> {
         });
     }
 
-    /// A canonical encoding, equal for equal spans whatever their columns: the span with its attribute fields sorted,
-    /// then resource and scope.
+    /// Writes a canonical encoding, which is equal for equal spans regardless of their columns: the span with its
+    /// attribute fields sorted, then resource and scope.
     pub(crate) fn canonical(&self, row: u32, out: &mut Vec<u8>) {
         otlp::write_span(out, &self.parts(row), |out| {
             let mut fields: Vec<Vec<u8>> = Vec::new();
@@ -270,7 +270,7 @@ impl<'a> SparseView<'a> {
 }
 
 impl CountsView<'_> {
-    /// The number of `row`, 0 when it has none.
+    /// The count of `row`; 0 if it has none.
     pub fn get(&self, row: u32) -> u32 {
         self.rows
             .binary_search(&row)
@@ -317,7 +317,7 @@ pub(crate) fn value_at<'a>(values: &Values<'a>, at: usize) -> Option<ValueRef<'a
     })
 }
 
-/// Owned byte strings end to end.
+/// The owned form of [`TextView`].
 #[derive(Debug, Clone)]
 pub struct Text {
     /// Where string `i` starts; one entry more than there are strings.
@@ -354,10 +354,10 @@ impl Text {
     }
 }
 
-/// Owned byte strings of some rows.
+/// The owned form of [`SparseView`].
 #[derive(Debug, Clone, Default)]
 pub struct Sparse {
-    /// Which rows, ascending.
+    /// The rows that have a value, ascending.
     pub rows: Vec<u32>,
     pub text: Text,
 }
@@ -378,7 +378,7 @@ pub struct Attribute {
     pub column: Column,
 }
 
-/// Rows decoded from a row group: a few rows of one trace, or all of it.
+/// Rows decoded from a row group: one trace, several, or the whole row group.
 #[derive(Debug, Clone)]
 pub struct SpanRows {
     pub(crate) traces: Vec<TraceId>,
@@ -443,14 +443,14 @@ impl SpanRows {
         self.view().write_span(row, out);
     }
 
-    /// Appends every row to a live table, as if it had just arrived.
+    /// Appends every row to a live table, as if it had just been received.
     pub fn append_to(&self, table: &mut SpanTable) -> crate::Result<()> {
         self.append_rows_to(0..self.len() as u32, table)
     }
 
     pub(crate) fn append_rows_to(&self, rows: impl Iterator<Item = u32>, table: &mut SpanTable) -> crate::Result<()> {
         let view = self.view();
-        let (mut resources, mut scopes) = (Ids::default(), Ids::default());
+        let (mut resources, mut scopes) = (IdMap::default(), IdMap::default());
         let (mut span, by_row) = (Vec::new(), AttributesByRow::of(&view));
         for row in rows {
             let resource = resources.of(self.resource[row as usize], self.resource(row), |m, u| {
@@ -506,8 +506,8 @@ impl SpanRows {
         }
     }
 
-    /// Moves the values of `wanted` out of the tail into columns of their own, because the block being written has such
-    /// columns.
+    /// Moves the attributes that `wanted` accepts from the tail into columns of their own, because the block being
+    /// written has such columns.
     pub(crate) fn expand_tail(&mut self, wanted: &dyn Fn(&[u8], ValueType) -> bool) -> crate::Result<()> {
         if self.tail.rows.is_empty() {
             return Ok(());
@@ -530,14 +530,14 @@ impl SpanRows {
                         .iter()
                         .any(|a| *a.key.key == *key && a.key.value_type == value_type);
                 if is_column {
-                    let place = columns
+                    let index = columns
                         .iter()
                         .position(|(k, _)| *k.key == *key && k.value_type == value_type);
-                    let place = place.unwrap_or_else(|| {
+                    let index = index.unwrap_or_else(|| {
                         columns.push((AttributeKey::new(key, value_type), Builder::new(value_type)));
                         columns.len() - 1
                     });
-                    if columns[place].1.push(row, value) {
+                    if columns[index].1.push(row, value) {
                         continue;
                     }
                 }
@@ -559,9 +559,9 @@ impl SpanRows {
 
 /// Maps a section's ids of resources or scopes to those of a table.
 #[derive(Default)]
-struct Ids(Vec<Option<u32>>);
+struct IdMap(Vec<Option<u32>>);
 
-impl Ids {
+impl IdMap {
     fn of(&mut self, id: u32, blob: &[u8], intern: impl FnOnce(Option<&[u8]>, &[u8]) -> u32) -> crate::Result<u32> {
         let at = id as usize;
         if self.0.len() <= at {

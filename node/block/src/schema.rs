@@ -1,8 +1,8 @@
-//! Which columns a block has: the fixed ones, and the attributes chosen for it.
+//! The schema of a block: the fixed columns, and the attribute columns chosen for it.
 //!
-//! Choosing is pure: column statistics in, [`Schema`] out. The statistics come from live tables or from the catalogues
-//! of blocks that are about to be merged ([`BlockStats::add_table`], [`crate::BlockIndex::add_stats`]), so a streaming writer
-//! knows its schema before the first row.
+//! The choice is a pure function from column statistics to a [`Schema`]. The statistics come from live tables or from
+//! the catalogues of blocks that are about to be merged ([`BlockStats::add_table`], [`crate::BlockIndex::add_stats`]),
+//! so a streaming writer knows its schema before the first row.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::format::{
     ATTRIBUTE_COLUMNS_MAX, ID_LIKE_DISTINCT, ID_LIKE_MEAN_BYTES, PRESENCE_FLOOR_DIVISOR, ROW_GROUP_ROWS,
 };
 
-/// A column every block has. The number is its place in the file and its code in the index.
+/// A column that every block has. The discriminant is its position in the file and its code in the index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Field {
-    /// The tenant's name, the same in a whole row group. For foreign readers of a block with several tenants.
+    /// The tenant's name, constant within a row group. For third-party readers of a block with several tenants.
     Tenant,
     /// 16 bytes.
     TraceId,
     /// 8 bytes.
     SpanId,
-    /// 8 bytes, only where the parent's row is not in the row group.
+    /// 8 bytes; stored only if it cannot be derived from the parent's row.
     ParentSpanId,
-    /// Rows of the subtree below the span.
+    /// The number of the span's descendants.
     Descendants,
     /// Distance up to the parent's row; 0 for roots and orphans.
     ParentDistance,
@@ -36,7 +36,7 @@ pub enum Field {
     TraceStart,
     /// Start, nanoseconds after [`Field::TraceStart`].
     Start,
-    /// [`crate::format::second::of`] the start. For counting per interval without decoding times.
+    /// The start in seconds ([`crate::format::second::of`]), for counting per interval without decoding times.
     StartSeconds,
     /// End minus start in nanoseconds, wrapping.
     Duration,
@@ -79,7 +79,7 @@ pub enum Field {
 }
 
 impl Field {
-    /// All of them, in file order.
+    /// All fields, in file order.
     pub const ALL: [Field; 29] = [
         Field::Tenant,
         Field::TraceId,
@@ -207,7 +207,7 @@ impl AttributeKey {
 
     /// The seed of its filter keys ([`crate::bloom::hash`]). Part of the format.
     pub fn seed(&self) -> u64 {
-        // 0 and 1 name the filters of trace ids and of the tail.
+        // Seeds 0 and 1 are reserved for the filters of trace ids and of the tail.
         twox_hash::XxHash3_64::oneshot_with_seed(self.value_type as u64, &self.key).max(2)
     }
 
@@ -226,20 +226,20 @@ impl AttributeKey {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AttributeDef {
     pub attribute: AttributeKey,
-    /// Whether more than a tenth of the spans have it, so that its ids stay uncompressed.
+    /// Whether more than a tenth of the spans have the attribute, so that its dictionary ids stay uncompressed.
     pub(crate) hot: bool,
-    /// Whether its values look like ids and go into a filter.
+    /// Whether the values look like ids, and so get a Bloom filter.
     pub(crate) id_like: bool,
 }
 
 /// An attribute's statistics, collected before a block is written.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ColumnStats {
-    /// Spans that have it.
+    /// The number of spans with this attribute.
     pub values: u64,
     /// Distinct values, or a lower bound.
     pub distinct: u64,
-    /// Bytes of the distinct values together; for text only.
+    /// Total bytes of the distinct values; only for strings.
     pub distinct_bytes: u64,
 }
 
@@ -272,7 +272,7 @@ impl BlockStats {
         }
     }
 
-    /// Adds one attribute's numbers.
+    /// Adds the statistics of one attribute.
     pub fn add(&mut self, key: AttributeKey, stats: ColumnStats) {
         let sum = self.attributes.entry(key).or_default();
         sum.values += stats.values;
@@ -281,7 +281,7 @@ impl BlockStats {
     }
 }
 
-/// The columns of one block: [`Field::ALL`], then these.
+/// The columns of one block: [`Field::ALL`], followed by the attribute columns.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Schema {
     attributes: Vec<AttributeDef>,
@@ -324,7 +324,7 @@ impl Schema {
         Field::ALL.len() + self.attributes.len()
     }
 
-    /// Always false: the fixed columns are always there.
+    /// Always false, because every schema has the fixed columns.
     pub fn is_empty(&self) -> bool {
         false
     }
@@ -345,8 +345,8 @@ impl Schema {
         field.map_or(Repetition::OPTIONAL, |field| field.spec().2)
     }
 
-    /// Column names in the file. An attribute is `span.<key>`; where that name is taken (one key of two types, or a
-    /// second spelling that is not UTF-8) the type and then a number are appended.
+    /// Column names in the file. An attribute is `span.<key>`. If that name is taken (one key with two types, or keys
+    /// that differ only in invalid UTF-8), the type and then a number are appended.
     pub(crate) fn names(&self) -> Vec<String> {
         let mut names: Vec<String> = Field::ALL.iter().map(|f| f.name().to_owned()).collect();
         for def in &self.attributes {

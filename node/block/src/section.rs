@@ -19,12 +19,12 @@ use crate::rows::{Owners, Text, interned};
 use crate::schema::Schema;
 use crate::summary::Summary;
 
-/// The filter of trace ids. No attribute's seed is this: those hash a key.
+/// The seed of the trace-id filter. Attribute seeds are hashes of their keys, and never 0.
 pub(crate) const TRACE_SEED: u64 = 0;
-/// A second filter of trace ids, over the first one's hashes. Together they give one false positive in a million.
-/// Blocks of earlier releases have only the first.
+/// The seed of a second trace-id filter, over the first one's hashes. Together they give one false positive in a
+/// million. Blocks of earlier releases have only the first.
 pub(crate) const TRACE_CHECK_SEED: u64 = 2;
-/// The filter of all text in the tail.
+/// The seed of the filter of all strings in the tail.
 pub(crate) const TAIL_SEED: u64 = 1;
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(crate) struct Section {
     /// Per attribute column of the schema; empty for those without a filter.
     pub value_hashes: Vec<Vec<u64>>,
     pub tail_hashes: Vec<u64>,
-    /// Traces that were cut into several row groups.
+    /// Traces that were split over several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
     pub summary: Summary,
@@ -80,7 +80,7 @@ impl Section {
         }
     }
 
-    /// The section's number of a resource blob; learns its service name when it is new.
+    /// The section's id of a resource blob. Records the service name of a new resource.
     pub(crate) fn resource(&mut self, blob: &[u8]) -> Result<u32> {
         let id = self.resources.intern(blob);
         if id as usize == self.service_of.len() {
@@ -110,7 +110,7 @@ impl Section {
         distinct(&mut self.tail_hashes);
         self.value_hashes.iter_mut().for_each(distinct);
         let row_group_bytes: u64 = self.fences.iter().map(|f| f.length).sum();
-        let mut room = (row_group_bytes / VALUE_FILTER_DIVISOR) as usize;
+        let mut bytes_left = (row_group_bytes / VALUE_FILTER_DIVISOR) as usize;
         let mut wanted: Vec<(u64, &[u64], usize)> = schema
             .attributes()
             .iter()
@@ -127,22 +127,22 @@ impl Section {
         wanted.sort_by_key(|(_, _, size)| *size);
         let size = bloom::bytes_for(self.trace_hashes.len(), TRACE_FILTER_BITS);
         let checks: Vec<u64> = self.trace_hashes.iter().map(|hash| trace_check(*hash)).collect();
-        // First, because they are read without the others ([`crate::TraceFilter`]).
+        // The trace filters come first, because they are read without the others ([`crate::TraceFilter`]).
         let mut filters = vec![
             (TRACE_SEED, bloom::build(&self.trace_hashes, size)),
             (TRACE_CHECK_SEED, bloom::build(&checks, size)),
         ];
         for (seed, hashes, size) in wanted {
-            // Up to 4 KiB a filter is negligible beside the block's own overhead, so tiny blocks have filters too.
-            if size <= room || size <= 4096 {
-                room = room.saturating_sub(size);
+            // A filter of up to 4 KiB is negligible next to the block's own overhead, so tiny blocks get filters too.
+            if size <= bytes_left || size <= 4096 {
+                bytes_left = bytes_left.saturating_sub(size);
                 filters.push((seed, bloom::build(hashes, size)));
             }
         }
         encode_filters(&filters)
     }
 
-    /// The index section's bytes and the totals.
+    /// The index section's bytes, the totals and the split traces.
     pub(crate) fn finish(self, schema: &Schema) -> Result<(Vec<u8>, Totals, Vec<TraceId>)> {
         let owners = Owners {
             resources: Text::of(&self.resources),
@@ -217,27 +217,27 @@ fn encode_filters(filters: &[(u64, Vec<u8>)]) -> Vec<u8> {
     out
 }
 
-/// Where a filter lies in its bloom section.
+/// The location of a filter in its bloom section.
 #[derive(Debug, Clone)]
-pub(crate) struct FilterPlace {
+pub(crate) struct FilterLocation {
     pub seed: u64,
     pub range: Range<usize>,
     crc: u32,
 }
 
-impl FilterPlace {
-    /// The filter's bytes; `None` if they are not there or damaged.
+impl FilterLocation {
+    /// The filter's bytes; `None` if they are missing or corrupt.
     pub(crate) fn of<'a>(&self, section: &'a [u8]) -> Option<&'a [u8]> {
         let filter = section.get(self.range.clone())?;
         (crc32(filter) == self.crc).then_some(filter)
     }
 }
 
-/// Bytes of the directory of a bloom section, at most.
+/// Maximum bytes of a bloom section's directory.
 pub(crate) const DIRECTORY_BYTES_MAX: usize = 12 + 20 * (crate::format::ATTRIBUTE_COLUMNS_MAX + 3);
 
-/// The directory at the front of a bloom section. `None`: corrupt.
-pub(crate) fn read_directory(bytes: &[u8]) -> Option<Vec<FilterPlace>> {
+/// Parses the directory at the start of a bloom section; `None` if it is corrupt.
+pub(crate) fn read_directory(bytes: &[u8]) -> Option<Vec<FilterLocation>> {
     let mut c = ByteReader::new(bytes);
     let magic: [u8; 4] = c.array()?;
     let (version, count) = (c.u16()?, usize::from(c.u16()?));
@@ -253,14 +253,14 @@ pub(crate) fn read_directory(bytes: &[u8]) -> Option<Vec<FilterPlace>> {
         if length % bloom::BLOCK_BYTES != 0 {
             return None;
         }
-        filters.push(FilterPlace { seed, range, crc });
+        filters.push(FilterLocation { seed, range, crc });
     }
     (c.u32()? == crc32(directory)).then_some(filters)
 }
 
-/// Where each filter lies in a whole bloom section: seed and range. `None`: corrupt.
+/// The seed and range of each filter in a complete bloom section; `None` if it is corrupt.
 pub(crate) fn read_filters(bytes: &[u8]) -> Option<Vec<(u64, Range<usize>)>> {
     let directory = read_directory(bytes)?;
-    let is_whole = directory.iter().all(|place| place.of(bytes).is_some());
-    is_whole.then(|| directory.into_iter().map(|place| (place.seed, place.range)).collect())
+    let is_intact = directory.iter().all(|place| place.of(bytes).is_some());
+    is_intact.then(|| directory.into_iter().map(|place| (place.seed, place.range)).collect())
 }

@@ -24,12 +24,13 @@ pub(crate) fn encode(values: &[u64], out: &mut Vec<u8>) {
     }
 }
 
-/// Appends those at `places` of the `n` values whose streams are `bytes`; `None` if there are not so many.
-pub(crate) fn pick(bytes: &[u8], n: usize, places: &[usize], out: &mut Vec<u64>) -> Option<()> {
+/// Appends the values at `indexes`, given the streams `bytes` of `n` values; `None` if the length or an index is
+/// invalid.
+pub(crate) fn pick(bytes: &[u8], n: usize, indexes: &[usize], out: &mut Vec<u64>) -> Option<()> {
     if bytes.len() != n.checked_mul(8)? {
         return None;
     }
-    for at in places.iter().copied() {
+    for at in indexes.iter().copied() {
         let mut le = [0u8; 8];
         for (stream, byte) in le.iter_mut().enumerate() {
             *byte = *bytes.get(stream * n + at).filter(|_| at < n)?;

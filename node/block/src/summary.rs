@@ -1,8 +1,8 @@
 //! A block's summary (rollup): its spans counted by service, kind, status and time, with histograms of their durations.
 //!
-//! A flush counts its rows, a merge adds up the summaries of its inputs, and a rewrite keeps that of its input. Each entry of
-//! a log is in one flush, so the summaries of any revision of the catalog count each flushed span once, also after the span
-//! itself was removed. The bytes are drawn in `stored`.
+//! A flush counts its rows, a merge adds up the summaries of its inputs, and a rewrite keeps the summary of its input.
+//! Each log entry is in one flush, so the summaries of any catalog revision count each flushed span once, even after
+//! the span itself was removed. The module `stored` shows the byte layout.
 //!
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
@@ -21,11 +21,11 @@ use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::RowsView;
 use crate::section::service_name;
 
-/// Services that one summary names: those with the most spans.
+/// Maximum services that one summary lists by name; those with the most spans are chosen.
 pub const SERVICES_MAX: usize = 1_000;
-/// Cells of one grain. Beyond it the summary has only the next coarser one.
+/// Maximum cells of one grain. A larger summary keeps only the next coarser grain.
 const CELLS_MAX: usize = 1_000_000;
-/// Memory of the cells of one grain, with the same consequence.
+/// Maximum memory of the cells of one grain, enforced like [`CELLS_MAX`].
 const BYTES_MAX: usize = 64 << 20;
 
 /// The length of a summary's intervals.
@@ -59,16 +59,16 @@ pub enum Service {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Group {
     pub service: Service,
-    /// OTLP's number.
+    /// The OTLP `SpanKind`.
     pub kind: u8,
-    /// OTLP's code.
+    /// The OTLP `StatusCode`.
     pub status: u8,
 }
 
 /// A summary at one grain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// By [`Cell::group`].
+    /// Indexed by [`Cell::group`].
     pub groups: Vec<Group>,
     /// The unit of [`Cell::interval`]. `None`: there were too many cells at every grain, and the summary has none.
     pub grain: Option<Grain>,
@@ -87,7 +87,7 @@ impl Default for Summary {
 }
 
 impl Summary {
-    /// Counts rows.
+    /// Computes the summary of these rows.
     pub(crate) fn of_rows(sources: &[RowsView<'_>]) -> Result<Self> {
         let mut services: HashMap<Option<&[u8]>, u32> = HashMap::new();
         let mut durations: HashMap<(u32, u32, u8, u8), Vec<i64>> = HashMap::new();
@@ -111,7 +111,7 @@ impl Summary {
         for (name, number) in services {
             names[number as usize] = name.map_or(Service::Unnamed, |name| Service::Named(name.into()));
         }
-        // One group per cell; the sum brings equal groups together.
+        // One group per cell; `sum` then merges equal groups.
         let (mut counted, mut histogram) = (Self::default(), Histogram::default());
         for (group, ((service, interval, kind, status), durations)) in (0..).zip(durations) {
             durations.iter().for_each(|nanos| histogram.add(*nanos));
@@ -124,7 +124,8 @@ impl Summary {
         Ok(Self::sum(&[&counted], counted.grain))
     }
 
-    /// The summary that `block` carries, at its finest grain. A block of a release without summaries is counted now.
+    /// The summary stored in `block`, at its finest grain. For a block of a release without summaries, computes it from
+    /// the rows.
     pub(crate) async fn of_block(block: &Block) -> Result<Self> {
         let (index, object) = (block.index(), block.object());
         if let Some(end) = index.summary_end {
@@ -210,7 +211,7 @@ impl Summary {
 mod tests {
     use super::*;
 
-    /// One span in each five minutes of two hours.
+    /// One span in each five-minute interval of two hours.
     fn two_hours() -> Summary {
         let mut summary = Summary::default();
         let (service, kind, status) = (Service::Unnamed, 0, 0);
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grain_with_too_many_cells_is_left_out_here_and_in_merges() {
+    fn a_grain_with_too_many_cells_is_dropped_from_a_summary_and_its_merges() {
         let (fine, hour) = (Some(Grain::FiveMinutes), Some(Grain::Hour));
         for (cells_max, grain, spans) in [(24, fine, vec![2; 24]), (23, hour, vec![24; 2]), (1, None, Vec::new())] {
             let mut large = two_hours();

@@ -1,16 +1,17 @@
 //! A trace-id index over many blocks: which blocks, and which row group of each, hold a trace.
 //!
-//! Ids are random, so no range of ids excludes a block; without this index a lookup probes the filter of every block.
-//! With it a lookup reads one page of about 16 KB and then the row groups that hold the trace. [`TraceIndexWriter`]
-//! builds it from blocks of one tenant and from existing indexes; a lost index can be built again.
+//! Trace ids are random, so min/max ranges exclude no block; without this index a lookup probes the Bloom filter of
+//! every block. With it, a lookup reads one page of about 16 KB and then the row groups that hold the trace.
+//! [`TraceIndexWriter`] builds it from blocks of one tenant and from existing indexes; a lost index can be rebuilt.
 //!
 //! ```text
 //! file ── page 0 … n   entries sorted by hash: delta of the 40-bit hash, block ordinal, row group (LEB128 each)
 //!       │ directory    zstd of: blocks (object, index range, bloom range, row-group ranges), pages (first hash, end, crc)
 //!       └ tail         directory offset:u64 stored:u32 plain:u32 crc:u32 version:u16 reserved:u16 "VTIX"
 //! ```
-//! A hash, not a prefix of the id: 64-bit ids padded with zeros share their first half. Forty bits give a wrong hit for
-//! one absent trace in fifteen thousand among 74 million indexed ones; a wrong hit costs one row group read for nothing.
+//! The key is a hash and not a prefix of the id, because 64-bit ids padded with zeros share their first half. With 74
+//! million indexed traces, forty bits give a false positive for one absent trace in fifteen thousand, which costs one
+//! unnecessary row group read.
 
 mod writer;
 
@@ -28,17 +29,17 @@ use crate::page::crc32;
 use crate::range::{RangeReader, read_checked};
 use crate::reader::SectionLocation;
 
-/// Entries that come from blocks and not from an existing index, at most, unless a single block has more: 8 bytes each while
-/// the index is built, 64 MiB together.
+/// Maximum entries taken from new blocks (as opposed to existing indexes), unless a single block has more. Each takes 8
+/// bytes while the index is built, 64 MiB in total.
 pub const ENTRIES_MAX: usize = 8 << 20;
-/// Entries of one index, at most: about 1.3 GB.
+/// Maximum entries of one index: about 1.3 GB.
 pub const INDEX_ENTRIES_MAX: u64 = 256 << 20;
-/// Blocks of one index, at most.
+/// Maximum blocks of one index.
 pub const BLOCKS_MAX: usize = 4_096;
 
-/// Bytes of a page, about: one cheap request, and a thousandth of a row group.
+/// Approximate bytes of a page: one cheap request, far smaller than a row group.
 const PAGE_BYTES: usize = 16 << 10;
-/// Pages of one index, at most; its reader in earlier releases accepts as many.
+/// Maximum pages of one index; the readers of earlier releases accept the same number.
 const PAGES_MAX: usize = 8 << 20;
 const VERSION: u16 = 1;
 const MAGIC: [u8; 4] = *b"VTIX";
@@ -54,13 +55,13 @@ fn hash_of(trace: &TraceId) -> u64 {
 pub struct IndexedBlock {
     /// The object's path.
     pub object: Arc<str>,
-    /// Where its section lies.
+    /// The location of the block's section.
     pub location: SectionLocation,
-    /// Where its row groups lie: fetch one beside the block's index, without waiting for it.
+    /// The byte ranges of the row groups, so that one can be fetched concurrently with the block's index.
     pub row_groups: Vec<Range<u64>>,
 }
 
-/// A place where a trace may be.
+/// A row group that may hold a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// Number of the block in [`TraceIndex::blocks`].
@@ -69,7 +70,8 @@ pub struct Place {
     pub row_group: u32,
 }
 
-/// An opened trace-id index: its directory, to be cached (about 12 bytes per page of three thousand traces).
+/// An opened trace-id index. Holds the directory (about 12 bytes per page of three thousand traces), and should be
+/// cached.
 #[derive(Debug, Clone)]
 pub struct TraceIndex {
     reader: Arc<dyn RangeReader>,
@@ -80,7 +82,8 @@ pub struct TraceIndex {
 }
 
 impl TraceIndex {
-    /// Opens an index in `object`. `range` goes from the start of its directory to its end: one request.
+    /// Opens the index in `object` with one request. `range` extends from the start of the directory to the end of the
+    /// index.
     pub async fn open(
         reader: Arc<dyn RangeReader>,
         object: &str,
@@ -102,18 +105,18 @@ impl TraceIndex {
         })
     }
 
-    /// Bytes it holds in memory.
+    /// Approximate heap bytes.
     pub fn memory_bytes(&self) -> usize {
         let of_block = |block: &IndexedBlock| 96 + block.object.len() + 16 * block.row_groups.len();
         self.blocks.iter().map(of_block).sum::<usize>() + 40 * self.pages.len()
     }
 
-    /// The blocks it covers.
+    /// The blocks that the index covers.
     pub fn blocks(&self) -> &[IndexedBlock] {
         &self.blocks
     }
 
-    /// Where a trace may be: one request of about 16 KB. Empty: in none of the blocks.
+    /// The row groups that may hold a trace; empty if none of the blocks does. Takes one request of about 16 KB.
     pub async fn find(&self, trace: &TraceId) -> Result<Vec<Place>> {
         let hash = hash_of(trace);
         let Some(at) = self.pages.partition_point(|(first, ..)| *first <= hash).checked_sub(1) else {
@@ -125,11 +128,11 @@ impl TraceIndex {
         let bytes = read_checked(&self.reader, &self.object, range.clone(), checked).await?;
         let mut places = Vec::new();
         let mut c = ByteReader::new(&bytes);
-        let mut here = *first;
-        while !c.is_empty() && here <= hash {
+        let mut current = *first;
+        while !c.is_empty() && current <= hash {
             let (delta, place) = read_entry(&mut c).ok_or_else(corrupt)?;
-            here = here.checked_add(delta).ok_or_else(corrupt)?;
-            if here == hash {
+            current = current.checked_add(delta).ok_or_else(corrupt)?;
+            if current == hash {
                 let block = self.blocks.get(place.block as usize).ok_or_else(corrupt)?;
                 if place.row_group as usize >= block.row_groups.len() {
                     return Err(corrupt());
@@ -141,7 +144,7 @@ impl TraceIndex {
     }
 }
 
-/// One entry of a page: its hash less that of the entry before, and its place.
+/// Reads one entry of a page: the delta from the previous entry's hash, and its row group.
 #[inline]
 fn read_entry(c: &mut ByteReader<'_>) -> Option<(u64, Place)> {
     let (delta, block, row_group) = (c.varint()?, c.varint32()?, c.varint32()?);

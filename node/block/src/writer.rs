@@ -1,7 +1,7 @@
-//! The Parquet writer. A block has sections of one tenant each, row groups of whole traces, in one object.
+//! The Parquet writer. A block is one object with a section per tenant, each made of row groups of whole traces.
 //!
-//! Synchronous and CPU-bound; bytes leave through a `std::io::Write` as row groups are finished, so the caller decides
-//! whether they go into memory, a file or the parts of an upload ([`Parts`]).
+//! Synchronous and CPU-bound. Each finished row group is written to a `std::io::Write`, so the caller decides whether
+//! the bytes go to memory, a file or a multipart upload ([`Parts`]).
 //!
 //! ```
 //! use block::{BlockWriter, Schema, BlockStats};
@@ -19,8 +19,8 @@
 //! # }
 //! ```
 //!
-//! Invariants: nothing of a span is lost; equal inputs give equal bytes; a failed writer has written nothing that
-//! looks like a block, because the footer comes last.
+//! Invariants: no span data is lost; equal inputs give equal bytes; the output of a failed writer never looks like a
+//! block, because the footer comes last.
 
 use std::io::Write;
 use std::ops::Range;
@@ -36,7 +36,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::SchemaDescriptor;
 
 use crate::arrow_schema;
-use crate::batch::{EncodedBatch, GroupFacts, encode_batch};
+use crate::batch::{EncodedBatch, GroupStats, encode_batch};
 use crate::bloom;
 use crate::encode::{Chunker, EncodedChunk};
 use crate::error::{Error, Result, check_limit};
@@ -68,7 +68,7 @@ pub struct SectionSummary {
     pub totals: Totals,
     /// Smallest and largest trace id; `None` for a section without spans.
     pub traces: Option<(TraceId, TraceId)>,
-    /// Traces that were longer than a row group may be and so lie in several of this block.
+    /// Traces that are too long for one row group, and so lie in several row groups of this block.
     pub split_traces: Vec<TraceId>,
 }
 
@@ -83,7 +83,7 @@ pub struct BlockSummary {
 
 #[derive(Debug)]
 pub struct BlockWriter<W: Write + Send> {
-    file: SerializedFileWriter<Counted<W>>,
+    file: SerializedFileWriter<CountingWriter<W>>,
     schema: Schema,
     chunker: Chunker,
     open: Option<Section>,
@@ -92,7 +92,7 @@ pub struct BlockWriter<W: Write + Send> {
 }
 
 impl<W: Write + Send> BlockWriter<W> {
-    /// Starts a block with the given columns. They hold for all its sections.
+    /// Starts a block. `schema` applies to all its sections.
     pub fn new(sink: W, schema: Schema) -> Result<Self> {
         let for_arrow = KeyValue::new(arrow_schema::KEY.to_owned(), arrow_schema::encode(&schema));
         let properties = WriterProperties::builder()
@@ -100,7 +100,11 @@ impl<W: Write + Send> BlockWriter<W> {
             .set_created_by(CREATED_BY.to_owned())
             .set_key_value_metadata(Some(vec![for_arrow]))
             .build();
-        let file = SerializedFileWriter::new(Counted { sink, bytes: 0 }, schema.parquet()?, Arc::new(properties))?;
+        let file = SerializedFileWriter::new(
+            CountingWriter { sink, bytes: 0 },
+            schema.parquet()?,
+            Arc::new(properties),
+        )?;
         Ok(Self {
             file,
             schema,
@@ -120,7 +124,7 @@ impl<W: Write + Send> BlockWriter<W> {
         Ok(())
     }
 
-    /// Starts the section of `tenant`; ends the one before.
+    /// Ends the open section, if any, and starts the section of `tenant`.
     pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summary) {
         self.end();
         self.open = Some(Section::new(tenant, &self.schema, self.row_groups, summary));
@@ -140,7 +144,7 @@ impl<W: Write + Send> BlockWriter<W> {
         self.append_laid_out(sources, &layout)
     }
 
-    /// Appends the rows that `layout` places.
+    /// Appends the rows in `layout`.
     pub(crate) fn append_laid_out(&mut self, sources: &[RowsView<'_>], layout: &Layout) -> Result<()> {
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
         let groups = section.fences.len() + layout.groups.len();
@@ -162,12 +166,12 @@ impl<W: Write + Send> BlockWriter<W> {
     fn write_groups(&mut self, layout: &Layout, batch: EncodedBatch) -> Result<()> {
         let descriptor = self.file.schema_descr().clone();
         let mut columns: Vec<_> = batch.columns.into_iter().map(Vec::into_iter).collect();
-        for (group, facts) in layout.groups.iter().zip(batch.facts) {
+        for (group, group_stats) in layout.groups.iter().zip(batch.group_stats) {
             let offset = self.file.bytes_written() as u64;
             let mut row_group = self.file.next_row_group()?;
             let mut metas = Vec::with_capacity(columns.len());
             for (c, chunks) in columns.iter_mut().enumerate() {
-                // Written chunks are freed here, one row group after the other.
+                // Each chunk is freed as soon as it is written.
                 let chunk = chunks.next().expect("every column has a chunk for every row group");
                 let close = close_result(&descriptor, c, &chunk, group.rows())?;
                 row_group.append_column(&chunk.bytes, close)?;
@@ -178,7 +182,7 @@ impl<W: Write + Send> BlockWriter<W> {
             let length = self.file.bytes_written() as u64 - offset;
             check_limit("bytes of one row group", length, u32::MAX.into())?;
             let section = self.open.as_mut().expect("a section is begun before rows are appended");
-            note_group(section, layout, group, facts, offset, length);
+            record_group(section, layout, group, group_stats, offset, length);
             let mut list = Vec::new();
             put_chunks(&metas, &mut list);
             section.chunk_lists.push(list);
@@ -229,19 +233,19 @@ impl<W: Write + Send> BlockWriter<W> {
         let footer = KeyValue::new(FOOTER_KEY.to_owned(), footer_text(&sections));
         self.file.append_key_value_metadata(footer);
         // Writes the footer too.
-        let Counted { sink, bytes } = self.file.into_inner()?;
+        let CountingWriter { sink, bytes } = self.file.into_inner()?;
         Ok((sink, BlockSummary { bytes, sections }))
     }
 }
 
 /// A writer that counts the bytes written, including the footer.
 #[derive(Debug)]
-struct Counted<W> {
+struct CountingWriter<W> {
     sink: W,
     bytes: u64,
 }
 
-impl<W: Write> Write for Counted<W> {
+impl<W: Write> Write for CountingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let n = self.sink.write(bytes)?;
         self.bytes += n as u64;
@@ -254,7 +258,14 @@ impl<W: Write> Write for Counted<W> {
 }
 
 /// Records a written row group in its section.
-fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: GroupFacts, offset: u64, length: u64) {
+fn record_group(
+    section: &mut Section,
+    layout: &Layout,
+    group: &Group,
+    group_stats: GroupStats,
+    offset: u64,
+    length: u64,
+) {
     let slots = layout.traces_of(group);
     for slot in slots {
         if section.last_trace == Some(slot.id) {
@@ -269,9 +280,9 @@ fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: Grou
     }
     let totals = &mut section.totals;
     totals.spans += u64::from(group.rows());
-    totals.min_start = totals.min_start.min(facts.min_start);
-    totals.max_start = totals.max_start.max(facts.max_start);
-    totals.max_end = totals.max_end.max(facts.max_end);
+    totals.min_start = totals.min_start.min(group_stats.min_start);
+    totals.max_start = totals.max_start.max(group_stats.max_start);
+    totals.max_end = totals.max_end.max(group_stats.max_end);
     section.fences.push(Fence {
         first_trace: slots.first().map_or(TraceId::default(), |s| s.id),
         last_trace: slots.last().map_or(TraceId::default(), |s| s.id),
@@ -279,11 +290,11 @@ fn note_group(section: &mut Section, layout: &Layout, group: &Group, facts: Grou
         length,
         rows: group.rows(),
         traces: slots.len() as u32,
-        min_start: facts.min_start,
-        max_start: facts.max_start,
-        max_end: facts.max_end,
-        tail_keys: facts.tail_keys,
-        tail_is_open: facts.tail_is_open,
+        min_start: group_stats.min_start,
+        max_start: group_stats.max_start,
+        max_end: group_stats.max_end,
+        tail_keys: group_stats.tail_keys,
+        tail_is_open: group_stats.tail_is_open,
     });
 }
 
@@ -367,30 +378,31 @@ fn footer_text(sections: &[SectionSummary]) -> String {
     text
 }
 
-/// A sink that cuts the stream into parts of one size, for a multipart upload: each full part is handed to `give`.
+/// A sink that splits the stream into parts of equal size for a multipart upload, and passes each full part to
+/// `upload`.
 #[derive(Debug)]
 pub struct Parts<F> {
     part_bytes: usize,
     buffer: Vec<u8>,
-    give: F,
+    upload: F,
 }
 
 impl<F: FnMut(Bytes) -> std::io::Result<()>> Parts<F> {
-    /// Parts of `part_bytes` each, the last one shorter.
-    pub fn new(part_bytes: usize, give: F) -> Self {
+    /// Parts have `part_bytes` each; the last one may be shorter.
+    pub fn new(part_bytes: usize, upload: F) -> Self {
         Self {
             part_bytes: part_bytes.max(1),
             buffer: Vec::new(),
-            give,
+            upload,
         }
     }
 
-    /// Hands over the buffered rest. Without this call the last part is lost.
+    /// Passes on the remaining buffered bytes. Without this call the last part is lost.
     pub fn finish(mut self) -> std::io::Result<()> {
         if self.buffer.is_empty() {
             Ok(())
         } else {
-            (self.give)(Bytes::from(std::mem::take(&mut self.buffer)))
+            (self.upload)(Bytes::from(std::mem::take(&mut self.buffer)))
         }
     }
 }
@@ -401,7 +413,7 @@ impl<F: FnMut(Bytes) -> std::io::Result<()>> Write for Parts<F> {
         self.buffer.extend_from_slice(&bytes[..take]);
         if self.buffer.len() == self.part_bytes {
             let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(self.part_bytes));
-            (self.give)(Bytes::from(full))?;
+            (self.upload)(Bytes::from(full))?;
         }
         Ok(take)
     }

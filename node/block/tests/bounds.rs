@@ -1,6 +1,6 @@
-//! Every bound of the format, one below it, at it, one above it.
+//! Boundary tests of the format's limits: one below, at, and one above each limit.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -21,7 +21,7 @@ fn text(key: &str, value: &str) -> KeyValue {
     }
 }
 
-/// `n` spans, each with the attributes that `attributes` gives for its number.
+/// `n` spans, each with the attributes that `attributes` returns for its index.
 fn spans_with(n: usize, attributes: impl Fn(usize) -> Vec<KeyValue>) -> SpanTable {
     let mut spans = sample_spans(n);
     for (i, owned) in spans.iter_mut().enumerate() {
@@ -31,7 +31,7 @@ fn spans_with(n: usize, attributes: impl Fn(usize) -> Vec<KeyValue>) -> SpanTabl
 }
 
 #[test]
-fn an_attribute_gets_a_column_from_half_a_percent_on() {
+fn an_attribute_in_at_least_half_a_percent_of_spans_gets_a_column() {
     let key = AttributeKey::new(b"k", ValueType::String);
     for (n, has_column) in [(199, true), (200, true), (201, false)] {
         let table = spans_with(n, |i| if i == 3 { vec![text("k", "v")] } else { Vec::new() });
@@ -49,7 +49,7 @@ fn an_attribute_gets_a_column_from_half_a_percent_on() {
 }
 
 #[test]
-fn a_block_has_at_most_64_attribute_columns_the_most_frequent_ones() {
+fn only_the_64_most_frequent_attributes_get_columns() {
     for keys in [63, 64, 65usize] {
         // Key 0 on every span, key 1 on all but one, and so on.
         let table = spans_with(100, |i| {
@@ -83,9 +83,9 @@ fn few_values_are_listed_and_many_are_filtered() {
         assert_eq!((entry.values, entry.distinct), (600, values as u64));
         let filters = wait(opened.filters(&(&block.sections[0]).into())).unwrap();
         assert!((0..values).all(|v| filters.may_contain(opened.index(), &key, format!("value-{v}").as_bytes())));
-        let strangers =
+        let false_positives =
             (0..1_000).filter(|v| filters.may_contain(opened.index(), &key, format!("other-{v}").as_bytes()));
-        assert!(strangers.count() < 50);
+        assert!(false_positives.count() < 50);
         let absent = AttributeKey::new(b"absent", ValueType::String);
         assert!(!filters.may_contain(opened.index(), &absent, b"x"));
     }
@@ -106,15 +106,16 @@ fn text_in_the_tail_is_filtered_too() {
     assert!(opened.index().attribute_column(&key).is_none() && opened.index().tail_may_hold(0, &key));
     let filters = wait(opened.filters(&(&block.sections[0]).into())).unwrap();
     assert!((0..300).all(|v| filters.may_contain(opened.index(), &key, format!("value-{v}").as_bytes())));
-    let strangers = (0..1_000).filter(|v| filters.may_contain(opened.index(), &key, format!("other-{v}").as_bytes()));
-    assert!(strangers.count() < 50);
+    let false_positives =
+        (0..1_000).filter(|v| filters.may_contain(opened.index(), &key, format!("other-{v}").as_bytes()));
+    assert!(false_positives.count() < 50);
 }
 
 #[test]
 fn keys_beyond_the_catalogue_are_still_found() {
     let key = |n: usize| format!("key-{n}");
     for keys in [4_095, 4_096, 4_097usize] {
-        // Two tables, because one has as many columns as the catalogue has entries.
+        // Two tables, because a table's column limit equals the catalogue's capacity.
         let halves = [(0, 3_000), (3_000, keys)].map(|(from, to)| {
             spans_with(1_000, |i| {
                 (from..to)
@@ -145,7 +146,7 @@ fn keys_beyond_the_catalogue_are_still_found() {
 }
 
 #[test]
-fn a_trace_that_was_cut_is_named_and_found_whole() {
+fn an_oversized_trace_is_listed_as_split_and_read_completely() {
     let mut spans = sample_spans(10);
     let root = spans.remove(0);
     let mut table = table(&spans);
@@ -172,7 +173,7 @@ fn a_trace_that_was_cut_is_named_and_found_whole() {
         pieces.iter().map(|p| p.len()).collect::<Vec<_>>(),
         [format::TRACE_ROWS_MAX as usize, 5]
     );
-    // The first span of the second piece has lost its parent's row but not its parent's id.
+    // The first span of the second piece has no parent row, but keeps its parent id.
     let first = pieces[1].view().parts(0);
     assert_eq!(
         u64::from_be_bytes(first.parent_span_id),
@@ -181,7 +182,7 @@ fn a_trace_that_was_cut_is_named_and_found_whole() {
 }
 
 #[test]
-fn a_trace_index_takes_so_many_blocks_and_no_more() {
+fn a_trace_index_rejects_blocks_beyond_its_limit() {
     let tenant = tenant("t");
     let (bytes, block) = write(&[(&tenant, &[&SpanTable::new()])]);
     let opened = open(&bytes, &block, 0).unwrap();

@@ -1,5 +1,5 @@
-//! The corpus of the fuzz targets (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+//! Replays and mutates the corpus of the fuzz targets (`fuzz/corpus`).
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -13,10 +13,10 @@ use block::trace_index::TraceIndexWriter;
 use replay::replay;
 use support::{open, sample_spans, table, tenant, wait, write};
 
-/// Some tenths of a second each in a build that is not optimised.
+/// Takes a few tenths of a second per target in a debug build.
 const ROUNDS: u32 = 2_000;
 
-/// A block, and where its index and bloom sections lie.
+/// A block, and the ranges of its index and bloom sections.
 fn block(spans: usize) -> (Vec<u8>, Range<usize>, Range<usize>) {
     let (bytes, summary) = write(&[(&tenant("acme"), &[&table(&sample_spans(spans))])]);
     let range = |range: &Range<u64>| range.start as usize..range.end as usize;
@@ -56,7 +56,7 @@ fn block_parts() {
 #[test]
 fn block_summary() {
     replay("block_summary", fuzzing::block_summary, ROUNDS, || {
-        // Tenant `t`, two groups of service `s`, a cell of each.
+        // Tenant `t`, two groups of service `s`, and one cell per group.
         let counts = [1, b't', 2, 3, 1, b's', 2, 0, 0, 3, 2, 6, 0, 9, 3, 1, 9, 1, 0];
         let durations = [7, 5, 4, 111, 2, 0, 28, 1, 4, 1, 0, 1, 1];
         vec![[&[counts.len() as u8][..], &counts, &durations].concat()]

@@ -1,6 +1,6 @@
 //! Tests that a corrupt byte is harmless or gives an error that names the object, and never a wrong row.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -20,7 +20,7 @@ fn small_block() -> (Vec<u8>, BlockSummary) {
     write(&[(&tenant("acme"), &[&table(&spans)])])
 }
 
-/// Everything a reader can ask of a block.
+/// Reads everything that a reader can read from a block.
 fn read_all(bytes: &[u8], block: &BlockSummary) -> block::Result<(Vec<Vec<u8>>, bool)> {
     let opened = open(bytes, block, 0)?;
     let filters = wait(opened.filters(&(&block.sections[0]).into()))?;
@@ -34,9 +34,9 @@ fn read_all(bytes: &[u8], block: &BlockSummary) -> block::Result<(Vec<Vec<u8>>, 
 }
 
 #[test]
-fn a_flipped_bit_is_found_or_harmless() {
+fn a_flipped_bit_is_detected_or_harmless() {
     let (bytes, block) = small_block();
-    let truth = read_all(&bytes, &block).unwrap();
+    let expected = read_all(&bytes, &block).unwrap();
     let (mut errors, mut harmless) = (0, 0);
     let mut broken = bytes.clone();
     for at in (0..bytes.len()).step_by(3) {
@@ -44,7 +44,7 @@ fn a_flipped_bit_is_found_or_harmless() {
         broken[at] ^= bit;
         match read_all(&broken, &block) {
             Ok(read) => {
-                assert_eq!(read, truth, "byte {at} bit {bit} gave a wrong answer");
+                assert_eq!(read, expected, "byte {at} bit {bit} gave a wrong answer");
                 harmless += 1;
             }
             Err(e) => {
@@ -55,7 +55,7 @@ fn a_flipped_bit_is_found_or_harmless() {
         }
         broken[at] ^= bit;
     }
-    // Page headers, the footer and its offset index are the bytes our reader does not look at.
+    // The reader does not use page headers, the footer or its offset index, so flips there are harmless.
     assert!(errors > 0 && harmless > 0);
     let sections = &block.sections[0];
     for range in [&sections.index, &sections.bloom] {
@@ -71,7 +71,7 @@ fn a_flipped_bit_is_found_or_harmless() {
 }
 
 #[test]
-fn every_changed_byte_of_a_summary_is_found_and_so_is_another_tenant() {
+fn a_summary_with_any_changed_byte_or_another_tenant_is_rejected() {
     let (bytes, block) = small_block();
     let section = &block.sections[0];
     let read = |bytes: Vec<u8>, owner: &str| {
@@ -111,7 +111,7 @@ fn a_truncated_object_is_an_error() {
 }
 
 #[test]
-fn a_truncated_object_in_a_store_is_corrupt_and_a_missing_one_missing() {
+fn truncated_and_missing_objects_give_different_error_kinds() {
     use object_store::memory::InMemory;
     use object_store::{ObjectStoreExt, PutPayload, path::Path};
     let (bytes, block) = small_block();
@@ -165,7 +165,7 @@ fn a_broken_trace_index_is_an_error() {
     wait(writer.add(&opened, &(&block.sections[0]).into())).unwrap();
     let (index, directory) = writer.finish().unwrap();
     let ids = wait(opened.trace_ids(0)).unwrap();
-    let ask = |index: &[u8]| -> block::Result<Vec<usize>> {
+    let look_up = |index: &[u8]| -> block::Result<Vec<usize>> {
         let reader = Arc::new(MemoryReader::new(Bytes::copy_from_slice(index)));
         let range = directory..directory.max(index.len() as u64);
         let opened = wait(TraceIndex::open(reader, "test/index", range, tenant))?;
@@ -174,23 +174,23 @@ fn a_broken_trace_index_is_an_error() {
             .map(|id| wait(opened.find(id)).map(|p| p.len()))
             .collect()
     };
-    let truth = ask(&index).unwrap();
-    assert_eq!(truth, [1, 1, 0]);
+    let expected = look_up(&index).unwrap();
+    assert_eq!(expected, [1, 1, 0]);
     let mut broken = index.clone();
     for at in 0..index.len() {
         broken[at] ^= 1 << (at % 8);
-        if let Ok(read) = ask(&broken) {
-            assert_eq!(read, truth, "byte {at}");
+        if let Ok(read) = look_up(&broken) {
+            assert_eq!(read, expected, "byte {at}");
         }
         broken[at] ^= 1 << (at % 8);
     }
     for length in 0..index.len() {
-        assert!(ask(&index[..length]).is_err());
+        assert!(look_up(&index[..length]).is_err());
     }
 }
 
 #[test]
-fn a_footer_names_the_sections_or_is_refused() {
+fn a_footer_lists_the_sections_or_is_rejected() {
     let (one, other) = (tenant("acme"), tenant("b"));
     let (spans, more) = (sample_spans(12), sample_spans(5));
     let (bytes, block) = write(&[(&one, &[&table(&spans)]), (&other, &[&table(&more)])]);
@@ -212,7 +212,7 @@ fn a_footer_names_the_sections_or_is_refused() {
     for at in footer..bytes.len() {
         let mut broken = bytes.clone();
         broken[at] ^= 1 << (at % 8);
-        // Damage may go unnoticed where it does not concern sections, and may never be more than an error.
+        // Damage outside the list of sections may go unnoticed, but must never panic.
         let _ = block::sections(&object, &broken.into());
     }
 }

@@ -1,9 +1,10 @@
-//! pyarrow and DuckDB read every column of a block and see the written values.
+//! Interoperability test: pyarrow and DuckDB read every column of a block and see the written values.
 //!
-//! Needs a Python with both, in a virtual environment under `~/.cache/vivace`; made there when it can be, else the test
-//! says loudly that it was skipped: past the harness's capture, and in the list that `.ci/run` prints at its end.
+//! Needs Python with both libraries, in a virtual environment under `~/.cache/vivace`, which the test creates if it
+//! can. Otherwise the test reports that it was skipped, on uncaptured stderr and in the list that `.ci/run` prints at
+//! the end.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -18,7 +19,7 @@ use model::{ValueRef, ValueType};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 use support::*;
 
-/// The interpreter with both libraries, if there is or can be one.
+/// The interpreter with both libraries, installed if necessary; `None` if that fails.
 fn python() -> Option<PathBuf> {
     let home = PathBuf::from(std::env::var_os("HOME")?);
     let venv = home.join(".cache/vivace/parquet-readers");
@@ -32,7 +33,7 @@ fn python() -> Option<PathBuf> {
     if works() {
         return Some(python);
     }
-    let made = Command::new("python3")
+    let installed = Command::new("python3")
         .args(["-m", "venv"])
         .arg(&venv)
         .status()
@@ -41,7 +42,7 @@ fn python() -> Option<PathBuf> {
             .args(["install", "-q", "pyarrow", "duckdb"])
             .status()
             .is_ok_and(|s| s.success());
-    (made && works()).then_some(python)
+    (installed && works()).then_some(python)
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -59,7 +60,7 @@ fn show(value: Option<ValueRef<'_>>) -> String {
     }
 }
 
-/// As `e2e`'s own: `eprintln!` would say it to the harness alone, which hides the output of passing tests.
+/// Reports the skip as `e2e` does. The test harness would capture `eprintln!` and hide it, because the test passes.
 fn skipped() {
     let line = "SKIPPED: block foreign: no Python with pyarrow and duckdb; `pip install pyarrow duckdb` into \
                 ~/.cache/vivace/parquet-readers\n";
@@ -72,7 +73,7 @@ fn skipped() {
 }
 
 #[test]
-fn every_column_reads_the_same_everywhere() {
+fn pyarrow_and_duckdb_read_the_written_values() {
     let Some(python) = python() else {
         return skipped();
     };
@@ -123,7 +124,7 @@ fn every_column_reads_the_same_everywhere() {
     }
 }
 
-/// The expected lines, from our own reader (which the round-trip tests hold to the table).
+/// The expected lines, from this crate's reader (which the round-trip tests check against the table).
 fn expected(bytes: &[u8], block: &block::BlockSummary) -> Vec<String> {
     let opened = open(bytes, block, 0).unwrap();
     let mut lines = Vec::new();

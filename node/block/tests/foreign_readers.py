@@ -32,7 +32,7 @@ for name in table.column_names:
     column = table.column(name)
     assert len(column) == table.num_rows, name
     column.validate(full=True)
-# Only the embedded Arrow schema says that text is a dictionary.
+# pyarrow returns strings as dictionaries only because of the embedded Arrow schema.
 TYPES = {
     "trace_id": pa.binary(16), "span_id": pa.binary(8), "desc": pa.int32(), "trace_start": pa.timestamp("ns", "UTC"),
     "duration": pa.int64(), "flags": pa.uint32(), "service": pa.dictionary(pa.int32(), pa.string()),

@@ -1,6 +1,6 @@
-//! A merge holds its inputs' spans, once, with every trace in one piece.
+//! Tests that a merged block holds each span of its inputs once, with every trace in one piece.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -35,7 +35,7 @@ proptest! {
         let (bytes, block) = merged(&blocks, batch_rows);
         prop_assert_eq!(spans_of_block(&bytes, &block, 0).unwrap(), expected.clone());
         prop_assert_eq!(block.sections[0].totals.spans, expected.len() as u64);
-        // Merging again changes nothing but drops the copy.
+        // Merging the block with a copy of itself only drops the duplicates.
         let twice = [(bytes.clone(), block.clone()), (bytes, block)];
         let (bytes, block) = merged(&twice, batch_rows);
         prop_assert_eq!(spans_of_block(&bytes, &block, 0).unwrap(), expected);
@@ -68,7 +68,8 @@ fn rows_deferred_to_the_next_batch_are_not_lost() {
     assert_eq!(block.sections[0].totals.spans as usize, spans.len());
     let opened = open(&bytes, &block, 0).unwrap();
     let sizes: Vec<u32> = opened.index().fences().iter().map(|f| f.rows).collect();
-    // Traces of ten do not divide a row group: each batch has a few rows too many, which start the next one.
+    // Traces of ten spans do not fill a row group exactly, so each batch has a few extra rows, which start the next
+    // batch.
     assert!(
         sizes.iter().rev().skip(1).all(|n| *n > rows - 10 && *n <= rows),
         "{sizes:?}"
@@ -97,7 +98,7 @@ fn rows_deferred_to_the_next_batch_are_not_lost() {
 fn pieces_of_a_trace_are_joined() {
     let tenant = tenant("t");
     let spans = sample_spans(10);
-    // Children first, their root in a later block.
+    // The children are in the first block, and their root in a later one.
     let (late, early) = spans.split_at(1);
     let blocks = [
         write(&[(&tenant, &[&table(early)])]),
@@ -117,7 +118,7 @@ fn pieces_of_a_trace_are_joined() {
 }
 
 #[test]
-fn a_rare_attribute_becomes_a_column_when_it_is_frequent_in_the_whole() {
+fn a_tail_attribute_gets_a_column_if_it_is_frequent_in_the_merged_block() {
     use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
     let tenant = tenant("t");
     let mut spans = sample_spans(1_000);
@@ -126,7 +127,7 @@ fn a_rare_attribute_becomes_a_column_when_it_is_frequent_in_the_whole() {
             value: Some(Value::StringValue(v.into())),
         })
     };
-    // Two in a thousand of the first block: tail. All of the second: a column.
+    // The key is in 2 of the first block's 1,000 spans (tail), and in all spans of the second (column).
     for i in [10, 20] {
         spans[i].span.attributes.push(KeyValue {
             key: "k".into(),

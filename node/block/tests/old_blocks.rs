@@ -1,9 +1,9 @@
-//! Blocks written by every released version open for ever and give the spans they gave then.
+//! Backward compatibility: blocks written by every released version stay readable and return the same spans.
 //!
-//! `testdata/vN/*.block` are objects as they were written; beside each a `.txt` with a line per section (tenant, index
-//! range, bloom range) and, after `--` and the section's number, a hash per span. They are never regenerated.
+//! `testdata/vN/*.block` are golden objects, which are never regenerated. Each has a `.txt` file with a line per
+//! section (tenant, index range, bloom range) and, after `--` and the section's number, a hash per span.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -21,7 +21,7 @@ fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
 }
 
-/// A span in its normal form, shortened to a hash: the files stay small.
+/// The hash of a normalized span, which keeps the files small.
 fn digest(span: &[u8]) -> String {
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(span))
 }
@@ -100,8 +100,8 @@ fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<
     Some(buckets.map(|(_, spans)| spans as usize).sum())
 }
 
-/// Writes a block of the current version beside the old ones, once. Run it when a version is released:
-/// `cargo test -p vivace-block --test old_blocks -- --ignored`.
+/// Writes a golden block of the current version, once. Run it when a version is released: `cargo test -p vivace-block
+/// --test old_blocks -- --ignored`.
 #[test]
 #[ignore = "writes into testdata"]
 fn freeze_a_block_of_this_version() {

@@ -1,10 +1,11 @@
-//! Trace-id indexes written by every released version open for ever and give the places they gave then.
+//! Backward compatibility: trace-id indexes written by every released version stay readable and return the same row
+//! groups.
 //!
-//! `testdata/vN/*.tindex` are objects as they were written. Beside each a `.tindex.txt`: tenant and where the directory
-//! starts, a line per block (object, index range, bloom range, start and end of each row group), and after `--` a line per
-//! trace with its places (block/row group). They are never regenerated.
+//! `testdata/vN/*.tindex` are golden objects, which are never regenerated. Each has a `.tindex.txt` file: the tenant
+//! and the directory's offset, a line per block (object, index range, bloom range, start and end of each row group),
+//! and after `--` a line per trace with its locations (block/row group).
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -93,8 +94,8 @@ fn check(path: &Path) {
     assert!(found > 0, "{}", path.display());
 }
 
-/// Writes an index of the current version, over the frozen blocks. Run it when the version changes:
-/// `cargo test -p vivace-block --test old_trace_indexes -- --ignored`.
+/// Writes a golden index of the current version, over the golden blocks. Run it when the version changes: `cargo test
+/// -p vivace-block --test old_trace_indexes -- --ignored`.
 #[test]
 #[ignore = "writes into testdata"]
 fn freeze_a_trace_index_of_this_version() {
@@ -111,7 +112,7 @@ fn freeze_a_trace_index_of_this_version() {
     let owner = tenant(bob[0]);
     let mut writer = TraceIndexWriter::new(&owner);
     let mut traces = vec![TraceId([7; 16])];
-    // So many that there is more than one page.
+    // Enough blocks for more than one page.
     for n in 0..80 {
         let reader = Arc::new(MemoryReader::new(bytes.clone()));
         let opened = wait(Block::open(reader, &format!("blocks/{n}.parquet"), &location, &owner)).unwrap();

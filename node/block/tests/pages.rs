@@ -1,5 +1,5 @@
-//! Reading a few pages of a column gives the same values as reading all of them.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+//! Tests that reading a few pages of a column gives the same values as reading all of them.
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -98,16 +98,16 @@ fn decoding_some_rows_agrees_with_decoding_all() {
     }
 }
 
-/// Filtering by distinct values selects the same rows as the values themselves, but only on pages that are wanted.
+/// Filtering on the dictionary selects the same rows as filtering on the values, restricted to the wanted pages.
 #[test]
-fn rows_are_sorted_by_the_dictionary() {
+fn predicate_pushdown_classifies_rows_by_the_dictionary() {
     let spans = sample_spans(5 * PAGE_ROWS as usize - 100);
     let (bytes, block) = write(&[(&tenant("t"), &[&table(&spans)])]);
     let opened = open(&bytes, &block, 0).unwrap();
     let group = wait(opened.row_group(0, Columns::All)).unwrap();
     let pages = group.len().div_ceil(PAGE_ROWS as usize);
     let verdict = |entry: usize| [Verdict::Yes, Verdict::No, Verdict::Unsure][entry % 3];
-    let judge = |dict: &Dict| (0..dict.view().len()).map(verdict).collect();
+    let predicate = |dict: &Dict| (0..dict.view().len()).map(verdict).collect();
     let mut sorted_columns = 0;
     for column in 0..group.index().schema().len() {
         let all = group.column(column).unwrap();
@@ -120,7 +120,7 @@ fn rows_are_sorted_by_the_dictionary() {
             (0..group.len())
                 .filter(|row| is_wanted(*row))
                 .for_each(|row| wanted[row / 64] |= 1 << (row % 64));
-            let sorted = group.sort_rows(column, &wanted, &judge).unwrap().unwrap();
+            let sorted = group.sort_rows(column, &wanted, &predicate).unwrap().unwrap();
             let (mut kept, mut unsure) = (vec![0u64; wanted.len()], vec![0u64; wanted.len()]);
             for (at, id) in ids.iter().enumerate() {
                 let row = all.rows.as_ref().map_or(at, |rows| rows[at] as usize);

@@ -1,6 +1,6 @@
-//! Any table round-trips through a block.
+//! Property tests: any table round-trips through a block.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -16,7 +16,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]
 
     #[test]
-    fn every_span_comes_back(spans in owned_spans(60), cut in 0usize..60) {
+    fn every_span_round_trips(spans in owned_spans(60), cut in 0usize..60) {
         let cut = cut.min(spans.len());
         let (first, second) = (table(&spans[..cut]), table(&spans[cut..]));
         let tenant = tenant("acme");
@@ -28,7 +28,7 @@ proptest! {
         prop_assert_eq!(block.sections[0].totals.spans, spans.len() as u64);
         prop_assert_eq!(block.bytes, bytes.len() as u64);
 
-        // Each trace by id, and one that is not there.
+        // Looks up each trace by id, and absent ones too.
         let opened = open(&bytes, &block, 0).unwrap();
         let filters = wait(opened.filters(&(&block.sections[0]).into())).unwrap();
         let mut seen = 0;
@@ -45,7 +45,7 @@ proptest! {
     }
 
     #[test]
-    fn structure_is_what_the_parent_ids_say(spans in owned_spans(40)) {
+    fn the_stored_trees_match_the_parent_ids(spans in owned_spans(40)) {
         let table = table(&spans);
         let (bytes, block) = write(&[(&tenant("t"), &[&table])]);
         let opened = open(&bytes, &block, 0).unwrap();
@@ -58,7 +58,7 @@ proptest! {
             for row in 0..desc.len() {
                 let end = row + 1 + desc[row] as usize;
                 prop_assert!(end <= desc.len());
-                // The subtree is contiguous: every row in it has its parent in it, and the row behind it has not.
+                // The subtree is contiguous: every row in it has its parent in it, and the row after it does not.
                 for (inner, up) in up.iter().enumerate().take(end).skip(row + 1) {
                     prop_assert!(*up > 0 && inner - *up as usize >= row);
                     prop_assert_eq!(trace[inner], trace[row]);
@@ -71,13 +71,14 @@ proptest! {
                     let shares_id = (view.kind[row], view.kind[parent]) == (2, 3) && view.span_id[row] == view.span_id[parent];
                     prop_assert!(shares_id || view.parent_span_id[row] == view.span_id[parent]);
                 } else if view.parent_span_id[row] != [0; 8] {
-                    // An orphan: either nobody has that id, or the link would close a circle (or point at itself).
+                    // An orphan: either no span has that id, or the link would close a cycle (or point to the span
+                    // itself).
                     let id = view.parent_span_id[row];
                     let candidate = (0..desc.len()).find(|r| trace[*r] == trace[row] && view.span_id[*r] == id);
                     if let Some(candidate) = candidate {
                         let inside = candidate >= row && candidate < end;
                         let twin = (0..desc.len()).any(|r| trace[r] == trace[row] && view.span_id[r] == id && r >= row && r < end);
-                        prop_assert!(inside || twin, "row {row} could hang under {candidate}");
+                        prop_assert!(inside || twin, "row {row} could be a child of {candidate}");
                     }
                 }
             }
@@ -85,7 +86,7 @@ proptest! {
     }
 
     #[test]
-    fn several_tenants_share_an_object_and_nothing_else(a in owned_spans(20), b in owned_spans(20)) {
+    fn tenants_in_one_object_are_isolated(a in owned_spans(20), b in owned_spans(20)) {
         let (ta, tb) = (table(&a), table(&b));
         let (alice, bob) = (tenant("alice"), tenant("bob"));
         let (bytes, block) = write(&[(&alice, &[&ta]), (&bob, &[&tb])]);
@@ -126,7 +127,7 @@ proptest! {
     }
 
     #[test]
-    fn rows_go_back_into_a_table(spans in owned_spans(30)) {
+    fn decoded_rows_round_trip_into_a_table(spans in owned_spans(30)) {
         let table = table(&spans);
         let (bytes, block) = write(&[(&tenant("t"), &[&table])]);
         let opened = open(&bytes, &block, 0).unwrap();

@@ -1,7 +1,7 @@
 //! Tests server spans that share their client's id: they are its children in new blocks, are detected in earlier
 //! blocks, and are reordered by a merge.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -13,9 +13,9 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use support::*;
 
 /// Trace, id, parent, start, kind.
-type Made = (u8, u8, u8, u64, i32);
+type TestSpan = (u8, u8, u8, u64, i32);
 
-fn blocks_of(spans: &[Made]) -> Block {
+fn blocks_of(spans: &[TestSpan]) -> Block {
     let id = |n: u8| vec![0, 0, 0, 0, 0, 0, 0, n];
     let spans: Vec<Owned> = spans
         .iter()
@@ -61,7 +61,7 @@ fn row_group(block: &Block) -> RowGroup {
     wait(block.row_group(0, Columns::All)).unwrap()
 }
 
-/// By row: `id<parent id:distance`.
+/// Formats each row as `id<parent id:distance`.
 fn shape(rows: &RowGroup) -> String {
     let (_, distances) = rows.structure().unwrap();
     let spans = rows.all_spans().unwrap();
@@ -74,11 +74,11 @@ fn shape(rows: &RowGroup) -> String {
 }
 
 #[test]
-fn a_server_span_stands_below_its_client_and_keeps_its_parent_id() {
+fn a_server_span_is_a_child_of_its_client_and_keeps_its_parent_id() {
     let block = blocks_of(&[(1, 3, 2, 30, 3), (1, 1, 0, 10, 2), (1, 2, 1, 25, 2), (1, 2, 1, 20, 3)]);
     assert_eq!(shape(&row_group(&block)), "1<0:0 2<1:1 2<1:1 3<2:1");
     assert!(block.index().servers_stand_below_clients());
-    // Neither names a parent, and the server's clock is behind.
+    // Neither span has a parent id, and the server's clock is behind.
     let block = blocks_of(&[(1, 2, 0, 20, 3), (1, 2, 0, 15, 2), (1, 3, 2, 16, 3)]);
     assert_eq!(shape(&row_group(&block)), "2<0:0 2<0:1 3<2:1");
 }
@@ -116,7 +116,7 @@ fn pairs_are_found_in_earlier_blocks_and_merged_into_order() {
 }
 
 #[test]
-fn ordinary_traces_of_earlier_blocks_do_not_cost_a_look_at_their_ids() {
+fn ordinary_traces_of_earlier_blocks_need_no_read_of_span_ids() {
     let rows = row_group(&frozen(1));
     let (traces, _) = rows.traces().unwrap();
     let (descendants, distances) = rows.structure().unwrap();

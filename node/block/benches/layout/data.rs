@@ -1,8 +1,8 @@
-//! Seeded spans that look like a shop's: 40 services, 560 pods, trees of 27 spans on average, about 55 common attribute
-//! keys and 390 rare ones, 2 % errors with stack traces, sent in SDK-like batches. The mix is that of the data set the
-//! layout was chosen on.
+//! Seeded generator of spans that resemble an online shop's: 40 services, 560 pods, trees of 27 spans on average, about
+//! 55 common attribute keys and 390 rare ones, 2 % errors with stack traces, sent in SDK-like batches. The block layout
+//! was tuned on a data set with this mix.
 
-#![allow(unreachable_pub, reason = "the module of a bench is reached by nobody else")]
+#![allow(unreachable_pub, reason = "a bench's module has no external users")]
 
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 
@@ -60,7 +60,7 @@ const BATCH_SPANS: usize = 48;
 const BATCHES_PER_REQUEST: usize = 6;
 /// When the first trace starts.
 pub const START_NANOS: u64 = 1_760_000_000_000_000_000;
-/// Traffic of 27 minutes whatever the number of spans.
+/// The traffic covers 27 minutes, regardless of the number of spans.
 pub const DURATION_NANOS: u64 = 27 * 60 * 1_000_000_000;
 
 /// The requests and their statistics.
@@ -184,7 +184,7 @@ fn scope(service: u64) -> Vec<u8> {
     out
 }
 
-struct Made {
+struct GeneratedSpan {
     service: u64,
     pod: u64,
     end: u64,
@@ -204,7 +204,7 @@ pub fn generate(spans: usize, seed: u64) -> Data {
         trace_ids: Vec::new(),
     };
     let mut batches: Vec<Vec<u8>> = Vec::new();
-    let mut window: Vec<Made> = Vec::new();
+    let mut window: Vec<GeneratedSpan> = Vec::new();
     for t in 0..traces {
         let start = START_NANOS + DURATION_NANOS / traces as u64 * t as u64;
         trace(&mut random, start, &mut window, &mut data);
@@ -215,8 +215,8 @@ pub fn generate(spans: usize, seed: u64) -> Data {
     data
 }
 
-/// Groups a window's spans by pod, cuts them into batches by end, mixes the batches into requests.
-fn send(random: &mut Random, window: &mut Vec<Made>, batches: &mut Vec<Vec<u8>>, data: &mut Data) {
+/// Groups a window's spans by pod, splits them into batches by end time, and shuffles the batches into requests.
+fn send(random: &mut Random, window: &mut Vec<GeneratedSpan>, batches: &mut Vec<Vec<u8>>, data: &mut Data) {
     window.sort_by_key(|m| (m.service, m.pod, m.end));
     for pod in window.chunk_by(|a, b| (a.service, a.pod) == (b.service, b.pod)) {
         for batch in pod.chunks(BATCH_SPANS) {
@@ -242,7 +242,7 @@ fn send(random: &mut Random, window: &mut Vec<Made>, batches: &mut Vec<Vec<u8>>,
     batches.clear();
 }
 
-fn trace(random: &mut Random, start: u64, window: &mut Vec<Made>, data: &mut Data) {
+fn trace(random: &mut Random, start: u64, window: &mut Vec<GeneratedSpan>, data: &mut Data) {
     let mut trace_id = [0u8; 16];
     trace_id[..8].copy_from_slice(&random.next().to_be_bytes());
     trace_id[8..].copy_from_slice(&random.next().to_be_bytes());
@@ -288,7 +288,7 @@ fn trace(random: &mut Random, start: u64, window: &mut Vec<Made>, data: &mut Dat
             &request_id,
         );
         let pod = random.below(PODS_PER_SERVICE);
-        window.push(Made {
+        window.push(GeneratedSpan {
             service,
             pod,
             end: begin + duration,

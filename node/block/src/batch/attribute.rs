@@ -1,4 +1,4 @@
-//! The columns of attributes, with their statistics and the hashes for their filters.
+//! Encodes attribute columns, and collects their statistics and the hashes for their Bloom filters.
 
 use model::ValueType;
 use model::column::{DictView, Values};
@@ -7,7 +7,7 @@ use super::{Batch, GlobalText, numbered};
 use crate::bloom;
 use crate::encode::{EncodedColumn, Heat, OnDistinct};
 use crate::error::Result;
-use crate::gather::Placed;
+use crate::gather::Reordered;
 use crate::page::{Compress, Data};
 use crate::rows::{AttributeView, RowsView, TextView};
 use crate::schema::{AttributeDef, Form};
@@ -65,10 +65,10 @@ impl<'a> Batch<'a> {
                 let global = &global;
                 Some((*base, a.rows(), ids.iter().map(move |id| global.map(s, *id))))
             });
-            let placed = Placed::new(self.layout, columns);
+            let reordered = Reordered::new(self.layout, columns);
             let (mut count, mut distinct) = (0u64, 0u64);
             let column = self.column(|batch, group| {
-                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
                 let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
                 let ids = &batch.payloads;
                 let (chunk, in_chunk) = batch.chunker.interned(extent, ids, &global.values, heat, sink)?;
@@ -81,9 +81,9 @@ impl<'a> Batch<'a> {
             column
         } else {
             let values: Vec<&[u8]> = found.iter().flatten().flat_map(text_values).collect();
-            let placed = Placed::new(self.layout, numbered(rows_of(&self.bases, found)));
+            let reordered = Reordered::new(self.layout, numbered(rows_of(&self.bases, found)));
             self.column(|batch, group| {
-                let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+                let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
                 let sink: OnDistinct<'_> = if def.id_like { Some(&mut add_hash) } else { None };
                 let (chunk, distinct) = batch.chunker.text(extent, &batch.payloads, &values, heat, sink)?;
                 let bytes: u64 = batch.payloads.iter().map(|p| values[*p as usize].len() as u64).sum();
@@ -105,11 +105,11 @@ impl<'a> Batch<'a> {
         heat: Heat,
         number: Option<u32>,
     ) -> Result<EncodedColumn> {
-        let placed = Placed::new(self.layout, numbered(rows_of(&self.bases, found)));
+        let reordered = Reordered::new(self.layout, numbered(rows_of(&self.bases, found)));
         let values = OtherValues::collect(value_type, found);
         let mut count = 0;
         let column = self.column(|batch, group| {
-            let extent = placed.group(group, &mut batch.rows, &mut batch.payloads);
+            let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
             count += batch.payloads.len() as u64;
             match &values {
                 OtherValues::Int(bits) | OtherValues::Double(bits) => {
@@ -152,7 +152,8 @@ fn text_values<'v, 'a>(attribute: &'v AttributeView<'a>) -> impl Iterator<Item =
     })
 }
 
-/// The values of an attribute that is not text, all sources end to end. Numbers as their bits.
+/// The values of a non-string attribute, concatenated over all sources. Numbers are stored as their
+/// bits.
 enum OtherValues<'a> {
     Int(Vec<u64>),
     Double(Vec<u64>),

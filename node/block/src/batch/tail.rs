@@ -1,4 +1,4 @@
-//! The tail column: raw `attributes` fields of everything that has no column of its own.
+//! Encodes the tail column: the raw OTLP `attributes` fields of all attributes without a column of their own.
 
 use model::column::{DictView, Values};
 use model::{ValueRef, ValueType};
@@ -12,7 +12,7 @@ use crate::page::Extent;
 use crate::rows::{AttributeView, TextView, value_at};
 use crate::schema::{AttributeKey, Schema};
 
-/// One source's column that goes into the tail.
+/// An attribute column of one source that is stored in the tail.
 struct TailColumn<'a> {
     base: u32,
     view: AttributeView<'a>,
@@ -24,21 +24,21 @@ impl<'a> Batch<'a> {
     pub(super) fn tail(&mut self, schema: &Schema) -> Result<EncodedColumn> {
         let columns = self.tail_columns(schema);
         let raw = columns.len() as u32;
-        // (position, column, index in the column), so that a span's fields are in key order whatever the sources' order
-        // was.
+        // Entries are (position, column, index in the column). Sorting them puts a span's fields in key order,
+        // regardless of the order in the sources.
         let mut entries: Vec<(u32, u32, u32)> = Vec::new();
         for (c, column) in columns.iter().enumerate() {
             let position = &self.layout.position[column.base as usize..];
-            for (place, row) in column.view.rows().iter().enumerate() {
-                entries.push((position[*row as usize], c as u32, place as u32));
+            for (index, row) in column.view.rows().iter().enumerate() {
+                entries.push((position[*row as usize], c as u32, index as u32));
             }
         }
         for (s, (base, source)) in self.bases.iter().zip(self.sources).enumerate() {
-            for (place, row) in source.tail.rows.iter().enumerate() {
+            for (index, row) in source.tail.rows.iter().enumerate() {
                 entries.push((
                     self.layout.position[(base + row) as usize],
                     raw + s as u32,
-                    place as u32,
+                    index as u32,
                 ));
             }
         }
@@ -53,12 +53,12 @@ impl<'a> Batch<'a> {
             let mut text = crate::rows::Text::default();
             self.rows.clear();
             let mut keys = Vec::new();
-            for (at, &(position, c, place)) in here.iter().enumerate() {
+            for (at, &(position, c, index)) in here.iter().enumerate() {
                 match columns.get(c as usize) {
-                    Some(tail) => self.tail_value(tail, place as usize, g, &mut keys, &mut text.bytes),
+                    Some(tail) => self.tail_value(tail, index as usize, g, &mut keys, &mut text.bytes),
                     None => {
                         let source = &self.sources[(c - raw) as usize];
-                        let fields = source.tail.text.get(place as usize);
+                        let fields = source.tail.text.get(index as usize);
                         text.bytes.extend_from_slice(fields);
                         self.tail_fields(fields, g, &mut keys)?;
                     }
@@ -70,16 +70,17 @@ impl<'a> Batch<'a> {
             }
             keys.sort_unstable();
             keys.dedup();
-            self.facts[g].tail_keys = keys;
+            self.group_stats[g].tail_keys = keys;
             let values: Vec<&[u8]> = text.view().iter().collect();
-            let places: Vec<u32> = (0..values.len() as u32).collect();
+            let indexes: Vec<u32> = (0..values.len() as u32).collect();
             let extent = Extent::optional(group.rows(), &self.rows);
-            column.push(self.chunker.blobs(extent, &places, &values)?);
+            column.push(self.chunker.blobs(extent, &indexes, &values)?);
         }
         Ok(column)
     }
 
-    /// The sources' columns that have none in the file, by key; counted in the catalogue.
+    /// The sources' attribute columns that have no column in the file, sorted by key. Also counts them in the
+    /// catalogue.
     fn tail_columns(&mut self, schema: &Schema) -> Vec<TailColumn<'a>> {
         let promoted: hashbrown::HashSet<(&[u8], ValueType)> = schema
             .attributes()
@@ -120,19 +121,20 @@ impl<'a> Batch<'a> {
             .collect()
     }
 
-    fn tail_value(&mut self, tail: &TailColumn<'a>, place: usize, g: usize, keys: &mut Vec<u32>, out: &mut Vec<u8>) {
-        let Some(value) = value_at(&tail.view.column.values, place) else {
+    fn tail_value(&mut self, tail: &TailColumn<'a>, index: usize, g: usize, keys: &mut Vec<u32>, out: &mut Vec<u8>) {
+        let Some(value) = value_at(&tail.view.column.values, index) else {
             return;
         };
         model::table::write_attribute(out, tail.view.key, value);
         self.section.attribute_stats.count_others(tail.number, 1, None);
-        self.note_tail_key(tail.number, g, keys);
+        self.record_tail_key(tail.number, g, keys);
         if let ValueRef::String(text) = value {
             self.section.tail_hashes.push(bloom::hash(tail.seed, text));
         }
     }
 
-    /// Records the keys and texts in raw fields: duplicates of a key, and keys beyond the table's bound.
+    /// Records the keys and strings of raw fields from a source's tail: repeated keys, and keys beyond the table's
+    /// column limit.
     fn tail_fields(&mut self, fields: &[u8], g: usize, keys: &mut Vec<u32>) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
         while let Some(entry) = walk.next_field()? {
@@ -151,16 +153,16 @@ impl<'a> Batch<'a> {
                 }
                 _ => self.section.attribute_stats.count_others(number, 1, None),
             }
-            self.note_tail_key(number, g, keys);
+            self.record_tail_key(number, g, keys);
         }
         Ok(())
     }
 
-    fn note_tail_key(&mut self, number: Option<u32>, g: usize, keys: &mut Vec<u32>) {
+    fn record_tail_key(&mut self, number: Option<u32>, g: usize, keys: &mut Vec<u32>) {
         match number {
             Some(number) if keys.last() != Some(&number) => keys.push(number),
             Some(_) => {}
-            None => self.facts[g].tail_is_open = true,
+            None => self.group_stats[g].tail_is_open = true,
         }
     }
 }

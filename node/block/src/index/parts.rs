@@ -1,6 +1,6 @@
-//! The writer's side of an index section: its parts, and the bytes they become.
+//! Encodes an index section.
 //!
-//! [`super::BlockIndex`] reads them back; the layout is drawn in [`crate::format`].
+//! [`super::BlockIndex`] decodes it; [`crate::format`] shows the layout.
 
 use model::TenantId;
 use model::proto::{write_sized, write_varint};
@@ -30,7 +30,7 @@ pub(crate) struct IndexParts<'a> {
     pub attribute_stats: &'a [AttributeSummary],
     /// Whether no attribute was left out of the catalogue.
     pub catalogue_is_whole: bool,
-    /// Keys of attributes that were left out of it, ascending; `None` when there were too many of them as well.
+    /// Keys of the attributes that were left out of the catalogue, ascending; `None` if there were too many to list.
     pub other_keys: Option<Vec<&'a [u8]>>,
     pub nested: &'a NestedKeys,
     /// Per row group, the output of [`put_chunks`].
@@ -192,8 +192,8 @@ pub(crate) fn put_list(out: &mut Vec<u8>, values: &[&[u8]]) {
     values.iter().for_each(|v| write_sized(out, v));
 }
 
-/// Appends the page lists of one row group: for each column the end of its bytes in the row group and of its list here,
-/// four bytes each so that one column is found without reading the others, then the lists.
+/// Appends the page lists of one row group. A directory comes first: for each column, the end of its bytes in the row
+/// group and the end of its page list, four bytes each, so that one column is found without reading the others.
 pub(crate) fn put_chunks(metas: &[ChunkMeta], out: &mut Vec<u8>) {
     let (mut bytes_end, mut lists) = (0u32, Vec::new());
     for meta in metas {
@@ -214,7 +214,7 @@ fn put_chunk(meta: &ChunkMeta, out: &mut Vec<u8>) {
     out.push(encoding | u8::from(meta.dictionary.is_some()) << 2);
     write_varint(out, meta.pages.len() as u64);
     for page in meta.dictionary.iter().chain(&meta.pages) {
-        // The compression flag is the low bit of the header length, which is about a dozen.
+        // The compression flag is packed into the low bit of the header length, which is only about a dozen.
         write_varint(out, u64::from(page.header) << 1 | u64::from(page.zstd));
         for n in [page.stored, page.levels, page.plain, page.values] {
             write_varint(out, u64::from(n));

@@ -1,7 +1,7 @@
-//! The attribute statistics of an open section, as the file has them.
+//! The attribute statistics of an open section, kept in their stored encoding.
 //!
-//! A service may have thousands of attributes, and a node has thousands of blocks open. So the entries stay encoded, at
-//! some 50 bytes each instead of 300, and are found by their place and by their key.
+//! A service may have thousands of attributes, and a node has thousands of blocks open. The entries therefore stay
+//! encoded, at about 50 bytes each instead of 300, and are looked up by number or by key.
 //!
 //! Invariant: every entry was decoded once when the section was opened, so decoding it again does not fail.
 
@@ -16,13 +16,13 @@ use crate::schema::AttributeKey;
 #[derive(Debug, Clone, Default)]
 pub(super) struct StoredStats {
     bytes: Box<[u8]>,
-    /// Where each entry begins, by its number.
+    /// The offset of each entry, by entry number.
     starts: Box<[u32]>,
-    /// Numbers in the order of key and type.
+    /// Entry numbers, sorted by key and type.
     by_key: Box<[u32]>,
 }
 
-/// The beginning of an entry.
+/// The leading fields of an entry.
 struct Head<'a> {
     value_type: ValueType,
     key: &'a [u8],
@@ -100,7 +100,7 @@ impl<'a> Head<'a> {
 }
 
 impl StoredStats {
-    /// Takes the entries that the rest of a part consists of. `None`: it is damaged.
+    /// Reads the entries, which fill the rest of an index part. `None` if they are corrupt.
     pub(super) fn read(mut c: ByteReader<'_>) -> Option<Self> {
         let count = c.count(CATALOGUE_KEYS_MAX)?;
         let bytes = c.rest();
@@ -124,7 +124,7 @@ impl StoredStats {
         Head::read(ByteReader::new(self.bytes.get(start..)?))
     }
 
-    /// The number of an attribute.
+    /// The number of an attribute's entry.
     pub(super) fn number(&self, attribute: &AttributeKey) -> Option<u32> {
         let wanted = (&*attribute.key, attribute.value_type);
         let order = |number: &u32| {
@@ -139,17 +139,17 @@ impl StoredStats {
         self.head(number)?.summary()
     }
 
-    /// All entries by their numbers.
+    /// All entries, in the order of their numbers.
     pub(super) fn summaries(&self) -> impl Iterator<Item = AttributeSummary> {
         (0..self.starts.len() as u32).filter_map(|number| self.summary(number))
     }
 
-    /// The keys, ascending; one that has values of several types comes once for each.
+    /// The keys, ascending. A key with values of several types appears once per type.
     pub(super) fn keys(&self) -> impl Iterator<Item = &[u8]> {
         self.by_key.iter().filter_map(|number| Some(self.head(*number)?.key))
     }
 
-    /// Whether the listed values of an attribute have this one; `None` if they are not listed.
+    /// Whether `value` is among an attribute's listed values; `None` if they are not listed.
     pub(super) fn lists(&self, number: u32, value: &[u8]) -> Option<bool> {
         let mut listed = self.head(number)?.listed()?;
         Some(listed.any(|known| known == value))

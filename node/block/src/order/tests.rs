@@ -1,14 +1,14 @@
-//! Depth-first order, subtree sizes and parents of hand-made traces.
+//! Tests of preorder, subtree sizes, parents and row group boundaries on small synthetic traces.
 
 use super::*;
 use crate::rows::{CountsView, SparseView, TextView};
 
 /// Span id, parent id, start.
-type Made = (u64, u64, u64);
+type TestSpan = (u64, u64, u64);
 /// Id byte and spans.
-type Trace<'a> = (u8, &'a [Made]);
+type Trace<'a> = (u8, &'a [TestSpan]);
 
-/// Rows of a few traces with nothing but structure: per trace (id, spans as (span id, parent id, start)).
+/// Rows that hold only the structure of a few traces.
 struct Rows {
     traces: Vec<TraceId>,
     trace: Vec<u32>,
@@ -54,7 +54,7 @@ impl Rows {
 
     /// Traces that are chains of the given lengths.
     fn chains(lengths: &[u64]) -> Self {
-        let chains: Vec<Vec<Made>> = lengths
+        let chains: Vec<Vec<TestSpan>> = lengths
             .iter()
             .map(|n| (1..=*n).map(|i| (i, i - 1, i)).collect())
             .collect();
@@ -107,8 +107,8 @@ impl Rows {
     }
 }
 
-/// Lays out one trace and shows it: per position `span id: up/below`.
-fn shape(spans: &[Made]) -> String {
+/// Lays out one trace and formats each position as `span id:parent distance/descendants`.
+fn shape(spans: &[TestSpan]) -> String {
     let rows = Rows::new(&[(1, spans)]);
     let layout = lay_out(&[rows.view()], Duplicates::Keep);
     let mut by_position = vec![0; spans.len()];
@@ -125,23 +125,23 @@ fn shape(spans: &[Made]) -> String {
 
 #[test]
 fn spans_are_in_preorder() {
-    // A tree, given backwards; siblings by start.
+    // A tree in reverse input order; siblings are sorted by start.
     assert_eq!(
         shape(&[(4, 2, 40), (3, 1, 30), (2, 1, 20), (1, 0, 10)]),
         "1:0/3 2:1/1 4:1/0 3:3/0"
     );
-    // Two roots and an orphan, by start.
+    // Two roots and an orphan, sorted by start.
     assert_eq!(
         shape(&[(1, 0, 30), (2, 99, 20), (3, 0, 10), (4, 1, 31)]),
         "3:0/0 2:0/0 1:0/1 4:1/0"
     );
-    // Itself as parent.
+    // A span that is its own parent.
     assert_eq!(shape(&[(1, 1, 10)]), "1:0/0");
-    // An id that occurs twice: the earliest is the parent, also of its twin that names it.
+    // An id that occurs twice: the earlier span is the parent, also of the later span with that id.
     assert_eq!(shape(&[(1, 0, 10), (1, 1, 20), (2, 1, 30)]), "1:0/2 1:1/0 2:2/0");
-    // A circle with something hanging from it that is older than the circle.
+    // A cycle with a child that starts before the cycle's spans.
     assert_eq!(shape(&[(1, 2, 20), (2, 1, 30), (3, 2, 5)]), "1:0/2 2:1/1 3:1/0");
-    // Two circles and a root between them.
+    // Two cycles and a root between them.
     assert_eq!(
         shape(&[(1, 2, 50), (2, 1, 51), (3, 4, 10), (4, 3, 11), (9, 0, 30)]),
         "3:0/1 4:1/0 9:0/0 1:0/1 2:1/0"
@@ -210,26 +210,26 @@ fn a_small_last_row_group_is_removed_from_the_layout() {
     let full = u64::from(ROW_GROUP_ROWS);
     let rows = Rows::chains(&[full, 3, 4]);
     let mut layout = lay_out(&[rows.view()], Duplicates::Keep);
-    assert_eq!(layout.put_back_small_group(), Some(TraceId([2; 16])));
+    assert_eq!(layout.defer_small_group(), Some(TraceId([2; 16])));
     assert_eq!(
         (layout.rows() as u64, layout.traces.len(), layout.groups.len()),
         (full, 1, 1)
     );
     assert_eq!(layout.position.iter().filter(|p| **p == NONE).count(), 7);
-    // The only group, a big group, and a piece of a cut trace stay.
-    assert_eq!(layout.put_back_small_group(), None);
+    // The only group, a large group, and a piece of a split trace are kept.
+    assert_eq!(layout.defer_small_group(), None);
     let mut big = lay_out(&[Rows::chains(&[full, full / 2 + 1]).view()], Duplicates::Keep);
-    assert_eq!(big.put_back_small_group(), None);
+    assert_eq!(big.defer_small_group(), None);
     let mut piece = lay_out(
         &[Rows::chains(&[u64::from(TRACE_ROWS_MAX) + 1]).view()],
         Duplicates::Keep,
     );
-    assert_eq!(piece.put_back_small_group(), None);
+    assert_eq!(piece.defer_small_group(), None);
 }
 
 #[test]
 fn identical_spans_are_kept_once() {
-    let spans: &[Made] = &[(1, 0, 10), (2, 1, 20)];
+    let spans: &[TestSpan] = &[(1, 0, 10), (2, 1, 20)];
     let (one, two) = (Rows::new(&[(1, spans)]), Rows::new(&[(1, spans)]));
     let mut other = Rows::new(&[(1, spans)]);
     other.kinds = vec![0, 3];

@@ -1,4 +1,4 @@
-//! Puts rows of a row group back together: all columns of a range of rows as [`SpanRows`].
+//! Row reconstruction: decodes all columns of a range of rows into [`SpanRows`].
 
 use std::ops::Range;
 
@@ -16,8 +16,8 @@ impl RowGroup {
         self.spans(0..self.len() as u32)
     }
 
-    /// The spans `rows`, which must be whole traces as [`RowGroup::trace_rows`] gives them. Decodes only the pages they lie
-    /// in. Needs every column.
+    /// The spans in `rows`, which must cover whole traces, as [`RowGroup::trace_rows`] returns them. Decodes only the
+    /// pages that hold them. Needs every column.
     pub fn spans(&self, rows: Range<u32>) -> Result<SpanRows> {
         let rows = &rows;
         let (trace, traces) = self.traces_in(rows)?;
@@ -93,7 +93,7 @@ impl RowGroup {
         }
     }
 
-    /// Parent ids: those of the parent's row, or the explicit ones of orphans.
+    /// The parent id of each row: the span id of the parent's row, unless an explicit id is stored.
     pub(super) fn parents(&self, rows: &Range<u32>, span_id: &[[u8; 8]]) -> Result<Vec<[u8; 8]>> {
         let distances = self.numbers32(Field::ParentDistance, rows)?;
         let mut parents = Vec::with_capacity(span_id.len());
@@ -137,7 +137,7 @@ impl RowGroup {
         let mut attributes = Vec::with_capacity(self.index.schema().attributes().len());
         for (at, def) in self.index.schema().attributes().iter().enumerate() {
             let column = Field::ALL.len() + at;
-            // A column without a value in the whole row group is not worth decoding: common in merged and shared blocks.
+            // Skip a column without any value in this row group, which is common in merged and multi-tenant blocks.
             if self.chunk(column, |chunk| Ok(chunk.meta.values()))? == 0 {
                 continue;
             }
@@ -157,7 +157,7 @@ impl RowGroup {
     }
 }
 
-/// Resolves a dictionary of numbers; text keeps its dictionary. `None` if the values are not of `value_type`.
+/// Expands a dictionary of numbers; strings keep their dictionary. `None` if the values are not of `value_type`.
 fn materialize(mut decoded: Decoded, value_type: ValueType) -> Option<Decoded> {
     match (&decoded.values, value_type) {
         (Plain::Ids { .. }, ValueType::Int) => decoded.values = Plain::Numbers(decoded.values.into_numbers()?),

@@ -12,13 +12,13 @@ use crate::schema::{AttributeKey, Field};
 use crate::section::owner_attribute;
 
 impl RowGroup {
-    /// The physical columns of an attribute of spans: its own, and its values in the tail. Empty when no row has it.
+    /// The columns of a span attribute: its dedicated columns, and its values in the tail. Empty if no row has it.
     /// Needs the columns of [`RowGroup::attribute_columns`].
     pub fn attribute(&self, key: &[u8]) -> Result<Vec<Column>> {
         self.with_tail(key, self.attribute_outside_tail(key)?)
     }
 
-    /// [`RowGroup::attribute`] for `rows` only (ascending), as far as the attribute has columns of its own.
+    /// Like [`RowGroup::attribute`], but decodes dedicated columns only at the ascending `rows`.
     pub fn attribute_at(&self, key: &[u8], rows: &[u32]) -> Result<Vec<Column>> {
         self.with_tail(key, self.own_columns(key, |column| self.column_at(column, rows))?)
     }
@@ -54,15 +54,15 @@ impl RowGroup {
         columns
     }
 
-    /// A column over the ids of resources or scopes with a dictionary of one value for each of them.
+    /// A dictionary column whose ids are each row's resource or scope id. `dict` has one value per resource or scope.
     pub fn owner_column(&self, field: Field, dict: Arc<Dict>) -> Result<Column> {
         let ids = self.numbers32(field, &(0..self.len() as u32))?;
         self.checked_owner_column(field, None, ids, dict)
     }
 
-    /// [`RowGroup::owner_column`] for `rows` only (ascending).
+    /// Like [`RowGroup::owner_column`], but only for the ascending `rows`.
     pub fn owner_column_at(&self, field: Field, dict: Arc<Dict>, rows: &[u32]) -> Result<Column> {
-        // Beyond 32 bits there is no such resource.
+        // An id above 32 bits becomes `u32::MAX`, which fails the range check.
         let narrow = |id| u32::try_from(id).unwrap_or(u32::MAX);
         let ids = self.numbers_at(field, rows)?.into_iter().map(narrow).collect();
         self.checked_owner_column(field, Some(rows.to_vec()), ids, dict)
@@ -98,8 +98,8 @@ fn attribute_types(key: &[u8]) -> impl Iterator<Item = AttributeKey> {
 }
 
 impl BlockIndex {
-    /// The values of a resource or scope attribute by the id of the resource or scope, `None` where one lacks it; `None`
-    /// altogether when none has it. Decode once per query and block.
+    /// The values of a resource or scope attribute, indexed by resource or scope id. Returns `None` if no resource or
+    /// scope has the attribute. Callers should decode it once per query and block.
     pub fn owner_values(&self, scope: Scope, key: &[u8]) -> Result<Option<Arc<Dict>>> {
         let (owners, number) = match scope {
             Scope::Resource => (self.owners().resources.view(), 1),

@@ -2,8 +2,8 @@
 //!
 //! In such a block a server span is a sibling of the client span whose id it shares, and its children are below the
 //! earlier of the two. Affected row groups are found in two steps. The shape of the trees, which is read anyway,
-//! usually rules out such a pair; only otherwise is half a megabyte of span ids read. A merge rewrites the trees in the
-//! current order.
+//! usually rules out such a pair; the span ids (half a megabyte) are read only if it does not. A merge rewrites the
+//! trees in the current order.
 
 use hashbrown::HashSet;
 
@@ -15,8 +15,8 @@ const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
 
 impl RowGroup {
-    /// Whether a client and a server span may share their id in the earlier order, given the results of
-    /// [`RowGroup::structure`] and the first of [`RowGroup::traces`]. Needs [`Field::Kind`] and
+    /// Whether a client and a server span may share an id, in a block with the earlier order. The arguments are the
+    /// trace indexes of [`RowGroup::traces`] and the results of [`RowGroup::structure`]. Needs [`Field::Kind`] and
     /// [`Field::ParentSpanId`].
     pub fn may_share_ids(&self, traces: &[u32], descendants: &[u32], distances: &[u32]) -> Result<bool> {
         if self.index.servers_stand_below_clients() {
@@ -26,9 +26,9 @@ impl RowGroup {
         if traces.len() != kinds.len() || descendants.len() != kinds.len() || distances.len() != kinds.len() {
             return Err(self.corrupt_field(Field::Kind, "numbers"));
         }
-        let named = self.column(Field::ParentSpanId.ordinal())?;
-        let named = named.view();
-        let parent_id = |row: usize| match (named.rows, named.values) {
+        let stored_parents = self.column(Field::ParentSpanId.ordinal())?;
+        let stored_parents = stored_parents.view();
+        let parent_id = |row: usize| match (stored_parents.rows, stored_parents.values) {
             (model::Rows::Sparse(rows), model::Values::Fixed8(ids)) => {
                 let at = rows.binary_search(&(row as u32)).ok();
                 at.and_then(|at| ids.get(at)).copied().unwrap_or_default()
@@ -36,20 +36,20 @@ impl RowGroup {
             (model::Rows::All, model::Values::Fixed8(ids)) => ids.get(row).copied().unwrap_or_default(),
             _ => [0; 8],
         };
-        // By parent: of which of the two kinds it has children.
-        let mut below = vec![0u8; kinds.len()];
-        let mut tops: Vec<usize> = Vec::new();
+        // Per parent: bit 0 is set if it has a server child, bit 1 if it has a client child.
+        let mut child_kinds = vec![0u8; kinds.len()];
+        let mut roots: Vec<usize> = Vec::new();
         for (row, kind) in kinds.iter().enumerate() {
             if row > 0 && traces[row] != traces[row - 1] {
-                if tops_may_share(&tops, &kinds, descendants, parent_id) {
+                if roots_may_share(&roots, &kinds, descendants, parent_id) {
                     return Ok(true);
                 }
-                tops.clear();
+                roots.clear();
             }
             match distances[row] as usize {
-                0 => tops.push(row),
+                0 => roots.push(row),
                 distance => {
-                    let siblings = &mut below[row.saturating_sub(distance)];
+                    let siblings = &mut child_kinds[row.saturating_sub(distance)];
                     *siblings |= match *kind {
                         SERVER => 1,
                         CLIENT => 2,
@@ -61,7 +61,7 @@ impl RowGroup {
                 }
             }
         }
-        Ok(tops_may_share(&tops, &kinds, descendants, parent_id))
+        Ok(roots_may_share(&roots, &kinds, descendants, parent_id))
     }
 
     /// Whether a client and a server span of one trace do share their id. Needs [`Field::Kind`] and [`Field::SpanId`].
@@ -76,7 +76,7 @@ impl RowGroup {
         Ok(spans().any(|((trace, id), kind)| *kind == CLIENT && servers.contains(&(*trace, *id))))
     }
 
-    /// The parent id of every span, zero where it names none. Needs [`Field::SpanId`], [`Field::ParentDistance`] and
+    /// The parent id of every span, zero if it has none. Needs [`Field::SpanId`], [`Field::ParentDistance`] and
     /// [`Field::ParentSpanId`].
     pub fn parent_ids(&self) -> Result<Vec<[u8; 8]>> {
         let rows = 0..self.len() as u32;
@@ -85,15 +85,15 @@ impl RowGroup {
     }
 }
 
-/// Whether parentless spans of one trace may share an id. Both sides of a call name the same parent, but a server that
-/// was not told of it names none.
-fn tops_may_share(tops: &[usize], kinds: &[u64], descendants: &[u32], parent_id: impl Fn(usize) -> [u8; 8]) -> bool {
-    if tops.len() < 2 {
+/// Whether the roots and orphans of one trace may share an id. Both sides of a call have the same parent id, unless
+/// that id was not propagated to the server, which then has none.
+fn roots_may_share(roots: &[usize], kinds: &[u64], descendants: &[u32], parent_id: impl Fn(usize) -> [u8; 8]) -> bool {
+    if roots.len() < 2 {
         return false;
     }
     let parents_of = |kind: u64| {
-        let ones = tops.iter().filter(move |row| kinds[**row] == kind);
-        ones.map(|row| (*row, parent_id(*row))).collect::<Vec<_>>()
+        let of_kind = roots.iter().filter(move |row| kinds[**row] == kind);
+        of_kind.map(|row| (*row, parent_id(*row))).collect::<Vec<_>>()
     };
     let servers = parents_of(SERVER);
     if servers

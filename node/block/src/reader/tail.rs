@@ -1,4 +1,4 @@
-//! Attributes without a column of their own, read out of the tail.
+//! Reads attributes without a column of their own from the tail column.
 
 use hashbrown::HashMap;
 use model::column::Column;
@@ -11,8 +11,8 @@ use crate::rows::{Builder, Sparse};
 use crate::schema::Field;
 
 impl RowGroup {
-    /// The values of `key` in the tail, one sparse column per type; a row that has several values of one type lists the
-    /// further ones in further columns. Needs [`Field::Tail`].
+    /// The values of `key` in the tail, as one sparse column per type. If a row has several values of one type, the
+    /// extra values go into additional columns. Needs [`Field::Tail`].
     pub fn tail_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
         let tail = self.sparse(Field::Tail, &(0..self.len() as u32))?;
         let mut builders: Vec<(ValueType, Builder)> = Vec::new();
@@ -39,8 +39,8 @@ impl RowGroup {
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
     }
 
-    /// All attributes in the tail by their keys, each as [`RowGroup::tail_columns`] gives it: one walk for a caller
-    /// that wants many of them. Needs [`Field::Tail`].
+    /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for
+    /// callers that need many keys. Needs [`Field::Tail`].
     pub fn tail_attributes(&self) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
         let tail = self.sparse(Field::Tail, &(0..self.len() as u32))?;
         let mut found: HashMap<Vec<u8>, Vec<(ValueType, Builder)>> = HashMap::new();
@@ -65,7 +65,7 @@ impl RowGroup {
         self.corrupt_field(Field::Tail, "tail fields")
     }
 
-    /// An optional column of bytes.
+    /// Decodes an optional column of byte strings.
     pub(super) fn sparse(&self, field: Field, rows: &std::ops::Range<u32>) -> Result<Sparse> {
         let decoded = self.decode_rows(field.ordinal(), rows)?;
         let listed = decoded.rows.unwrap_or_else(|| (0..rows.len() as u32).collect());
@@ -98,12 +98,12 @@ fn push(builders: &mut Vec<(ValueType, Builder)>, row: u32, value: ValueRef<'_>)
     builders.push((value_type, builder));
 }
 
-/// Whether `needle` occurs in `hay`. Keys are short and the tail of a span is a few hundred bytes.
-fn contains(hay: &[u8], needle: &[u8]) -> bool {
+/// Whether `needle` occurs in `haystack`. Keys are short and the tail of a span is a few hundred bytes.
+fn contains(haystack: &[u8], needle: &[u8]) -> bool {
     let Some((first, rest)) = needle.split_first() else {
         return true;
     };
-    let mut from = hay;
+    let mut from = haystack;
     while let Some(at) = from.iter().position(|b| b == first) {
         if from[at + 1..].starts_with(rest) {
             return true;

@@ -1,4 +1,4 @@
-//! Builds an attribute column from the values that are found in the tail.
+//! Builds an attribute column from values found in the tail.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use model::{ValueRef, ValueType};
 
 use super::Text;
 
-/// Collects one sparse attribute column value by value. Text is interned: a key that fell into the tail of one block
-/// may be frequent, and few-valued, in the block it is merged into.
+/// Collects one sparse attribute column value by value. Strings are interned, because a key in the tail of one block
+/// may be frequent and of low cardinality in the merged block.
 #[derive(Debug)]
 pub(crate) struct Builder {
     rows: Vec<u32>,

@@ -6,9 +6,9 @@ use model::ValueRef;
 use super::{RowsView, value_at};
 
 pub(super) struct AttributesByRow {
-    /// By row: where its entries end.
+    /// The end of each row's entries.
     ends: Vec<u32>,
-    /// A column, and a position in it. Those of one row are in column order.
+    /// (column, position in the column). The entries of one row are in column order.
     entries: Vec<(u32, u32)>,
 }
 
@@ -37,7 +37,7 @@ impl AttributesByRow {
         Self { ends, entries }
     }
 
-    /// The keys and values of a row of `view`, from which this was built.
+    /// The keys and values of a row. `view` must be the one passed to [`AttributesByRow::of`].
     pub(super) fn get<'a>(&self, view: &RowsView<'a>, row: u32) -> impl Iterator<Item = (&'a [u8], ValueRef<'a>)> {
         let start = row.checked_sub(1).map_or(0, |before| self.ends[before as usize]);
         let entries = &self.entries[start as usize..self.ends[row as usize] as usize];

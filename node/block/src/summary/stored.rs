@@ -1,14 +1,14 @@
-//! A summary's bytes. They end where the tenant's index section begins, so the catalog needs no field for them and earlier
-//! readers pass over them.
+//! The stored format of a summary. It ends where the tenant's index section begins, so the catalog needs no field for
+//! it and older readers skip it.
 //!
 //! ```text
-//! part 0   five minutes: per cell its packed durations, with their length in front
+//! part 0   five minutes: per cell its packed durations, length-prefixed
 //! part 1   hours: the same
-//! part 2   counts: tenant, groups; per grain, with its length in front, per cell: group delta, interval delta, spans
+//! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
-//! Parts are zstd; a grain that is left out has no stored bytes. Hours are left out where they would save little, and are then
-//! added up from five minutes. Counts mostly take one read, durations a second one.
+//! Parts are compressed with zstd; an omitted grain has no stored bytes. Hours are omitted if they would save little,
+//! and are then summed from the five-minute cells. Counts usually take one read, and durations a second one.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ const MAGIC: [u8; 4] = *b"VSUM";
 const VERSION: u16 = 1;
 const TAIL_BYTES: usize = 3 * 12 + 12;
 const COUNTS: usize = 2;
-/// The first read: the tail, and the counts of some thousand cells.
+/// The size of the first read: enough for the tail and the counts of a few thousand cells.
 const FIRST_READ_BYTES: u64 = 16 << 10;
-/// Hours are stored if five minutes take this many times as many cells.
+/// Hours are stored if the five-minute grain has at least this many times as many cells.
 const HOURS_GAIN_MIN: usize = 3;
-/// Spans that a reader accepts in one summary, so that sums of many stay far from overflowing.
+/// Maximum spans that a reader accepts in one summary, so that sums of many summaries cannot overflow.
 const SPANS_MAX: u64 = 1 << 40;
 
 /// How much of a summary is read.
@@ -50,9 +50,9 @@ pub struct StoredSummary {
     object: Arc<str>,
     end: u64,
     grain: Option<Grain>,
-    /// Counts, then durations if they were asked for: stored bytes, and their length when decompressed.
+    /// Counts, then durations if requested: the stored bytes and their decompressed length.
     parts: Vec<(Bytes, usize)>,
-    /// Reads that fetching took.
+    /// The number of reads needed to fetch the parts.
     pub reads: u64,
 }
 
@@ -64,10 +64,10 @@ struct Part {
 }
 
 impl Summary {
-    /// The bytes that stand before the index section of `tenant`.
+    /// Encodes the summary, to be written directly before the index section of `tenant`.
     pub fn encode(mut self, tenant: &TenantId) -> Result<Vec<u8>> {
         self.shrink(CELLS_MAX);
-        let hours = self.hours_pay().then(|| Self::sum(&[&self], Some(Grain::Hour)));
+        let hours = self.hours_save_enough().then(|| Self::sum(&[&self], Some(Grain::Hour)));
         let grains = match self.grain {
             Some(Grain::FiveMinutes) => [Some(&self.cells), hours.as_ref().map(|hours| &hours.cells)],
             Some(Grain::Hour) => [None, Some(&self.cells)],
@@ -97,7 +97,7 @@ impl Summary {
         Ok([out, tail, MAGIC.to_vec()].concat())
     }
 
-    fn hours_pay(&self) -> bool {
+    fn hours_save_enough(&self) -> bool {
         let hour = |cell: Cell<'_>| (cell.group, cell.interval.div_ceil(Grain::Hour.intervals()));
         let mut hours: Vec<_> = self.cells.iter().map(hour).collect();
         hours.dedup();
@@ -140,7 +140,7 @@ fn read_groups(from: &mut ByteReader<'_>) -> Option<Vec<Group>> {
     Some(groups)
 }
 
-/// Counts and durations of cells that ascend. The first interval of each group is written in full.
+/// Encodes the counts and durations of ascending cells. The first interval of each group is written in full.
 fn encode_cells(cells: &CellTable) -> (Vec<u8>, Vec<u8>) {
     let (mut counts, mut durations, mut before) = (Vec::new(), Vec::new(), (0, 0));
     for cell in cells.iter() {
@@ -158,7 +158,7 @@ fn encode_cells(cells: &CellTable) -> (Vec<u8>, Vec<u8>) {
     (counts, durations)
 }
 
-/// The tenant and the summary in decompressed parts.
+/// Decodes the tenant and the summary from decompressed parts.
 fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], Summary)> {
     let from = &mut ByteReader::new(counts);
     let (tenant, groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
@@ -192,13 +192,14 @@ fn corrupt(object: &Arc<str>, offset: u64) -> Error {
     Error::corrupt(object, offset, "summary")
 }
 
-/// The parts that the tail at the end of `bytes` names. `None`: these bytes belong to something else.
+/// The parts that the tail at the end of `bytes` lists. `None` if the bytes do not end with a summary.
 fn read_tail(object: &Arc<str>, bytes: &[u8], end: u64) -> Result<Option<[Part; 3]>> {
     let Some(tail) = bytes.last_chunk::<TAIL_BYTES>() else {
         return Ok(None);
     };
     let number = |at: usize| u32::from_le_bytes(tail.as_chunks().0[at]);
-    // Either mark alone shows a summary, so that a damaged one is not taken for none.
+    // Either the magic or the CRC is enough to identify a summary, so that a damaged one is not mistaken for an absent
+    // one.
     match (tail.ends_with(&MAGIC), number(10) == crc32(&tail[..40])) {
         (false, false) => return Ok(None),
         (true, true) => {}
@@ -270,7 +271,7 @@ impl StoredSummary {
         Ok(Some(summary))
     }
 
-    /// The grain that [`StoredSummary::decode`] gives.
+    /// The grain that [`StoredSummary::decode`] returns.
     pub fn grain(&self) -> Option<Grain> {
         self.grain
     }
@@ -310,6 +311,8 @@ pub(crate) fn fuzz(data: &[u8]) {
     let counts = from.bytes().unwrap_or_default();
     if let Some((_, mut summary)) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
         summary.add(&summary.clone());
-        summary.encode(&TenantId::single()).expect("memory takes any bytes");
+        summary
+            .encode(&TenantId::single())
+            .expect("encoding to memory does not fail");
     }
 }

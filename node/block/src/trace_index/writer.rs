@@ -4,8 +4,8 @@
 //! trace ids of a block ─► a sorted run in memory ─┐
 //! pages of an existing index, some at a time ─────┴► the smallest hash first ─► pages ─► the sink
 //! ```
-//! However large the index is, memory holds the runs of new blocks, some pages of each existing index, and 13 bytes for
-//! each page that was written.
+//! Regardless of the index's size, memory holds only the sorted runs of new blocks, a few pages of each existing index,
+//! and 13 bytes per written page.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -26,7 +26,7 @@ use crate::range::read_checked;
 use crate::reader::{Block, SectionLocation};
 use model::TenantId;
 
-/// Pages of an existing index that are read at once: a megabyte.
+/// Pages of an existing index that are read per request: one megabyte.
 const PAGES_READ: usize = 64;
 
 const GROUP_BITS: u32 = 16;
@@ -42,7 +42,7 @@ pub struct TraceIndexWriter {
     sources: Vec<Source>,
 }
 
-/// Sorted entries.
+/// A sorted input of the k-way merge.
 #[derive(Debug)]
 enum Source {
     /// A new block's entries, each a hash followed by a row group, in reverse order.
@@ -50,10 +50,10 @@ enum Source {
     /// An existing index's entries.
     Existing {
         index: TraceIndex,
-        /// The new number of each of its blocks; `None`: left out.
+        /// The new number of each of the index's blocks; `None` for a dropped block.
         numbers: Vec<Option<u32>>,
         next_page: usize,
-        /// Entries that were read and not taken yet, the last one first.
+        /// Entries that were read but not yet consumed, in reverse order.
         read: Vec<Entry>,
     },
 }
@@ -134,7 +134,7 @@ impl TraceIndexWriter {
 
     /// Adds a block: reads the trace ids of its row groups, which is about 40 KB per row group.
     ///
-    /// Errors: `Rejected` when the index would grow beyond its bounds; then nothing was added.
+    /// Errors: `Rejected` if the index would exceed its limits; the block is then not added.
     pub async fn add(&mut self, block: &Block, location: &SectionLocation) -> Result<()> {
         if *block.index().tenant() != self.tenant {
             return Err(Error::WrongTenant {
@@ -142,7 +142,7 @@ impl TraceIndexWriter {
                 offset: location.index.start,
             });
         }
-        self.check_room(1)?;
+        self.check_capacity(1)?;
         let traces: usize = block.index().fences().iter().map(|fence| fence.traces as usize).sum();
         if self.new_entries > 0 {
             let found = (self.new_entries + traces) as u64;
@@ -166,12 +166,12 @@ impl TraceIndexWriter {
         Ok(())
     }
 
-    /// Adds those blocks of an existing index that `is_kept` accepts by their numbers. Their entries are read later.
+    /// Adds the blocks of an existing index whose numbers `is_kept` accepts. Their entries are read later.
     ///
-    /// Errors: as [`TraceIndexWriter::add`].
+    /// Errors: the same as for [`TraceIndexWriter::add`].
     pub fn add_index(&mut self, index: &TraceIndex, is_kept: impl Fn(u32) -> bool) -> Result<()> {
         let kept = |number: &u32| is_kept(*number);
-        self.check_room((0..index.blocks.len() as u32).filter(kept).count())?;
+        self.check_capacity((0..index.blocks.len() as u32).filter(kept).count())?;
         let numbers = (0..).zip(&index.blocks);
         let numbers = numbers.map(|(number, block)| kept(&number).then(|| self.list(block)));
         let numbers = numbers.collect();
@@ -184,12 +184,12 @@ impl TraceIndexWriter {
         Ok(())
     }
 
-    fn check_room(&self, more_blocks: usize) -> Result<()> {
+    fn check_capacity(&self, more_blocks: usize) -> Result<()> {
         let found = u64::from(self.block_count) + more_blocks as u64;
         check_limit("blocks in a trace index", found, BLOCKS_MAX as u64)
     }
 
-    /// Writes a block into the directory and gives its number.
+    /// Appends a block to the directory and returns its number.
     fn list(&mut self, block: &IndexedBlock) -> u32 {
         let IndexedBlock {
             object,
@@ -209,8 +209,8 @@ impl TraceIndexWriter {
         self.block_count - 1
     }
 
-    /// Writes the index into `sink`. Returns where its directory starts, and its length, which [`TraceIndex::open`]
-    /// needs. Takes a CPU for 50 ns an entry.
+    /// Writes the index into `sink`. Returns the offset of its directory and its length, which [`TraceIndex::open`]
+    /// needs. Takes 50 ns of CPU per entry.
     pub async fn write<W: Write>(self, mut sink: W) -> Result<(W, u64, u64)> {
         let Self {
             tenant,
@@ -237,7 +237,7 @@ impl TraceIndexWriter {
         };
         while let Some(Reverse((entry, at))) = next.pop() {
             next.extend(sources[at].next().await?.map(|entry| Reverse((entry, at))));
-            // Equal hashes stay in one page, so that a lookup never needs its neighbour.
+            // Equal hashes stay in one page, so that a lookup never needs a second page.
             if page.len() >= PAGE_BYTES && entry.hash != last {
                 end_page(&mut page, first)?;
             }
@@ -271,7 +271,7 @@ impl TraceIndexWriter {
         Ok((sink, length, length + end.len() as u64))
     }
 
-    /// The bytes of an index of blocks alone, and where its directory starts in them.
+    /// Writes an index to which only blocks were added. Returns its bytes and the offset of its directory.
     pub fn finish(self) -> Result<(Vec<u8>, u64)> {
         let written = self.write(Vec::new()).now_or_never();
         let (bytes, directory, _) = written.expect("only existing indexes have to be waited for")?;

@@ -1,4 +1,4 @@
-//! Spans of every shape, and how the tests compare them.
+//! Test support: generators of arbitrary spans, and helpers to write, read and compare them.
 #![allow(
     dead_code,
     unreachable_pub,
@@ -65,7 +65,7 @@ pub fn attributes() -> impl Strategy<Value = Vec<KeyValue>> {
     proptest::collection::vec(pair, 0..6)
 }
 
-/// Few trace and span ids, so that parents, late spans, duplicates, circles and several roots all happen.
+/// Few distinct span ids, so that parents, late spans, duplicates, cycles and multiple roots all occur.
 fn span_id() -> impl Strategy<Value = Vec<u8>> {
     (1u8..9).prop_map(|n| vec![n; 8])
 }
@@ -122,7 +122,7 @@ prop_compose! {
     }
 }
 
-/// A span with its resource and scope (message, schema url), each one of a few.
+/// A span, with the numbers of one of a few fixed resources and scopes.
 #[derive(Debug, Clone)]
 pub struct Owned {
     pub span: Span,
@@ -206,7 +206,8 @@ pub fn table(spans: &[Owned]) -> SpanTable {
     table
 }
 
-/// A span as bytes that are equal for equal spans: attributes sorted, resource and scope blobs behind.
+/// Normalizes a span to bytes that are equal for equal spans: attributes sorted, followed by the resource and scope
+/// blobs.
 pub fn normal(span: &[u8], resource: &[u8], scope: &[u8]) -> Vec<u8> {
     let mut span = Span::decode(span).unwrap();
     span.attributes.sort_by_key(Message::encode_to_vec);
@@ -266,7 +267,7 @@ pub fn open(bytes: &[u8], block: &BlockSummary, section: usize) -> block::Result
     ))
 }
 
-/// Everything a section holds, read back.
+/// All spans of a section, normalized and sorted.
 pub fn spans_of_block(bytes: &[u8], block: &BlockSummary, section: usize) -> block::Result<Vec<Vec<u8>>> {
     let opened = open(bytes, block, section)?;
     let mut all = Vec::new();

@@ -1,6 +1,6 @@
-//! Tests that a bit flipped in transit costs only a second request, and that one flipped at rest gives an error with
-//! its location.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+//! Tests retries of corrupt reads: a bit flipped in transit costs only a second request, and one flipped at rest gives
+//! an error with its location.
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
@@ -19,7 +19,7 @@ use support::*;
 
 /// Flips one bit in the `wrong`th read, and in its retry too if the bit is flipped at rest.
 #[derive(Debug)]
-struct Flipping {
+struct BitFlipReader {
     inner: MemoryReader,
     wrong: usize,
     at_rest: bool,
@@ -28,7 +28,7 @@ struct Flipping {
     damaged: AtomicUsize,
 }
 
-impl Flipping {
+impl BitFlipReader {
     fn new(bytes: &[u8], wrong: usize, at_rest: bool) -> Arc<Self> {
         Arc::new(Self {
             inner: MemoryReader::new(Bytes::copy_from_slice(bytes)),
@@ -40,11 +40,12 @@ impl Flipping {
         })
     }
 
-    async fn answer(&self, object: &Arc<str>, ranges: &[Range<u64>], is_wrong: bool) -> Result<Vec<Bytes>> {
+    async fn respond(&self, object: &Arc<str>, ranges: &[Range<u64>], is_wrong: bool) -> Result<Vec<Bytes>> {
         let mut parts = self.inner.read(object, ranges).await?;
         if is_wrong {
             let mut bytes = parts[0].to_vec();
-            // The last byte of whatever is read is under a checksum; headers of Parquet pages are not, and not looked at.
+            // The last byte of every read is covered by a checksum. Parquet page headers are not, and the reader
+            // ignores them.
             let last = bytes.len() - 1;
             bytes[last] ^= 0x10;
             parts[0] = bytes.into();
@@ -53,15 +54,15 @@ impl Flipping {
     }
 }
 
-impl RangeReader for Flipping {
+impl RangeReader for BitFlipReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
         let is_wrong = self.reads.fetch_add(1, Ordering::Relaxed) == self.wrong;
-        Box::pin(self.answer(object, ranges, is_wrong))
+        Box::pin(self.respond(object, ranges, is_wrong))
     }
 
     fn read_again<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>>> {
         self.again.fetch_add(1, Ordering::Relaxed);
-        Box::pin(self.answer(object, ranges, self.at_rest))
+        Box::pin(self.respond(object, ranges, self.at_rest))
     }
 
     fn damaged(&self, error: &Error) {
@@ -70,21 +71,21 @@ impl RangeReader for Flipping {
     }
 }
 
-/// Asks a block everything that is asked of one, one request each.
-async fn ask_all(reader: Arc<dyn RangeReader>, block: &BlockSummary) -> Result<Vec<String>> {
+/// Performs every kind of read on a block, one request each.
+async fn read_all(reader: Arc<dyn RangeReader>, block: &BlockSummary) -> Result<Vec<String>> {
     let section = &block.sections[0];
     let location = SectionLocation::from(section);
     let opened = Block::open(Arc::clone(&reader), "some/block", &location, &section.tenant).await?;
     let filters = Filters::read(&reader, "some/block", location.bloom.clone()).await?;
     let ids = opened.trace_ids(0).await?;
-    let mut said = vec![format!("{ids:?} {}", filters.may_contain_trace(&ids[0]))];
+    let mut results = vec![format!("{ids:?} {}", filters.may_contain_trace(&ids[0]))];
     let rows = opened.trace_in(0, &ids[0]).await?.unwrap();
-    said.push(format!("{:?}", spans_of_rows(&rows)));
+    results.push(format!("{:?}", spans_of_rows(&rows)));
     let all = |rows: &block::RowGroup| Ok(rows.all_spans()?.len());
-    said.push(opened.read_row_group(0, Columns::All, all).await?.to_string());
+    results.push(opened.read_row_group(0, Columns::All, all).await?.to_string());
     let (merged, summary) = merge(&[opened], Vec::new(), MergeOptions::default()).await?;
-    said.push(format!("{} {}", merged.len(), summary.bytes));
-    Ok(said)
+    results.push(format!("{} {}", merged.len(), summary.bytes));
+    Ok(results)
 }
 
 const REQUESTS: usize = 7;
@@ -92,15 +93,15 @@ const REQUESTS: usize = 7;
 #[test]
 fn a_bit_that_flips_on_the_wire_costs_one_request() {
     let (bytes, block) = write(&[(&tenant("acme"), &[&table(&sample_spans(12))])]);
-    let good = Flipping::new(&bytes, usize::MAX, false);
-    let truth = wait(ask_all(Arc::clone(&good) as _, &block)).unwrap();
+    let good = BitFlipReader::new(&bytes, usize::MAX, false);
+    let expected = wait(read_all(Arc::clone(&good) as _, &block)).unwrap();
     assert_eq!(good.reads.load(Ordering::Relaxed), REQUESTS);
     let mut rereads = 0;
     for wrong in 0..REQUESTS {
-        let reader = Flipping::new(&bytes, wrong, false);
+        let reader = BitFlipReader::new(&bytes, wrong, false);
         assert_eq!(
-            wait(ask_all(Arc::clone(&reader) as _, &block)).unwrap(),
-            truth,
+            wait(read_all(Arc::clone(&reader) as _, &block)).unwrap(),
+            expected,
             "request {wrong}"
         );
         assert_eq!(reader.damaged.load(Ordering::Relaxed), 0);
@@ -114,8 +115,8 @@ fn a_bit_that_flips_on_the_wire_costs_one_request() {
 fn a_bit_that_flipped_at_rest_is_reported() {
     let (bytes, block) = write(&[(&tenant("acme"), &[&table(&sample_spans(12))])]);
     for wrong in 0..REQUESTS {
-        let reader = Flipping::new(&bytes, wrong, true);
-        let error = wait(ask_all(Arc::clone(&reader) as _, &block)).unwrap_err();
+        let reader = BitFlipReader::new(&bytes, wrong, true);
+        let error = wait(read_all(Arc::clone(&reader) as _, &block)).unwrap_err();
         assert!(
             matches!(&error, Error::Corrupt { object, offset, .. } if &**object == "some/block" && *offset > 0),
             "request {wrong}: {error}"
@@ -138,18 +139,18 @@ fn a_corrupt_read_of_a_trace_index_is_retried() {
     wait(writer.add(&opened, &(&block.sections[0]).into())).unwrap();
     let (index, directory) = writer.finish().unwrap();
     let trace = wait(opened.trace_ids(0)).unwrap()[0];
-    let ask = |reader: Arc<Flipping>| {
+    let look_up = |reader: Arc<BitFlipReader>| {
         wait(async {
             let index = TraceIndex::open(reader, "index", directory..index.len() as u64, &acme).await?;
             index.find(&trace).await
         })
     };
     for wrong in 0..2 {
-        let reader = Flipping::new(&index, wrong, false);
-        assert_eq!(ask(Arc::clone(&reader)).unwrap().len(), 1);
+        let reader = BitFlipReader::new(&index, wrong, false);
+        assert_eq!(look_up(Arc::clone(&reader)).unwrap().len(), 1);
         assert_eq!(reader.again.load(Ordering::Relaxed), 1);
-        let reader = Flipping::new(&index, wrong, true);
-        assert_eq!(ask(Arc::clone(&reader)).unwrap_err().kind(), Kind::Corrupt);
+        let reader = BitFlipReader::new(&index, wrong, true);
+        assert_eq!(look_up(Arc::clone(&reader)).unwrap_err().kind(), Kind::Corrupt);
         assert_eq!(reader.damaged.load(Ordering::Relaxed), 1);
     }
 }
