@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use crate::fixture::{Fixture, NOW, append_command, group, ids, span};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flush_whose_reply_was_lost_is_not_repeated() {
+async fn a_lost_reply_does_not_repeat_the_flush() {
     let mut fixture = Fixture::new();
     fixture.send(&[span(0, 0, 0, 0, 0)]);
     fixture.flusher.cut().await.unwrap();
