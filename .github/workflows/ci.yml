@@ -1,4 +1,4 @@
-# The one gate is .ci/run, which anyone can run at home; this file only calls it.
+# The one gate is .ci/run, which also runs locally; this file only calls it.
 name: ci
 on:
   push: {branches: [main]}
