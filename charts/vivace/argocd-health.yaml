@@ -1,8 +1,8 @@
-# What Argo CD makes of our kinds; without it both count as healthy at once. To merge into its settings:
+# Argo CD health checks for TracingCluster and TracingTenant; without them both are healthy at once. To install them:
 #   kubectl patch configmap argocd-cm -n argocd --patch-file argocd-health.yaml
 data:
   resource.customizations.health.tracing.vivace.dev_TracingCluster: |
-    local health = {status = "Progressing", message = "the operator has yet to look at it"}
+    local health = {status = "Progressing", message = "waiting for the operator"}
     if obj.status == nil or obj.status.observedGeneration ~= obj.metadata.generation then
       return health
     end
@@ -20,7 +20,7 @@ data:
     end
     return health
   resource.customizations.health.tracing.vivace.dev_TracingTenant: |
-    local health = {status = "Progressing", message = "the operator has yet to look at it"}
+    local health = {status = "Progressing", message = "waiting for the operator"}
     if obj.status == nil or obj.status.observedGeneration ~= obj.metadata.generation then
       return health
     end

@@ -60,7 +60,7 @@ resources:
   requests: {cpu: 50m, memory: 64Mi}
   limits: {memory: 256Mi}
 
-# The operator's own pod. User and group are those of the image; OpenShift gives others.
+# The operator's own pod. User and group are those of the image; OpenShift assigns its own.
 podSecurityContext:
   runAsNonRoot: true
   seccompProfile: {type: RuntimeDefault}

@@ -1,8 +1,8 @@
-//! How an API server admits an object, for tests without one: unknown fields, defaults, types and bounds, then the CEL
+//! An emulation of the API server's validation, for tests without an API server: unknown fields, defaults, types and bounds, then the CEL
 //! rules.
 //!
-//! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that every rule is tried with a plain `cargo test`;
-//! that the real API server agrees is shown where there is one (the end-to-end suite). Not here: the cost of rules,
+//! Owns [`Admission`]. The rules run in the `kube-cel` engine, so that a plain `cargo test` checks every rule.
+//! The end-to-end suite checks that the real API server agrees. Not here: the cost of rules,
 //! ratcheting, and a server's handling of metadata.
 
 use std::fmt;
@@ -36,7 +36,7 @@ pub struct Admission {
 pub type Door = Admission;
 
 impl Admission {
-    /// By the first version of a definition.
+    /// Validates against the first version of `definition`.
     pub fn of(definition: &CustomResourceDefinition) -> Self {
         let schema = definition
             .spec
@@ -54,7 +54,7 @@ impl Admission {
         &self.schema
     }
 
-    /// The object as it would be stored, or everything that is wrong with it. `old` is what is stored now, for an update.
+    /// The object as it would be stored, or all its validation errors. For an update, `old` is the stored object.
     pub fn admit(&self, mut object: Value, old: Option<&Value>) -> Result<Value, Vec<Refusal>> {
         let mut refusals = Vec::new();
         prune_nulls(&self.schema, &mut object);
@@ -62,7 +62,7 @@ impl Admission {
         if !refusals.is_empty() {
             return Err(refusals);
         }
-        fill_in(&self.schema, &mut object);
+        apply_defaults(&self.schema, &mut object);
         match Validator::new().validate(&self.schema, &object, old) {
             Ok(()) => Ok(object),
             Err(errors) => Err(errors
@@ -85,7 +85,7 @@ fn keeps_unknown(schema: &Value) -> bool {
     schema["x-kubernetes-preserve-unknown-fields"] == true
 }
 
-/// Nothing of ours is nullable: a null is a field that was not set.
+/// No field of these resources is nullable, so a null means that the field is not set.
 fn prune_nulls(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(map) if !keeps_unknown(schema) => {
@@ -100,7 +100,7 @@ fn prune_nulls(schema: &Value, value: &mut Value) {
     }
 }
 
-fn fill_in(schema: &Value, value: &mut Value) {
+fn apply_defaults(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(map) => {
             for (key, below) in properties(schema) {
@@ -110,17 +110,19 @@ fn fill_in(schema: &Value, value: &mut Value) {
                     map.insert(key.clone(), default.clone());
                 }
                 if let Some(value) = map.get_mut(key) {
-                    fill_in(below, value);
+                    apply_defaults(below, value);
                 }
             }
         }
-        Value::Array(list) => list.iter_mut().for_each(|value| fill_in(&schema["items"], value)),
+        Value::Array(list) => list
+            .iter_mut()
+            .for_each(|value| apply_defaults(&schema["items"], value)),
         _ => {}
     }
 }
 
 fn check(schema: &Value, value: &Value, path: &str, refusals: &mut Vec<Refusal>) {
-    // The server knows the type, kind and metadata of every object by itself.
+    // The API server validates apiVersion, kind and metadata without the schema.
     if path == ".metadata" || path == ".apiVersion" || path == ".kind" {
         return;
     }
@@ -170,7 +172,7 @@ fn check(schema: &Value, value: &Value, path: &str, refusals: &mut Vec<Refusal>)
                     .enumerate()
                     .any(|(index, item)| list[..index].contains(item))
             {
-                refuse("names something twice".to_owned());
+                refuse("has duplicate items".to_owned());
             }
             for (index, item) in list.iter().enumerate() {
                 check(&schema["items"], item, &format!("{path}[{index}]"), refusals);

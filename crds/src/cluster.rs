@@ -1,7 +1,7 @@
 //! `TracingCluster`: one tracing store, one bucket prefix, one ring.
 //!
-//! Owns [`TracingClusterSpec`]; its sections live in the files beside it. Rules that concern two sections stand here,
-//! those of one section with the section. Nothing in spec or status names a StatefulSet: how pods are managed is
+//! Owns [`TracingClusterSpec`]; its sections live in the files beside it. Rules that concern two sections are here,
+//! and the rules of one section are in its file. Nothing in spec or status names a StatefulSet: how pods are managed is
 //! internal to the operator and may change.
 
 pub mod access;
@@ -77,25 +77,25 @@ pub enum DeletionPolicy {
         name = "Ready",
         type_ = "integer",
         json_path = ".status.readyReplicas",
-        description = "Pods that serve"
+        description = "Ready pods"
     ),
     printcolumn(
         name = "Desired",
         type_ = "integer",
         json_path = ".status.replicas",
-        description = "Pods there are"
+        description = "Existing pods"
     ),
     printcolumn(
         name = "Available",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Available\")].status",
-        description = "Whether spans are taken and queries answered"
+        description = "Whether spans are accepted and queries answered"
     ),
     printcolumn(
         name = "Status",
         type_ = "string",
         json_path = ".status.phase",
-        description = "For people; tools read conditions"
+        description = "For display; tools should read the conditions"
     ),
     printcolumn(name = "Version", type_ = "string", json_path = ".status.version"),
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.raft.leader", priority = 1),
@@ -133,7 +133,7 @@ pub struct TracingClusterSpec {
     pub size: ClusterSize,
 
     /// Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out
-    /// where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource.
+    /// where autoscaling.mode is Operator; with External, HPA or KEDA sets it through the scale subresource.
     /// Change: live, one node at a time; nodes are drained before they are removed.
     #[serde(default)]
     #[schemars(range(min = 1, max = 200))]
@@ -224,7 +224,7 @@ pub struct TracingClusterSpec {
     #[serde(default)]
     pub service_account: ServiceAccount,
 
-    /// Node settings that are merged over what the operator writes, in the form of the node's own file. The last resort: it
+    /// Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it
     /// shows as condition ConfigOverridden. Default: nothing. Change: live for limits, else rolling restart.
     #[serde(default)]
     #[schemars(schema_with = "free_form")]
@@ -249,7 +249,7 @@ pub struct TracingClusterSpec {
     pub deletion_policy: DeletionPolicy,
 }
 
-/// An object without a schema of ours.
+/// The schema of an object with arbitrary fields.
 pub(crate) fn free_form(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
     schemars::json_schema!({"type": "object", "x-kubernetes-preserve-unknown-fields": true})
 }
@@ -278,7 +278,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             INVALID,
             ".replicas",
-            "must be at least replicationFactor (3 unless written otherwise, 1 with size demo): raise replicas, or write replicationFactor: 1 for a single node",
+            "must be at least replicationFactor (3 by default, 1 with size demo): raise replicas, or set replicationFactor: 1 for a single node",
             format!("!has(self.replicas) || self.replicas >= {factor}"),
         ),
         rule(
@@ -308,7 +308,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             INVALID,
             ".autoscaling.minReplicas",
-            "must be at least replicationFactor (3 unless written otherwise)",
+            "must be at least replicationFactor (3 by default)",
             format!(
                 "{mode} == 'Disabled' || {} >= {factor}",
                 value("self", "autoscaling.minReplicas", "3")
@@ -338,7 +338,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".storage.type",
-            "Filesystem is for a single node: write size: demo, or replicas: 1 and replicationFactor: 1, without autoscaling",
+            "Filesystem is for a single node: set size: demo, or replicas: 1 and replicationFactor: 1, without autoscaling",
             format!(
                 "self.storage.type != 'Filesystem' || ({} == 1 && {factor} == 1 && {mode} == 'Disabled')",
                 value(
@@ -356,7 +356,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".persistence.size",
-            "may only grow: volumes cannot shrink. If none was made yet, take the field back first, then write the smaller size; otherwise restore into a second cluster with smaller ones",
+            "may only grow: volumes cannot shrink. If no volume exists yet, remove the field first, then set the smaller size; otherwise restore into a second cluster with smaller ones",
             "!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence) || \
              !has(oldSelf.persistence.size) || !quantity(self.persistence.size).isLessThan(quantity(oldSelf.persistence.size))",
         ),
@@ -364,7 +364,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".auth.access",
-            "to open a protected store, write auth.access.mode: Open; leaving the section out could be a slip",
+            "to open a protected store, set auth.access.mode: Open; omitting the section could be a mistake",
             format!(
                 "{} == 'Open' || (has(self.auth) && has(self.auth.access))",
                 value("oldSelf", "auth.access.mode", "'Open'")
@@ -373,7 +373,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".clientTls.plaintext",
-            "Ingress and Gateway speak plain text with the nodes: write Allow while exposure.ingress or exposure.gateway is enabled",
+            "Ingress and Gateway connect to the nodes in plain text: set Allow while exposure.ingress or exposure.gateway is enabled",
             format!(
                 "{} != 'Refuse' || !({} || {})",
                 value("self", "clientTls.plaintext", "'Allow'"),
@@ -384,7 +384,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             REQUIRED,
             ".clientTls.mode",
-            "exposure.route passes TLS on to the nodes: write SelfSigned, CertManager or Secret; OpenShift's own certificate is not good for its hosts",
+            "exposure.route passes TLS on to the nodes: set SelfSigned, CertManager or Secret; OpenShift's service certificate does not cover the routes' hosts",
             format!(
                 "!{} || !({} in ['Disabled', 'OpenShift'])",
                 value("self", "exposure.route.enabled", "false"),
@@ -394,7 +394,7 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             REQUIRED,
             ".clientTls.clientCaRef",
-            "auth.access.grants has a certificate: name the ConfigMap with the authorities of clients' certificates",
+            "auth.access.grants has a certificate: name the ConfigMap with the CAs of client certificates",
             format!(
                 "!{}.exists(grant, has(grant.certificate)) || (has(self.clientTls) && has(self.clientTls.clientCaRef))",
                 value("self", "auth.access.grants", "[]")

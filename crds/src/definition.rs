@@ -1,9 +1,9 @@
 //! Generates the CustomResourceDefinitions from the types.
 //!
 //! Owns [`definitions`] and [`crd_yaml`]. The derived schema is corrected here, in one walk over the schema: a null
-//! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest stays one in
-//! the store), a field with a default says so in its description (so that it is never copied by hand), and everything has
-//! a bound (so that the API server can price the rules).
+//! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest is stored
+//! as such), a field with a default says so in its description (so that it is never copied by hand), and everything has
+//! a bound (so that the API server can estimate the cost of the rules).
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::core::{CustomResourceExt as _, Rule};
@@ -30,7 +30,7 @@ pub fn definitions() -> [CustomResourceDefinition; 2] {
     let tenant_name = rule(
         INVALID,
         ".metadata",
-        "at most 64 characters, or write spec.tenantId: the name is the tenant's id",
+        "at most 64 characters, or set spec.tenantId: the name is the tenant's id",
         "has(self.spec.tenantId) || self.metadata.name.size() <= 64",
     );
     [
@@ -68,7 +68,7 @@ fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> Custo
         let schema = &mut version["schema"]["openAPIV3Schema"];
         correct(schema);
         without_defaults(&mut schema["properties"]["status"]);
-        // Without it kstatus takes a resource that the operator has not seen yet for one that is ready.
+        // Without this default, kstatus considers a resource ready before the operator has seen it.
         schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});
         if let Some(schema) = schema.as_object_mut() {
             schema.remove("title");

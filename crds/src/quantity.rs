@@ -1,4 +1,4 @@
-//! Lengths of time and numbers of bytes as a resource spells them: `14d`, `50Gi`.
+//! Durations and byte sizes in the notation of the resources: `14d`, `50Gi`.
 //!
 //! Owns [`Period`] and [`Size`]: text that the schema has already checked, with the arithmetic beside it. Text stays as
 //! it was written, so that it round-trips. One unit only ("90m", not "1h30m"): the schema's rules compare lengths of
@@ -21,7 +21,7 @@ pub struct Period(pub String);
 #[serde(transparent)]
 pub struct Size(pub String);
 
-/// Text that is not a quantity. It can only come from an object that no schema has seen.
+/// Text that is not a quantity. It can only come from an object that was not validated.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a quantity: write a whole number and a unit, as in 14d or 50Gi")]
 pub struct QuantityError(pub String);

@@ -1,8 +1,8 @@
 //! CEL validation rules of the resources' schemas.
 //!
-//! Owns [`rule`] and [`rules`], and the CEL text of the few things that CEL cannot do by itself. Always holds: every
+//! Owns [`rule`] and [`rules`], and CEL fragments for what CEL has no built-in. Invariant: every
 //! rule has a message that says how to correct the field, a reason, and the path of the field it is about; the tests of
-//! this crate hold one accepted and one refused object against each.
+//! this crate check each rule with one accepted and one refused object.
 
 use kube::core::{Reason, Rule};
 use serde_json::Value;
@@ -14,7 +14,7 @@ pub(crate) const FORBIDDEN: Reason = Reason::FieldValueForbidden;
 /// A required field is missing.
 pub(crate) const REQUIRED: Reason = Reason::FieldValueRequired;
 
-/// One rule. `field` is the path of the field below the place where the rule stands (`.replicas`).
+/// One rule. `field` is the path of the field relative to the rule's object (`.replicas`).
 pub(crate) fn rule(reason: Reason, field: &str, message: &str, expression: impl Into<String>) -> Rule {
     Rule::new(expression).message(message).reason(reason).field_path(field)
 }

@@ -5,8 +5,8 @@
 //! The schema keeps only defaults of plain values (see [`crate::definition`]), so that applying a minimal manifest does
 //! not store a hundred lines that the user did not write.
 
-/// Declares a section; every field needs a doc comment: what it is, how its default comes about where that is computed,
-/// and what a change does.
+/// Declares a section; every field needs a doc comment: its meaning, the source of a computed default,
+/// and the effect of a change.
 macro_rules! section {
     ($(#[$meta:meta])* pub struct $name:ident { $($(#[$field_meta:meta])* $field:ident: $type:ty = $default:expr,)* }) => {
         #[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]

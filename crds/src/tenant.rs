@@ -1,7 +1,7 @@
 //! `TracingTenant`: one tenant's limits, access and retention.
 //!
-//! An application team's object, in its own namespace where the cluster allows that, so that teams need no right to
-//! write the cluster's. Two objects for one tenant: the older one wins, and the other reports the conflict in its
+//! An application team's object, in its own namespace where the cluster allows that, so that teams need no permission to
+//! write the TracingCluster. Of two objects for one tenant the older one wins, and the other reports the conflict in its
 //! conditions.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -116,7 +116,7 @@ section! {
     pub struct TenantRetention {
         /// How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live.
         default: Option<Period> = None,
-        /// From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is
+        /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: the cluster's. Change: live.
         thin_after: Option<Period> = None,
         /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: the cluster's. Change: live.
@@ -135,7 +135,7 @@ section! {
 section! {
     /// This tenant's limits, per node unless stated otherwise.
     pub struct TenantLimits {
-        /// Decompressed OTLP bytes per second, of which each node takes an equal part. Default: the cluster's. Change: live.
+        /// Decompressed OTLP bytes per second, of which each node accepts an equal part. Default: the cluster's. Change: live.
         ingest_bytes_per_second: Option<Size> = None,
         /// Bytes that may arrive at once above the rate, at each node. Default: the cluster's. Change: live.
         ingest_burst_bytes: Option<Size> = None,
@@ -210,8 +210,8 @@ pub struct TracingTenantStatus {
     /// The tenant's usage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub usage: Option<TenantUsage>,
-    /// Metrics from its spans, while they are made.
-    // Null where there are none: the status is merged into the former one.
+    /// Metrics from its spans, while they are generated.
+    // Serialized as null when absent, because the status is written as a merge patch.
     pub span_metrics: Option<SpanMetricsStatus>,
     /// Rollouts of applications in their first hour, and failed ones; the worst first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -255,7 +255,7 @@ pub struct TenantUsage {
 }
 
 fn tenant_rules() -> Vec<Rule> {
-    let same = "is fixed at creation: make a new TracingTenant";
+    let same = "is fixed at creation: create a new TracingTenant";
     vec![
         rule(FORBIDDEN, ".clusterRef", same, "self.clusterRef == oldSelf.clusterRef"),
         immutable("tenantId", "''", same),

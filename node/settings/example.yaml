@@ -17,7 +17,7 @@ listen:
   #   key_file: /tls/tls.key # must not be readable by everyone
   #   client_ca_file: /tls/clients.crt # CAs of client certificates, for grants with "certificate"
   #   plaintext: refuse # allow: clients without TLS are served on the same ports
-  # peer: 10.0.0.1:7946 # other nodes; absent: this node is alone
+  # peer: 10.0.0.1:7946 # other nodes; absent: this node is standalone
   # admin: 127.0.0.1:3300 # membership, drains, health; absent: no admin API
   connections_max: 4096 # all client ports together
   header_timeout: 10s
@@ -53,7 +53,7 @@ receivers:
   #   rate: 0.05 # sampled share of the requests beyond the reservoir
   #   reservoir: 1 # requests per second that each SDK always samples
 
-# The other nodes. A node without listen.peer is alone and needs none of this.
+# The other nodes. A node without listen.peer is standalone and needs none of this.
 cluster:
   join: [] # host:port of nodes that a node with an empty disk asks to join; none: it bootstraps a new cluster
   # founder: node-0 # the name of the one node that bootstraps the cluster although it has addresses to join; absent: none
@@ -71,7 +71,7 @@ cluster:
   #   certificate_file: /peer/tls.crt
   #   key_file: /peer/tls.key # must not be readable by everyone
   #   ca_file: /peer/ca.crt
-  #   peer_name: peers.vivace.internal # the DNS name that every peer's certificate is for
+  #   peer_name: peers.vivace.internal # the DNS name that every peer's certificate must cover
 
 # Multitenancy. Off: everything belongs to the tenant "single-tenant". On: the header X-Scope-OrgID names it.
 tenancy:
@@ -88,7 +88,7 @@ tenancy:
 #       audiences: [vivace] # one of these must be in the claim "aud"
 #       # jwks_url: https://sso.example.com/keys # the keys, without discovery
 #       # ca_file: /sso/ca.crt # the CA of the issuer's certificate; absent: the system's CAs
-#       # token_header: x-id-token # where Authorization has something else, as from Grafana with "Forward OAuth Identity"
+#       # token_header: x-id-token # a header to use instead of Authorization, as from Grafana with "Forward OAuth Identity"
 #     kubernetes:
 #       issuer: https://kubernetes.default.svc.cluster.local
 #       audiences: [tracing.vivace.dev/tracing/main]
@@ -104,8 +104,8 @@ tenancy:
 #       tenants: [shop]
 #       roles: [write]
 #     - name: developers
-#       jwt: {issuer: sso, claims: {groups: tracing}} # the claim is this text, or a list that has it
-#       tenants_from: claim.teams # the claim that names the tenants, in the place of "tenants"
+#       jwt: {issuer: sso, claims: {groups: tracing}} # the claim equals this value, or is a list that contains it
+#       tenants_from: claim.teams # the claim that names the tenants, instead of "tenants"
 #       roles: [read]
 #     - name: gateway
 #       certificate: {dns: gateway.example.com} # or uri: spiffe://...; needs listen.tls.client_ca_file
@@ -134,7 +134,7 @@ storage:
   #   region: eu-west-1 # absent: AWS_REGION of the environment, else us-east-1
   #   endpoint: https://minio:9000 # absent: Amazon
   #   allow_http: false
-  #   virtual_hosted_style: false # true: ask traces.minio instead of minio/traces
+  #   virtual_hosted_style: false # true: use traces.minio instead of minio/traces
   #   access_key_id_file: /secrets/access-key-id # absent: environment, IRSA, instance metadata
   #   secret_access_key_file: /secrets/secret-access-key # must not be readable by everyone
   #   session_token_file: /secrets/session-token
@@ -158,7 +158,7 @@ limits:
     trace_bytes_max: 10MB # from half of it on, attribute values are cut to 2KiB
     trace_spans_max: 50000
     live_traces_max: 100000 # per shard
-    attribute_value_bytes_max: 256KiB # longer ones are cut and say so
+    attribute_value_bytes_max: 256KiB # longer values are cut and marked
     attribute_key_bytes_max: 256B
     attribute_oversize: truncate # or reject
     attributes_max: 128 # of one span, event, link, scope or resource
@@ -191,7 +191,7 @@ limits:
   # tenants:
   #   acme: {retention: 30d, ingest_rate: 100MB}
 
-# Metrics from spans, as Tempo's metrics generator makes them. This section is reloaded while the node runs.
+# Metrics from spans, as Tempo's metrics generator computes them. This section is reloaded while the node runs.
 span_metrics:
   interval: 15s # between two samples of a series
   external_labels: {}
@@ -246,9 +246,9 @@ span_metrics:
   # tenants:
   #   acme: {span_metrics: {dimensions: [http.route]}, remote_write: [{url: https://metrics.acme.example/api/v1/write}]}
 
-# How spans are spread.
+# Sharding.
 shards:
-  count: 2 # a power of two; more later splits them (with listen.peer), fewer does nothing
+  count: 2 # a power of two; raising it splits shards (with listen.peer), lowering it has no effect
 
 # How batches become log entries.
 replication:
@@ -299,10 +299,10 @@ query:
   compare_requests_max: 100000 # of each side of /api/compare; beyond it a sample of the traces
   path_prefix: "" # /tempo: /tempo/api/... is answered as /api/... is, and the web UI is at /tempo/ as well
   ui_enabled: true # serves the web UI at /
-  # ui_logs_url: https://logs.example/?q={trace_id}&from={start_ms}&to={end_ms} # the page links each span to its logs
+  # ui_logs_url: https://logs.example/?q={trace_id}&from={start_ms}&to={end_ms} # the web UI links each span to its logs
   mcp_enabled: false # true: serves MCP at /api/mcp; query results may reach a language model
   mcp_origins: [] # https://host of web pages that may call it; others get 403. Clients other than browsers need no entry
-  share_after: 50ms # a query that runs for longer is shared with the other nodes
+  share_after: 50ms # a query that runs for longer is distributed to the other nodes
   concurrent_max: 64 # on this node
   # threads: 4 # absent: one per CPU
   # jaeger: # Jaeger's query APIs, also on listen.http below /jaeger; absent: off

@@ -1,4 +1,4 @@
-# Images from a registry of one's own, by digest.
+# Images from a private registry, by digest.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# The same by a HorizontalPodAutoscaler. A GitOps tool has to leave spec.replicas alone.
+# Autoscaling by a HorizontalPodAutoscaler. A GitOps tool has to leave spec.replicas alone.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

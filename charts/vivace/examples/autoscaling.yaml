@@ -1,4 +1,4 @@
-# Three to twelve nodes, as the load asks.
+# Three to twelve nodes, depending on the load.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# A gateway that sends the spans of every tenant shows a client certificate, not a token. The CA that signs it is in a ConfigMap:
+# A gateway that sends the spans of every tenant presents a client certificate, not a token. The CA that signs it is in a ConfigMap:
 #   kubectl create configmap gateway-ca --from-file=ca.crt
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster

@@ -1,4 +1,4 @@
-# A data source by the API of a Grafana somewhere else.
+# A data source in an external Grafana, provisioned through its HTTP API.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# The least that works: a bucket, and a Secret with access_key_id and access_key_secret.
+# The minimal cluster: a bucket, and a Secret with access_key_id and access_key_secret.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

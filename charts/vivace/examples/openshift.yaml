@@ -1,4 +1,4 @@
-# Spans and queries from outside of OpenShift. Its routes pass TLS on to the nodes, whose certificate is good for these hosts.
+# Spans and queries from outside of OpenShift. The routes use TLS passthrough, and the nodes' certificate covers these hosts.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# Takes spans from Jaeger, Zipkin and X-Ray clients, and answers the query APIs of Jaeger and Zipkin.
+# Accepts spans from Jaeger, Zipkin and X-Ray clients, and answers the query APIs of Jaeger and Zipkin.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# A bucket, tokens for everybody who sends spans or queries, and TLS on their way: `kubectl tracing connect main --for sdk` shows how
+# A bucket, tokens for all clients, and TLS: `kubectl tracing connect main --for sdk` shows how
 # to use them.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster

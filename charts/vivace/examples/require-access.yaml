@@ -1,5 +1,5 @@
-# For platform teams: no new TracingCluster without access control. Those that are open already go on, and their spec can be changed
-# only together with this.
+# For platform teams: no new TracingCluster without access control. Existing open clusters keep running, but any change
+# of their spec must also turn access control on.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -15,7 +15,7 @@ spec:
     - expression: >-
         (oldObject != null && object.spec == oldObject.spec) ||
         (has(object.spec.auth) && has(object.spec.auth.access) && object.spec.auth.access.mode != 'Open')
-      message: "clients have to show a token here: write spec.auth.access.mode: Required, or Observe until every client has one"
+      message: "clients have to present a token here: set spec.auth.access.mode: Required, or Observe until every client has one"
       reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1

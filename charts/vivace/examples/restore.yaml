@@ -1,4 +1,4 @@
-# A new cluster that begins with copies of the blocks of tracing/main, which goes on undisturbed.
+# A new cluster that begins with copies of the blocks of tracing/main, which is not affected.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# S3 with EKS Pod Identity: an association of role and ServiceAccount, nothing here.
+# S3 with EKS Pod Identity: the role is associated with the ServiceAccount in EKS, not here.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

@@ -1,4 +1,4 @@
-# Nobody needs a Secret: pods send spans with the tokens of their ServiceAccounts, and people read with those of their single sign-on.
+# No client needs a Secret: pods send spans with the tokens of their ServiceAccounts, and users read with those of their single sign-on.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:
@@ -29,7 +29,7 @@ metadata:
 spec:
   clusterRef: {name: main}
   access:
-    # All of this namespace.
+    # All ServiceAccounts of this namespace.
     serviceAccounts: ["*"]
     readers:
       - {issuer: sso, claims: {groups: payments}}

@@ -1,4 +1,4 @@
-# Two teams that do not see each other's spans. Their TracingTenants may stand in namespaces of their own with the label.
+# Two teams that do not see each other's spans. Their TracingTenants may be in any namespace that has the label.
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata:

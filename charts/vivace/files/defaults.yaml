@@ -1,6 +1,6 @@
-# Defaults of values.yaml for values that are written without anything behind them, or that a former release did not have.
+# Defaults of values.yaml for values that are null, or that an earlier release did not have.
 
-# Each key of these has its default.
+# In these maps, each absent key gets its default.
 sections:
   global: {imageRegistry: ""}
   image: {registry: "", repository: vivace-operator, tag: "", digest: "", pullPolicy: IfNotPresent}
@@ -19,7 +19,7 @@ sections:
       labels: {grafana_dashboard: "1"}
       instanceSelector: {matchLabels: {dashboards: grafana}}
 
-# Of these a key may be taken out: resources.limits=null.
+# In these maps, a key may be removed: resources.limits=null.
 values:
   replicas: 2
   scalePolicy: true

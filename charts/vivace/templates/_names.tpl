@@ -1,4 +1,4 @@
-{{- /* Gives values that are absent their defaults. Every template begins with it. */ -}}
+{{- /* Fills in the defaults of absent values. Every template calls it first. */ -}}
 {{- define "vivace.defaults" -}}
 {{- $defaults := .Files.Get "files/defaults.yaml" | fromYaml -}}
 {{- range $name, $default := $defaults.values -}}
@@ -21,7 +21,7 @@
 {{- default (include "vivace.name" .) .Values.fullnameOverride | trunc 40 | trimSuffix "-" -}}
 {{- end -}}
 
-{{- /* For what has no namespace: releases in two namespaces do not meet. */ -}}
+{{- /* The name of cluster-scoped objects, which must not collide for releases in two namespaces. */ -}}
 {{- define "vivace.unscoped" -}}
 {{ .Release.Namespace }}-{{ include "vivace.fullname" . }}
 {{- end -}}
@@ -30,7 +30,7 @@
 {{- default (include "vivace.fullname" .) .Values.serviceAccount.name -}}
 {{- end -}}
 
-{{- /* Selects the operator's pods; never changes. NetworkPolicies of clusters name the first label. A Deployment that is there keeps its
+{{- /* Selects the operator's pods; never changes. NetworkPolicies of clusters name the first label. An existing Deployment keeps its
 selector, which Kubernetes does not let change: one of install.yaml may be taken over by a release of any name. */ -}}
 {{- define "vivace.selector" -}}
 {{- $found := lookup "apps/v1" "Deployment" .Release.Namespace (include "vivace.fullname" .) -}}
@@ -55,12 +55,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .image.digest }}@{{ .image.digest }}{{ end }}
 {{- end -}}
 
-{{- /* Whether an optional object of {kind} is made: when is true, false, or auto for where its kind is served. */ -}}
+{{- /* Whether an optional object of {kind} is created: when is true, false, or auto (if its kind is served). */ -}}
 {{- define "vivace.wanted" -}}
 {{- if eq (toString .when) "auto" }}{{ .capabilities.APIVersions.Has .kind }}{{ else }}{{ .when }}{{ end }}
 {{- end -}}
 
-{{- /* What is needed in every namespace that is looked after. */ -}}
+{{- /* The RBAC rules for every watched namespace. */ -}}
 {{- define "vivace.rules" -}}
 - apiGroups: [tracing.vivace.dev]
   resources: [tracingclusters]
@@ -83,7 +83,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [""]
   resources: [configmaps, services, serviceaccounts]
   verbs: [get, list, watch, create, patch, delete]
-# On which ports the pods of an object store listen.
+# To find the pod ports of an in-cluster object store.
 - apiGroups: [discovery.k8s.io]
   resources: [endpointslices]
   verbs: [list]
@@ -93,7 +93,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 - apiGroups: [events.k8s.io]
   resources: [events]
   verbs: [create, patch]
-# Why a pod cannot be made is said in events alone.
+# Only events report why a pod cannot be created.
 - apiGroups: [""]
   resources: [events]
   verbs: [list]
@@ -105,7 +105,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
   resources: [replicasets]
   verbs: [list]
 {{- end }}
-# The Job that empties a bucket's prefix, where a cluster is deleted with everything.
+# The Job that empties a bucket's prefix, for deletionPolicy DeleteAll.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [get, create, delete]

@@ -153,8 +153,8 @@ spec:
           for: 15m
           labels: {severity: warning}
           annotations:
-            summary: Runs of the operator end early again and again.
-            description: "The operator's log says which cluster and why: a run failed."
+            summary: Reconciliation fails repeatedly.
+            description: "Lines with 'a run failed' in the operator's log name the cluster and the reason."
             runbook_url: {{ $runbook }}#vivaceoperatorerrors
 {{- end }}
 {{- if .Values.metrics.dashboard.enabled }}

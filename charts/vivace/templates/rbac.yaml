@@ -38,7 +38,7 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ include "vivace.fullname" . }}-leader}
 subjects: [{{ toJson $subject }}]
 ---
-# What has no namespace, to read only.
+# Read access to cluster-scoped resources.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -112,7 +112,7 @@ rules:
     resources: ["*"]
     verbs: [get, list, watch]
 ---
-# Teams keep their own tenants; clusters are the platform's.
+# Teams manage their own TracingTenants; TracingClusters belong to the platform team.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

@@ -1,14 +1,14 @@
 {{- include "vivace.defaults" . -}}
 {{- if .Values.scalePolicy }}
-# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. The refusal says what to
-# scale instead.
+# The operator reverts manual scaling of a cluster's StatefulSet, so pods would be created or deleted needlessly. This policy
+# refuses the request and names the resource to scale instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ include "vivace.unscoped" . }}-scale
   labels: {{- include "vivace.labels" . | nindent 4 }}
 spec:
-  # Where the policy itself is broken, the operator still puts it back.
+  # If the policy itself fails, the operator still reverts the change.
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
@@ -17,9 +17,9 @@ spec:
         operations: [UPDATE]
         resources: [statefulsets/scale]
   validations:
-    # A Scale has no labels of its own, but says by which its pods are found.
+    # A Scale has no labels of its own, but its status has the pod selector.
     - expression: "!has(oldObject.status.selector) || !oldObject.status.selector.contains('tracing.vivace.dev/zone=')"
-      message: "it belongs to a TracingCluster, whose nodes hand over before they go: kubectl scale trc NAME --replicas=N"
+      message: "it belongs to a TracingCluster, whose nodes are drained before they are removed: kubectl scale trc NAME --replicas=N"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,4 +1,4 @@
-//! Access control of a cluster: whether its nodes ask for tokens, and which tokens there are beside those of tenants.
+//! Access control of a cluster: whether its nodes require tokens, and the grants besides those of tenants.
 //!
 //! A token is in a Secret: `trc-CLUSTER-GRANT` beside the cluster, `trt-TENANT-write` and `-read` beside a TracingTenant.
 
@@ -13,12 +13,12 @@ use crate::rule::{INVALID, rule, rules};
 /// The treatment of requests without a valid token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum AccessMode {
-    /// It is served, and nothing is checked.
+    /// The request is served without any check.
     #[default]
     Open,
-    /// It is served, counted and logged: for the time in which clients get their tokens.
+    /// The request is served, counted and logged; for the period in which clients get their tokens.
     Observe,
-    /// It is refused.
+    /// The request is refused.
     Required,
 }
 
@@ -42,21 +42,21 @@ pub struct AccessIssuer {
     /// Name by which grants refer to the issuer. Required. Change: live.
     #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// Its URL, exactly as the claim iss has it. Required. Change: live.
+    /// The issuer's URL, exactly as in the claim iss. Required. Change: live.
     #[schemars(length(max = 512), regex(pattern = "^https://[^ ]+$"))]
     pub issuer: String,
-    /// One of these has to be in the claim aud: tokens for others are refused. Required. Change: live.
+    /// Accepted audiences; the claim aud has to contain one of them. Required. Change: live.
     #[schemars(length(min = 1, max = 8), inner(length(min = 1, max = 256)))]
     pub audiences: Vec<String>,
     /// URL of its JSON Web Key Set. Default: from its discovery document. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 512), regex(pattern = "^https://[^ ]+$"))]
     pub jwks_url: Option<String>,
-    /// ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; the
+    /// ConfigMap with the certificates of its CA. Default: the root CAs in the image. Change: rolling restart; the
     /// ConfigMap's content is reloaded live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_config_map_ref: Option<ConfigMapKey>,
-    /// Header with the token where Authorization has something else, as X-ID-Token of Grafana. Default: none. Change: live.
+    /// Header that carries the token instead of Authorization, such as Grafana's X-ID-Token. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100), regex(pattern = "^[-_A-Za-z0-9]+$"))]
     pub token_header: Option<String>,
@@ -69,17 +69,17 @@ pub struct JwtProof {
     /// the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live.
     #[schemars(length(min = 1, max = 32))]
     pub issuer: String,
-    /// The claim sub; a * at the end stands for any characters. Default: anybody. Change: live.
+    /// The claim sub; a * at the end stands for any characters. Default: any subject. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 256), regex(pattern = "^[^*]*[*]?$"))]
     pub subject: Option<String>,
-    /// Other claims: each is this text, or a list that has it. Default: any. Change: live.
+    /// Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 8, "additionalProperties" = {"type": "string", "minLength": 1, "maxLength": 256}))]
     pub claims: BTreeMap<String, String>,
 }
 
-/// The name that a client's certificate is for, one of these. Its common name does not count.
+/// The subject alternative name of a client certificate: dns or uri. The common name is ignored.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateProof {
     /// A DNS name, gateway.example.com. Default: none. Change: live.
@@ -99,11 +99,11 @@ pub struct AccessGrant {
     /// Names the Secret with the token: `trc-CLUSTER-NAME`. Required. Change: live.
     #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
     pub name: String,
-    /// Tenants it is for, "*" for all. Required with auth.mode Header, and only then. Change: live.
+    /// Tenants that the grant covers, "*" for all. Required with auth.mode Header, and only then. Change: live.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 64)))]
     pub tenants: Vec<String>,
-    /// In the place of tenants: the claim of the JWT that names them, a text or a list, as in claim.teams. Default: none. Change: live.
+    /// Instead of tenants: the JWT claim that names them as a string or a list, such as claim.teams. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256), regex(pattern = "^claim[.].+$"))]
     pub tenants_from: Option<String>,
@@ -145,20 +145,20 @@ pub struct AccessGrant {
     rule(
         INVALID,
         ".grants",
-        "tenantsFrom names a claim of jwt, in the place of tenants",
+        "tenantsFrom names a claim of jwt, instead of tenants",
         "!has(self.grants) || self.grants.all(grant, !has(grant.tenantsFrom) || \
          (has(grant.jwt) && (!has(grant.tenants) || size(grant.tenants) == 0)))",
     ),
     rule(
         INVALID,
         ".issuers",
-        "kubernetes is the name of the API server, which is known without being written here: choose another",
+        "kubernetes is the name of the API server, which is a built-in issuer: choose another",
         "!has(self.issuers) || self.issuers.all(issuer, issuer.name != 'kubernetes')",
     ),
     rule(
         INVALID,
         ".issuers",
-        "an issuer is there twice: write all its audiences into one entry",
+        "an issuer is listed twice: put all its audiences into one entry",
         "!has(self.issuers) || self.issuers.all(issuer, self.issuers.exists_one(other, other.issuer == issuer.issuer))",
     ),
     rule(
@@ -170,7 +170,7 @@ pub struct AccessGrant {
     ),
 ])))]
 pub struct Access {
-    /// The treatment of requests without a valid token. Exporters drop what is refused, so write Observe first, and Required when
+    /// The treatment of requests without a valid token. Exporters drop refused spans, so set Observe first, and Required when
     /// every client has its token. Required. Change: live.
     pub mode: AccessMode,
     /// Trusted issuers of JWTs, for grants and for the readers of TracingTenants. Default: none. Change: live.

@@ -1,4 +1,4 @@
-//! Whether and how the number of nodes follows the load.
+//! Horizontal autoscaling: whether and how the number of nodes follows the load.
 //!
 //! In mode Operator the desired count is stored in the status, never in the spec, so that a GitOps tool has nothing to
 //! revert.
@@ -13,7 +13,7 @@ use crate::section::section;
 /// The source of the node count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum AutoscalingMode {
-    /// spec.replicas, written by a person.
+    /// spec.replicas, set manually.
     #[default]
     Disabled,
     /// The operator, from the nodes' own signals.
@@ -34,7 +34,7 @@ section! {
         rule(
             REQUIRED,
             ".targets",
-            "with mode Operator name at least one target, or leave targets out for the usual ones",
+            "with mode Operator name at least one target, or leave targets out for the defaults",
             "!has(self.mode) || self.mode != 'Operator' || !has(self.targets) || has(self.targets.ingestBytesPerSecond) || \
              has(self.targets.cpuUtilization) || has(self.targets.memoryUtilization) || has(self.targets.diskUtilization) || \
              has(self.targets.queryQueueDepth)",
@@ -43,16 +43,16 @@ section! {
     pub struct Autoscaling {
         /// The source of the node count. Change: live.
         mode: AutoscalingMode = AutoscalingMode::Disabled,
-        /// Never fewer nodes than this; never fewer than the replication factor, the voters and the zones either. Change:
+        /// Minimum number of nodes; the replication factor, the voters and the zones are lower bounds too. Change:
         /// live.
         #[schemars(range(min = 1, max = 200))]
         min_replicas: i32 = 3,
-        /// Never more nodes than this. Change: live.
+        /// Maximum number of nodes. Change: live.
         #[schemars(range(min = 1, max = 200))]
         max_replicas: i32 = 12,
         /// Target load per node; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65,
-        /// memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only what it names
-        /// counts. Change: live.
+        /// memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; if targets is set, only the signals it names
+        /// are used. Change: live.
         targets: Option<Targets> = None,
         /// How nodes are added.
         scale_up: ScaleUp = ScaleUp::default(),
@@ -75,7 +75,7 @@ section! {
         /// Per cent of the log's quota. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100))]
         disk_utilization: Option<i32> = None,
-        /// Queries that wait. Default: ignored. Change: live.
+        /// Queued queries. Default: ignored. Change: live.
         #[schemars(range(min = 1, max = 100000))]
         query_queue_depth: Option<i32> = None,
     }
@@ -97,7 +97,7 @@ impl Targets {
 section! {
     /// How nodes are added.
     pub struct ScaleUp {
-        /// The load counts only where it has been above the target this long; rejected spans count at once. Change: live.
+        /// How long the load must stay above the target; rejected spans trigger a scale-up at once. Change: live.
         stabilization: Period = Period::new("60s"),
         /// Nodes that may be added in one decision. Change: live.
         #[schemars(range(min = 1, max = 20))]
@@ -110,9 +110,9 @@ section! {
 section! {
     /// How nodes are removed: always one at a time, each after a drain.
     pub struct ScaleDown {
-        /// Off: nodes are only added. Change: live.
+        /// Whether nodes may be removed. Change: live.
         enabled: bool = true,
-        /// The load counts only where it has been below the target this long. Change: live.
+        /// How long the load must stay below the target. Change: live.
         stabilization: Period = Period::new("30m"),
         /// Nodes that may be removed in one decision. Change: live.
         #[schemars(range(min = 1, max = 5))]

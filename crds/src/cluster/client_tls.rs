@@ -12,12 +12,12 @@ use crate::section::section;
 /// Source of the certificate that nodes present to clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ClientTlsMode {
-    /// There is none: clients speak plain text.
+    /// No TLS: clients connect in plain text.
     #[default]
     Disabled,
-    /// The operator keeps a CA for clients, apart from the one between nodes, and renews everything in time.
+    /// The operator keeps a CA for clients, separate from the peer CA, and renews the certificates before they expire.
     SelfSigned,
-    /// cert-manager issues it. The issuer has to take names inside Kubernetes, which public ones refuse.
+    /// cert-manager issues it. The issuer has to sign cluster-internal names, which public issuers refuse.
     CertManager,
     /// An externally managed Secret: tls.crt, tls.key, and ca.crt unless the CA is publicly trusted. It has to be valid
     /// for the names of the Services, NAME-ingest.NAMESPACE.svc and NAME-query.NAMESPACE.svc.
@@ -29,10 +29,10 @@ pub enum ClientTlsMode {
 /// The treatment of plaintext connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum ClientPlaintext {
-    /// They are served on the same ports: some SDKs cannot be given a CA.
+    /// Plaintext is served on the same ports, because some SDKs cannot be given a CA.
     #[default]
     Allow,
-    /// They are told to use https.
+    /// Plaintext is refused with an error that says to use https.
     Refuse,
 }
 
@@ -54,7 +54,7 @@ section! {
         rule(
             FORBIDDEN,
             ".plaintext",
-            "plain text can be refused only where there is TLS: write clientTls.mode",
+            "plain text can be refused only where there is TLS: set clientTls.mode",
             format!(
                 "{} != 'Refuse' || {} != 'Disabled'",
                 value("self", "plaintext", "'Allow'"),
@@ -64,7 +64,7 @@ section! {
         rule(
             FORBIDDEN,
             ".clientCaRef",
-            "clients show certificates only where there is TLS: write clientTls.mode",
+            "clients present certificates only where there is TLS: set clientTls.mode",
             format!("!has(self.clientCaRef) || {} != 'Disabled'", value("self", "mode", "'Disabled'")),
         ),
     ])))]
@@ -76,9 +76,9 @@ section! {
         issuer_ref: Option<IssuerReference> = None,
         /// Secret with tls.crt, tls.key and ca.crt. Change: rolling restart; the Secret's content is reloaded live.
         secret_ref: Option<LocalReference> = None,
-        /// Whether nodes accept plaintext connections. Write Refuse when every client uses https. Change: rolling restart.
+        /// Whether nodes accept plaintext connections. Set Refuse when every client uses https. Change: rolling restart.
         plaintext: ClientPlaintext = ClientPlaintext::Allow,
-        /// ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients
+        /// ConfigMap with the CAs of client certificates, for auth.access.grants with certificate. Clients
         /// are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is
         /// reloaded live.
         client_ca_ref: Option<ConfigMapKey> = None,

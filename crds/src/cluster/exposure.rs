@@ -30,7 +30,7 @@ section! {
         rule(
             INVALID,
             ".grpc.enabled",
-            "one of grpc and http must be enabled, or no span could come in",
+            "one of grpc and http must be enabled, or no spans could be received",
             format!("{} || {}", value("self", "grpc.enabled", "true"), value("self", "http.enabled", "true")),
         ),
         rule(
@@ -112,7 +112,7 @@ section! {
         /// Class of the load balancer, with type LoadBalancer. Default: the cluster's. Change: live.
         #[schemars(length(min = 1, max = 253))]
         load_balancer_class: Option<String> = None,
-        /// Annotations, for the load balancer as a rule. Default: none. Change: live.
+        /// Annotations, usually for the load balancer. Default: none. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
     }
@@ -123,7 +123,7 @@ section! {
     #[schemars(extend("x-kubernetes-validations" = rules([rule(
         REQUIRED,
         ".host",
-        "an Ingress needs a host: without one it would take everybody's requests",
+        "an Ingress needs a host: without one it would match the requests for all hosts",
         "!has(self.enabled) || !self.enabled || (has(self.host) && self.host != '')",
     )])))]
     pub struct IngressExposure {
@@ -135,7 +135,7 @@ section! {
         /// Host name; the paths are those of the node's own ports. Default: none. Change: live.
         #[schemars(length(min = 1, max = 253))]
         host: Option<String> = None,
-        /// Annotations. Default: those by which nginx takes requests as large as nodes do. Change: live.
+        /// Annotations. Default: those that raise nginx's body size limit to that of the nodes. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
         /// Secret with the certificate of the host. Default: none, plain HTTP. Change: live.
@@ -153,7 +153,7 @@ section! {
         "!has(self.enabled) || !self.enabled || (has(self.parentRefs) && size(self.parentRefs) > 0)",
     )])))]
     pub struct GatewayExposure {
-        /// Whether there are routes. Change: live.
+        /// Whether the routes are created. Change: live.
         enabled: bool = false,
         /// Gateways to attach to. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
@@ -175,7 +175,7 @@ pub struct ParentReference {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
-    /// One of its listeners. Default: all that fit. Change: live.
+    /// One of its listeners. Default: all compatible listeners. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub section_name: Option<String>,
@@ -193,14 +193,14 @@ section! {
         rule(
             INVALID,
             ".queryHost",
-            "each port needs a host name of its own: by nothing else are they told apart",
+            "each port needs a host name of its own: passthrough routes are distinguished by host name only",
             "!(has(self.queryHost) && has(self.otlpHttpHost) && self.queryHost == self.otlpHttpHost) && \
              !(has(self.queryHost) && has(self.otlpGrpcHost) && self.queryHost == self.otlpGrpcHost) && \
              !(has(self.otlpHttpHost) && has(self.otlpGrpcHost) && self.otlpHttpHost == self.otlpGrpcHost)",
         ),
     ])))]
     pub struct RouteExposure {
-        /// Whether there are routes. Change: live.
+        /// Whether the routes are created. Change: live.
         enabled: bool = false,
         /// Host name for queries. Default: none, and no route to them. Change: live.
         #[schemars(length(min = 1, max = 253))]
@@ -225,8 +225,8 @@ section! {
         /// Peers that may query and read metrics. Default: all. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         query_from: Vec<NetworkPolicyPeer> = Vec::new(),
-        /// Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of
-        /// this Kubernetes the ports of its pods are allowed. Default: none. Change: live.
+        /// Egress rules in addition to those for other nodes, DNS and the object store. For a store behind an
+        /// in-cluster Service, the ports of its pods are allowed. Default: none. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         extra_egress: Vec<NetworkPolicyEgressRule> = Vec::new(),
     }

@@ -23,11 +23,11 @@ section! {
         datasource: Datasource = Datasource::default(),
         /// Data sources that spans link to.
         correlations: Correlations = Correlations::default(),
-        /// By grafana-operator.
+        /// Provisioning through grafana-operator.
         operator: GrafanaOperator = GrafanaOperator::default(),
-        /// By the sidecar of Grafana's chart.
+        /// Provisioning through the sidecar of Grafana's chart.
         sidecar: Sidecar = Sidecar::default(),
-        /// By Grafana's HTTP API. Default: none. Change: live.
+        /// Provisioning through Grafana's HTTP API. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "atomic"))]
         api: Vec<GrafanaApi> = Vec::new(),
         /// Dashboards about the store itself.
@@ -41,7 +41,7 @@ section! {
         /// Its name in Grafana. Default: namespace/name of the cluster. Change: live.
         #[schemars(length(min = 1, max = 190))]
         name: Option<String> = None,
-        /// Its uid. Default: trc- and a hash of namespace and name. Change: live; dashboards that name the old one lose it.
+        /// Its uid. Default: trc- and a hash of namespace and name. Change: live; dashboards that name the old uid break.
         #[schemars(length(min = 1, max = 40), regex(pattern = "^[a-zA-Z0-9_-]+$"))]
         uid: Option<String> = None,
         /// Whether it is Grafana's default. Change: live.
@@ -77,13 +77,13 @@ section! {
 section! {
     /// GrafanaDatasource and GrafanaDashboard of grafana-operator.
     pub struct GrafanaOperator {
-        /// When they are made; Auto: where the kind is served. Change: live.
+        /// When these objects are created; Auto: if the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by recreating the object.
+        /// Selects the Grafana instances that import them. Default: the label dashboards: grafana. Change: live, by recreating the object.
         instance_selector: Option<LabelSelector> = None,
-        /// Whether Grafanas of other namespaces may take them. Change: live, by recreating the object.
+        /// Whether Grafana instances in other namespaces may import them. Change: live, by recreating the object.
         allow_cross_namespace_import: bool = true,
-        /// How often grafana-operator compares. Change: live.
+        /// How often grafana-operator resynchronises them. Change: live.
         resync_period: Period = Period::new("10m"),
     }
 }
@@ -91,7 +91,7 @@ section! {
 /// Kind of object that the sidecar collects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum SidecarKind {
-    /// A Secret, because headers are in it.
+    /// A Secret, which can hold a token in a header.
     #[default]
     Secret,
     ConfigMap,
@@ -100,7 +100,7 @@ pub enum SidecarKind {
 section! {
     /// The sidecar of Grafana's chart, which collects labelled objects.
     pub struct Sidecar {
-        /// When it is made; Auto: where another object with the label is in the namespace. Change: live.
+        /// When the object is created; Auto: if another object with the label is in the namespace. Change: live.
         enabled: When = When::Auto,
         /// Kind of object that the sidecar collects. Change: live.
         kind: SidecarKind = SidecarKind::Secret,
@@ -129,7 +129,7 @@ pub struct GrafanaApi {
     pub org_id: Option<i32>,
     /// Token of a service account that may write data sources. Required. Change: live.
     pub token_secret_ref: SecretKey,
-    /// ConfigMap with the certificates of Grafana's CA. Default: the usual authorities. Change: live.
+    /// ConfigMap with the certificates of Grafana's CA. Default: the system's root CAs. Change: live.
     #[serde(default)]
     pub ca_config_map_ref: Option<ConfigMapKey>,
 }

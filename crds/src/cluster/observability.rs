@@ -11,7 +11,7 @@ use crate::section::section;
 /// When to create an object of a kind that not every Kubernetes cluster serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum When {
-    /// Where it fits: the kind is served, the label is in use.
+    /// If the kind is served, or the sidecar's label is in use.
     #[default]
     Auto,
     /// Always; a kind that is not served shows in a condition.
@@ -60,9 +60,9 @@ pub enum LogFormat {
 section! {
     /// Prometheus operator's ServiceMonitor.
     pub struct Monitor {
-        /// When it is made; Auto: where the kind is served. Change: live.
+        /// When the object is created; Auto: if the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: none beside ours. Change: live.
+        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Time between two scrapes. Change: live.
@@ -73,20 +73,20 @@ section! {
 section! {
     /// Prometheus operator's PodMonitor.
     pub struct PodMonitor {
-        /// When it is made; Auto: where PodMonitor is served and ServiceMonitor is not. Change: live.
+        /// When the object is created; Auto: if PodMonitor is served and ServiceMonitor is not. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: none beside ours. Change: live.
+        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
     }
 }
 
 section! {
-    /// Prometheus operator's PrometheusRule with our alerts.
+    /// Prometheus operator's PrometheusRule with Vivace's alerts.
     pub struct Alerts {
-        /// When it is made; Auto: where the kind is served. Change: live.
+        /// When the object is created; Auto: if the kind is served. Change: live.
         enabled: When = When::Auto,
-        /// Labels by which Prometheus selects it. Default: none beside ours. Change: live.
+        /// Labels by which Prometheus selects it. Default: only the operator's labels. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Alerts that are left out, by name. Default: none. Change: live.

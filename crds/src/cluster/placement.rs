@@ -70,10 +70,10 @@ section! {
 pub enum HostAntiAffinity {
     /// Never on one machine; a pod waits instead.
     Required,
-    /// On one machine only where nothing else is free.
+    /// On one machine only if no other machine has capacity.
     #[default]
     Preferred,
-    /// Wherever the scheduler likes.
+    /// No anti-affinity.
     Disabled,
 }
 
@@ -105,7 +105,7 @@ section! {
         "!has(self.voters) || self.voters % 2 == 1",
     )])))]
     pub struct Raft {
-        /// Nodes that vote; all others follow. Default: 3, from 9 nodes on 5, 1 with one or two. Change: rolling
+        /// Number of voters; all other nodes are learners. Default: 1 with up to 2 nodes, 5 from 9 nodes on, else 3. Change: rolling
         /// restart.
         #[schemars(range(min = 1, max = 7))]
         voters: Option<i32> = None,
@@ -141,7 +141,7 @@ section! {
             extend("x-kubernetes-list-type" = "atomic")
         )]
         access_modes: Vec<String> = vec!["ReadWriteOnce".to_owned()],
-        /// Whether the volume of a node that was scaled away is deleted, an hour after it handed over its data. When the
+        /// Whether the volume of a node removed by a scale-down is deleted, an hour after it handed over its data. When the
         /// resource is deleted, deletionPolicy decides. Change: live.
         when_scaled: VolumePolicy = VolumePolicy::Delete,
         /// How long a node may be without its volume before the operator replaces it; 0s never. It does so only while
@@ -165,11 +165,11 @@ section! {
 
 section! {
     /// Overlay for the pod template. Command, ports and probes of the container "node", the volumes "data", "config"
-    /// and "tls" and our labels stay the operator's; what is written there shows as condition PodTemplateIgnored.
+    /// and "tls" and the operator's labels cannot be overridden; an attempt shows as condition PodTemplateIgnored.
     pub struct PodTemplate {
         /// Labels and annotations of the pods.
         metadata: PodMetadata = PodMetadata::default(),
-        /// Part of a Kubernetes PodSpec; lists of named things are merged by name. Default: nothing. Change: rolling restart.
+        /// Part of a Kubernetes PodSpec; lists of named items are merged by name. Default: nothing. Change: rolling restart.
         #[schemars(schema_with = "free_form")]
         spec: Map<String, Value> = Map::new(),
     }
@@ -178,10 +178,10 @@ section! {
 section! {
     /// Labels and annotations.
     pub struct PodMetadata {
-        /// Labels beside ours. Default: none. Change: rolling restart.
+        /// Labels in addition to the operator's. Default: none. Change: rolling restart.
         #[schemars(extend("maxProperties" = 32))]
         labels: BTreeMap<String, String> = BTreeMap::new(),
-        /// Annotations beside ours. Default: none. Change: rolling restart.
+        /// Annotations in addition to the operator's. Default: none. Change: rolling restart.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
     }

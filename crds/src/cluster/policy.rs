@@ -13,7 +13,7 @@ pub(crate) fn at_least_an_hour(field: &str) -> Rule {
     rule(
         INVALID,
         &format!(".{field}"),
-        "must be at least 1h: a slip of the unit would delete everything",
+        "must be at least 1h: a wrong unit would delete everything",
         format!("!has(self.{field}) || ({}) >= 3600", seconds(&format!("self.{field}"))),
     )
 }
@@ -37,13 +37,13 @@ section! {
     pub struct Retention {
         /// Retention of tenants that set none. Change: live.
         default: Period = Period::new("14d"),
-        /// The most that a TracingTenant may ask for; a longer one is cut to it, which the tenant's status reports.
+        /// Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports.
         /// Default: no bound. Change: live.
         maximum: Option<Period> = None,
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
         delete_grace: Period = Period::new("6h"),
-        /// From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is
+        /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: all traces stay. Change: live.
         thin_after: Option<Period> = None,
         /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: none. Change: live.
@@ -62,12 +62,12 @@ section! {
 section! {
     /// Default limits of a tenant, per node unless stated otherwise; a TracingTenant overrides them.
     pub struct Limits {
-        /// Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it
-        /// 429 with a retry delay. Default: 30M with auth.mode Header, else as much as the nodes can take. Change:
+        /// Decompressed OTLP bytes per second that the cluster accepts from a tenant, each node an equal part; above it
+        /// 429 with a retry delay. Default: 30M with auth.mode Header, else unlimited. Change:
         /// live.
         ingest_bytes_per_second: Option<Size> = None,
-        /// Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused for good. Default: the
-        /// node's, 30M. Change: live.
+        /// Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused without retry. Default: the
+        /// larger of 64Mi and ingestBytesPerSecond. Change: live.
         ingest_burst_bytes: Option<Size> = None,
         /// Bytes of one trace before further spans of it are refused. Change: live.
         max_trace_bytes: Size = Size::new("10Mi"),

@@ -1,4 +1,4 @@
-//! Rollouts of applications that the operator has judged by their traces.
+//! Canary analysis: the workloads whose rollouts the operator judges by their traces, and the verdicts.
 //!
 //! Workloads are named in the resource that owns the spans, and not by an annotation on the workload: verdicts quote error
 //! messages, which must not reach the namespace of another tenant.
@@ -74,7 +74,7 @@ pub struct RolloutStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1000))]
     pub message: Option<String>,
-    /// When a node was last asked.
+    /// When the verdict was last requested from a node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked_at: Option<Time>,
 }

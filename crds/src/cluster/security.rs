@@ -15,9 +15,9 @@ use crate::section::section;
 /// Where certificates come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TlsMode {
-    /// No certificates. For one node alone: several speak with each other over TLS and nothing else.
+    /// No certificates. Only for a single node, because nodes connect to each other only over TLS.
     Disabled,
-    /// The operator keeps a CA for the cluster and renews everything in time.
+    /// The operator keeps a CA for the cluster and renews the certificates before they expire.
     #[default]
     SelfSigned,
     /// cert-manager issues them.
@@ -27,7 +27,7 @@ pub enum TlsMode {
 }
 
 section! {
-    /// Certificates between nodes, and between operator and nodes. What clients see is in clientTls.
+    /// Certificates between nodes, and between operator and nodes. For clients, see clientTls.
     #[schemars(extend("x-kubernetes-validations" = rules([
         rule(
             REQUIRED,
@@ -125,7 +125,7 @@ section! {
         rule(
             INVALID,
             ".access.grants",
-            "tenants go with auth.mode Header: each grant names some there, \"*\" for all, and none without it",
+            "tenants go with auth.mode Header: in that mode each grant names its tenants, or \"*\" for all; in other modes it names none",
             format!(
                 "{}.all(grant, (has(grant.tenantsFrom) || (has(grant.tenants) && size(grant.tenants) > 0)) == ({} == 'Header'))",
                 value("self", "access.grants", "[]"),
@@ -151,7 +151,7 @@ impl Auth {
     }
 }
 
-/// Which tenants are let in.
+/// Which tenants are admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TenancyMode {
     /// Any tenant id is accepted, up to maxTenants.
@@ -171,8 +171,8 @@ section! {
         max_tenants: i32 = 1000,
         /// Namespaces beside the cluster's own that may hold TracingTenants for it. Default: none. Change: live.
         namespace_selector: Option<LabelSelector> = None,
-        /// TracingTenants of other namespaces that are given spans which their tenant had before them: NAMESPACE/NAME, or
-        /// NAMESPACE/* for all of a namespace. Others are refused where auth.access asks for tokens. Default: none. Change: live.
+        /// TracingTenants of other namespaces that may adopt the existing spans of their tenant: NAMESPACE/NAME, or
+        /// NAMESPACE/* for all of a namespace. Others are refused if auth.access uses tokens. Default: none. Change: live.
         #[schemars(length(max = 64), inner(length(min = 3, max = 317)), extend("x-kubernetes-list-type" = "set"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         adopt: Vec<String> = Vec::new(),
@@ -182,12 +182,12 @@ section! {
 section! {
     /// The account the nodes run as.
     pub struct ServiceAccount {
-        /// Let the operator make it. Change: rolling restart.
+        /// Whether the operator creates the ServiceAccount. Change: rolling restart.
         create: bool = true,
         /// Its name. Default: the cluster's name. Change: rolling restart.
         #[schemars(length(min = 1, max = 253))]
         name: Option<String> = None,
-        /// Annotations beside those that credentials.mode brings. Default: none. Change: live.
+        /// Annotations in addition to those for credentials.mode. Default: none. Change: live.
         #[schemars(extend("maxProperties" = 32))]
         annotations: BTreeMap<String, String> = BTreeMap::new(),
     }

@@ -1,7 +1,7 @@
 //! Metrics from spans: span metrics and service graph for Prometheus.
 //!
-//! The node counts and sends; options that are not here go into `spec.config.span_metrics`. Secrets are copied into one that
-//! the nodes mount, so that a change of one restarts nothing.
+//! The node counts and sends; options that are not here go into `spec.config.span_metrics`. The operator copies the referenced Secrets
+//! into one that the nodes mount, so that changing them restarts no pod.
 
 use std::collections::BTreeMap;
 
@@ -41,14 +41,14 @@ pub enum HistogramForm {
 section! {
     /// Metrics from spans.
     pub struct SpanMetrics {
-        /// Whether they are made; Auto: where remoteWrite names a receiver. Change: live.
+        /// Whether the metrics are generated; Auto: if remoteWrite names a receiver. Change: live.
         enabled: When = When::Auto,
         /// Time between two samples of a series, from 1s to 5m. Change: live.
         interval: Period = Period::new("15s"),
         /// Groups of metrics. Default: span-metrics and service-graphs. Change: live.
         #[schemars(length(max = 3), extend("x-kubernetes-list-type" = "set"))]
         processors: Vec<MetricsProcessor> = Vec::new(),
-        /// Attributes that are labels of traces_spanmetrics_calls_total and its like. Default: none. Change: live.
+        /// Attributes that are labels of traces_spanmetrics_calls_total and the related series. Default: none. Change: live.
         #[schemars(length(max = 50), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "set"))]
         dimensions: Vec<String> = Vec::new(),
         /// Label sets of each group, tenant and node; further ones are counted together, by service. Change: live.
@@ -59,7 +59,7 @@ section! {
         /// Receivers of Prometheus remote write. Default: none. Change: live.
         #[schemars(length(max = 8), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         remote_write: Vec<RemoteWrite> = Vec::new(),
-        /// Whether Prometheus operator's PodMonitor lets Prometheus fetch them; Auto: where the kind is served, metrics are made and
+        /// Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if the kind is served, the metrics are generated and
         /// remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Change: live.
         scrape: When = When::Auto,
         /// Hosts that a TracingTenant may name in its own remoteWrite, with * for any characters: *.metrics.example. The
@@ -72,7 +72,7 @@ section! {
 section! {
     /// Metrics from one tenant's spans.
     pub struct TenantSpanMetrics {
-        /// Whether they are made; Auto: as for the cluster. Change: live.
+        /// Whether the metrics are generated; Auto: as for the cluster. Change: live.
         enabled: When = When::Auto,
         /// Groups of metrics. Default: the cluster's. Change: live.
         #[schemars(length(max = 3), extend("x-kubernetes-list-type" = "set"))]
@@ -93,10 +93,10 @@ section! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RemoteWriteMessage {
-    /// 1.0, which every receiver takes.
+    /// 1.0, which every receiver accepts.
     #[default]
     V1,
-    /// 2.0; where it is not understood 1.0 is sent.
+    /// 2.0, with a fallback to 1.0.
     V2,
 }
 
@@ -126,7 +126,7 @@ pub struct RemoteWrite {
     /// Signatures for Amazon Managed Service for Prometheus, with the identity of the nodes' ServiceAccount. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sigv4: Option<RemoteWriteSigv4>,
-    /// Certificates. Default: the usual authorities, and none of our own. Change: live.
+    /// Certificates. Default: the system's root CAs, and no client certificate. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<RemoteWriteTls>,
 }
@@ -154,10 +154,10 @@ pub struct RemoteWriteSigv4 {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RemoteWriteTls {
-    /// Authorities that may have signed the receiver's certificate. Default: the usual ones. Change: live.
+    /// CAs that are trusted for the receiver's certificate. Default: the system's root CAs. Change: live.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_config_map_ref: Option<ConfigMapKey>,
-    /// Secret with tls.crt and tls.key that are shown to the receiver. Default: none. Change: live.
+    /// Secret with the client certificate for the receiver: tls.crt and tls.key. Default: none. Change: live.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_ref: Option<LocalReference>,
 }

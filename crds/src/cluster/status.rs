@@ -67,18 +67,18 @@ part! {
         selector: Option<String>,
         /// Version that every node runs; the older one while some differ.
         version: Option<String>,
-        /// Version that nodes are being brought to, while some differ.
+        /// Target version of a running upgrade.
         target_version: Option<String>,
         /// Version of the operator that wrote this.
         operator_version: Option<String>,
         /// Level of formats on disk and on the wire that is switched on.
         format_version: Option<i32>,
-        /// Version whose formats are switched on; an older one cannot come back.
+        /// Version whose formats are switched on; rollback to an older one is impossible.
         finalized_version: Option<String>,
         /// Identity of the cluster, minted once, before its first node is initialised.
         #[serde(rename = "clusterID")]
         cluster_id: Option<String>,
-        /// Whether the ring has been made; it is never made a second time without being asked for.
+        /// Whether the ring has been bootstrapped; it is bootstrapped again only on request.
         bootstrapped: bool,
         /// Conditions of the cluster.
         #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
@@ -101,7 +101,7 @@ part! {
         autoscaling: Option<AutoscalingStatus>,
         /// The running disruptive operation; only one runs at a time.
         operation: Option<Operation>,
-        /// Raft ids of nodes that are gone for good; they never come back.
+        /// Raft ids of permanently removed nodes; these ids never rejoin.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
         retired: Vec<String>,
         /// Where to send spans and queries.
@@ -116,7 +116,7 @@ part! {
         datasources: Vec<DatasourceStatus>,
         /// TracingTenants of this cluster.
         tenants: Option<TenantsStatus>,
-        /// Metrics from spans, while they are made.
+        /// Metrics from spans, while they are generated.
         span_metrics: Option<SpanMetricsStatus>,
         /// Rollouts of applications in their first hour, and failed ones; the worst first.
         #[schemars(length(max = ROLLOUTS_MAX), extend("x-kubernetes-list-type" = "atomic"))]
@@ -139,7 +139,7 @@ part! {
         voters: Option<i32>,
         /// Image of the nodes.
         image: Option<String>,
-        /// How long spans are kept where a tenant says nothing.
+        /// How long spans are kept if a tenant sets no retention.
         retention: Option<String>,
         /// Folder in the bucket.
         prefix: Option<String>,
@@ -151,7 +151,7 @@ part! {
 }
 
 part! {
-    /// One zone, or the one pool where no zones are written.
+    /// One zone, or the single pool if no zones are set.
     pub struct GroupStatus {
         /// Name of the zone, shortened where pods' names would be too long; "node" for the one pool.
         name: String,
@@ -191,7 +191,7 @@ part! {
         under_replicated: i32,
         /// Shards without a majority.
         unavailable: i32,
-        /// Shards on their way to other nodes.
+        /// Shards that are moving to other nodes.
         moving: i32,
         /// The least healthy shards, at most ten.
         #[schemars(length(max = 10))]
@@ -217,7 +217,7 @@ part! {
 /// Lifecycle state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum MemberState {
-    /// Follows, and is not caught up.
+    /// Is a learner that has not caught up.
     Joining,
     /// Holds shards.
     Active,
@@ -267,7 +267,7 @@ part! {
         wal_bytes: Option<i64>,
         /// Its volume claim.
         pvc: Option<String>,
-        /// Since when it has no volume, where that is so.
+        /// Since when its volume is missing, if it is.
         lost_since: Option<Time>,
     }
 }
@@ -326,7 +326,7 @@ pub enum OperationKind {
     ScaleDown,
     /// Nodes restart with another version.
     Upgrade,
-    /// Nodes restart with other settings or resources, or because that was asked for.
+    /// Nodes restart with other settings or resources, or on request.
     Restart,
     Replace,
     Resize,
@@ -338,9 +338,9 @@ part! {
     pub struct Operation {
         /// Kind; a new one starts only when this is None.
         kind: OperationKind,
-        /// The pod it is about, where it is about one.
+        /// The target pod, if there is one.
         target: Option<String>,
-        /// Raft id of the member it is about, where that matters after the pod has a new one.
+        /// Raft id of the target member, which is needed after its pod has got a new id.
         #[serde(rename = "targetID")]
         target_id: Option<String>,
         /// Uid of the pod or claim to be replaced, so that its successor is not mistaken for it.
@@ -399,7 +399,7 @@ part! {
     pub struct DatasourceStatus {
         /// Where it is: operator, sidecar or the URL of a Grafana.
         target: String,
-        /// Whose spans it shows; * for the cluster's own.
+        /// The tenant whose spans it shows; * for the cluster's own.
         tenant: String,
         /// Its uid.
         uid: String,

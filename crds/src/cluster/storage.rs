@@ -14,7 +14,7 @@ use crate::section::section;
 /// Kind of object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum StorageType {
-    /// S3 or a store that speaks S3.
+    /// S3 or an S3-compatible store.
     S3,
     /// Google Cloud Storage.
     GCS,
@@ -39,7 +39,7 @@ pub struct Storage {
     )]
     pub prefix: Option<String>,
     /// Prefix of another cluster in the same bucket, whose blocks this one begins with (namespace/name where that cluster names
-    /// none). They are copied; the other cluster goes on undisturbed. Matters only while this cluster has not been founded.
+    /// none). They are copied; the other cluster is not affected. Used only until this cluster is bootstrapped.
     /// Default: none, it begins empty. Change: live.
     #[serde(default)]
     #[schemars(
@@ -56,7 +56,7 @@ pub struct Storage {
     /// Options of Azure Blob Storage; with type Azure and only then.
     #[serde(default)]
     pub azure: Option<Azure>,
-    /// Credentials for the object store. Required but for Filesystem.
+    /// Credentials for the object store. Required except for Filesystem.
     #[serde(default)]
     pub credentials: Option<Credentials>,
     /// TLS trust for the object store.
@@ -64,14 +64,14 @@ pub struct Storage {
     pub tls: StorageTls,
 }
 
-/// S3 or a store that speaks S3.
+/// S3 or an S3-compatible store.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct S3 {
     /// Name of the bucket. Required. Change: immutable.
     #[schemars(length(min = 3, max = 63), regex(pattern = "^[a-z0-9][a-z0-9.-]*[a-z0-9]$"))]
     pub bucket: String,
-    /// Region. Default: us-east-1, which most stores that are not Amazon's take too. Change: rolling restart.
+    /// Region. Default: us-east-1, which most other S3-compatible stores accept too. Change: rolling restart.
     #[serde(default)]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
@@ -79,7 +79,7 @@ pub struct S3 {
     #[serde(default)]
     #[schemars(length(max = 512), regex(pattern = "^https?://[^/]+/?$"))]
     pub endpoint: Option<String>,
-    /// Ask endpoint/bucket/key instead of bucket.endpoint/key. Default: true with an endpoint, false without. Change: rolling
+    /// Use URLs of the form endpoint/bucket/key instead of bucket.endpoint/key. Default: true with an endpoint, false without. Change: rolling
     /// restart.
     #[serde(default)]
     pub force_path_style: Option<bool>,
@@ -137,14 +137,14 @@ section! {
         /// where there is one. GCS: key.json. Azure: account_key. Change: rolling restart; other keys in the same
         /// Secret are reloaded live with S3.
         secret_ref: Option<super::placement::LocalReference> = None,
-        /// IAM role that the ServiceAccount takes on. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart.
+        /// IAM role that the ServiceAccount assumes. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart.
         #[schemars(length(max = 2048), regex(pattern = "^arn:[^:]+:iam::[0-9]+:role/.+$"))]
         role_arn: Option<String> = None,
         /// Client id of the managed identity. Required with Azure and mode WorkloadIdentity, allowed with NodeIdentity. Change:
         /// rolling restart.
         #[schemars(length(max = 36), regex(pattern = "^[0-9a-fA-F-]{36}$"))]
         azure_client_id: Option<String> = None,
-        /// Google service account that the ServiceAccount stands for; with GCS and mode WorkloadIdentity. Default: the
+        /// Google service account that the ServiceAccount impersonates; with GCS and mode WorkloadIdentity. Default: the
         /// ServiceAccount itself is granted access. Change: rolling restart.
         #[schemars(length(max = 320), regex(pattern = "^[^@]+@[^@]+$"))]
         gcp_service_account: Option<String> = None,
@@ -154,7 +154,7 @@ section! {
 section! {
     /// TLS trust for the object store.
     pub struct StorageTls {
-        /// ConfigMap with the certificates of the store's CA. Default: the authorities in the image. Change: rolling restart.
+        /// ConfigMap with the certificates of the store's CA. Default: the root CAs in the image. Change: rolling restart.
         ca_config_map_ref: Option<ConfigMapKey> = None,
     }
 }
@@ -185,7 +185,7 @@ fn storage_rules() -> Vec<Rule> {
             format!("has(self.{name}) == (self.type == '{kind}')"),
         )
     };
-    // A change of the type is refused by itself; one reason is enough.
+    // Another rule refuses a change of the type, so these rules apply only while the type is unchanged.
     let stays = |path: &str| {
         let mut rule = immutable(path, "''", "is fixed at creation: the data would stay behind");
         rule.rule = format!("self.type != oldSelf.type || {}", rule.rule);
@@ -206,7 +206,7 @@ fn storage_rules() -> Vec<Rule> {
         rule(
             REQUIRED,
             ".credentials",
-            "say how the nodes prove who they are: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none",
+            "set the nodes' credentials: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none",
             "has(self.credentials) == (self.type != 'Filesystem')",
         ),
         rule(

@@ -22,7 +22,7 @@ pub enum Finalize {
     /// When every node runs the new version.
     #[default]
     Automatic,
-    /// When the annotation tracing.vivace.dev/finalize carries the version; until then the old version may come back.
+    /// When the annotation tracing.vivace.dev/finalize carries the version; until then rollback is possible.
     Manual,
 }
 
@@ -39,7 +39,7 @@ section! {
         min_ready_seconds: i32 = 60,
         /// How long one node may take before the rollout is reported as stalled. Change: live.
         progress_deadline: Period = Period::new("30m"),
-        /// When new formats are switched on; after that the old version cannot come back. Change: live.
+        /// When new formats are switched on; after that rollback is impossible. Change: live.
         finalize: Finalize = Finalize::Automatic,
         /// When rollouts may begin. Default: always. Change: live.
         maintenance_window: Option<MaintenanceWindow> = None,
@@ -52,7 +52,7 @@ pub struct MaintenanceWindow {
     /// When it opens, in UTC: minute, hour, day of month, month, day of week. Required. Change: live.
     #[schemars(length(max = 128), regex(pattern = "^([0-9*,/-]+ ){4}[0-9*,/-]+$"))]
     pub cron: String,
-    /// How long it stays open; what has begun is finished. Change: live.
+    /// How long it stays open; a restart that has begun is finished. Change: live.
     #[serde(default = "two_hours")]
     pub duration: Period,
 }

@@ -1,6 +1,6 @@
-//! The definitions as their users meet them: YAML in, accepted or refused with a reason; and the YAML that is checked in.
+//! Tests of the CustomResourceDefinitions: which manifests they accept or refuse, and that the checked-in YAML is current.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on says so by panicking")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod rules;
 mod schema;

@@ -1,7 +1,7 @@
 //! Every CEL rule with an object it accepts and one it refuses, for that reason alone.
 //!
 //! A case is the field and the beginning of the message, then the two specs, and for rules about changes the stored one.
-//! The last test holds the table against the definitions: a rule without a case fails it.
+//! The last test compares the table with the definitions: a rule without a case fails it.
 
 use std::collections::BTreeSet;
 
@@ -181,7 +181,7 @@ const CLUSTER: &[Case] = &[
         "{storage: {type: Azure, credentials: {mode: NodeIdentity}}}",
     ),
     created(
-        "spec.storage.credentials: say how the nodes prove",
+        "spec.storage.credentials: set the nodes' credentials",
         "{size: demo, storage: {type: Filesystem}}",
         "{storage: {type: S3, s3: {bucket: traces}}}",
     ),
@@ -312,7 +312,7 @@ const CLUSTER: &[Case] = &[
         "{clientTls: {secretRef: {name: tls}}}",
     ),
     created(
-        "spec.clientTls.clientCaRef: clients show certificates only where",
+        "spec.clientTls.clientCaRef: clients present certificates only where",
         "{clientTls: {mode: SelfSigned, clientCaRef: {name: clients}}}",
         "{clientTls: {clientCaRef: {name: clients}}}",
     ),
@@ -327,12 +327,12 @@ const CLUSTER: &[Case] = &[
         "{clientTls: {plaintext: Refuse}}",
     ),
     created(
-        "spec.clientTls.plaintext: Ingress and Gateway speak plain text",
+        "spec.clientTls.plaintext: Ingress and Gateway connect to the nodes",
         "{clientTls: {mode: SelfSigned}, exposure: {ingress: {enabled: true, host: a}}}",
         "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {ingress: {enabled: true, host: a}}}",
     ),
     created(
-        "spec.clientTls.plaintext: Ingress and Gateway speak plain text",
+        "spec.clientTls.plaintext: Ingress and Gateway connect to the nodes",
         "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {gateway: {parentRefs: [{name: a}]}}}",
         "{clientTls: {mode: SelfSigned, plaintext: Refuse}, exposure: {gateway: {enabled: true, parentRefs: [{name: a}]}}}",
     ),
@@ -382,7 +382,7 @@ const CLUSTER: &[Case] = &[
         "{auth: {mode: Header, access: {mode: Required, grants: [{name: a, roles: [Read], tenantsFrom: claim.teams}]}}}",
     ),
     created(
-        "spec.auth.access.issuers: an issuer is there twice",
+        "spec.auth.access.issuers: an issuer is listed twice",
         "{auth: {access: {mode: Required, issuers: [{name: a, issuer: 'https://a', audiences: [b]}, {name: b, issuer: 'https://b', audiences: [b]}]}}}",
         "{auth: {access: {mode: Required, issuers: [{name: a, issuer: 'https://a', audiences: [b]}, {name: b, issuer: 'https://a', audiences: [c]}]}}}",
     ),
@@ -533,17 +533,17 @@ fn try_all(admission: &Admission, cases: &[Case], object: impl Fn(&str, &str) ->
 }
 
 #[test]
-fn clusters() {
+fn cluster_rules_accept_and_refuse() {
     try_all(&admission(0), CLUSTER, cluster);
 }
 
 #[test]
-fn tenants() {
+fn tenant_rules_accept_and_refuse() {
     try_all(&admission(1), TENANT, tenant);
 }
 
 #[test]
-fn names() {
+fn resource_names_are_validated() {
     let long = "a".repeat(41);
     for (name, wanted) in [
         ("main", true),
@@ -563,7 +563,7 @@ fn names() {
 
 /// Types and bounds, at the edge and past it.
 #[test]
-fn shapes() {
+fn types_and_bounds_are_validated() {
     let refusals = |spec: &str| match admission(0).admit(cluster(spec, "main"), None) {
         Ok(_) => String::new(),
         Err(refusals) => refusals.iter().map(Refusal::to_string).collect::<Vec<_>>().join("; "),
@@ -587,14 +587,14 @@ fn shapes() {
     );
     assert_eq!(
         refusals("{topology: {zones: [a, b, c, a]}}"),
-        "spec.topology.zones: names something twice"
+        "spec.topology.zones: has duplicate items"
     );
     assert_eq!(
         refusals("{podTemplate: {spec: {anything: [1]}}, config: {any: thing}}"),
         ""
     );
     assert_eq!(refusals("{resources: {requests: {cpu: 2, memory: 4Gi}}}"), "");
-    // Nodes would refuse their settings, and a tenant must not bring that about.
+    // A TracingTenant must not be able to make the nodes' settings invalid.
     let reader = |claims: &str| {
         format!("{{clusterRef: {{name: main}}, access: {{readers: [{{issuer: sso, claims: {claims}}}]}}}}")
     };

@@ -60,7 +60,7 @@ fn a_minimal_manifest_has_at_most_twelve_lines() {
 }
 
 #[test]
-fn every_field_says_what_it_is_and_what_a_change_does() {
+fn every_field_documents_its_default_and_change_effect() {
     let mut silent = Vec::new();
     for (kind, schema) in schemas() {
         each_property(&schema["properties"]["spec"], "spec", &mut |path, property| {
@@ -120,7 +120,7 @@ fn everything_has_a_bound_and_nothing_is_nullable() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// kstatus, by which Flux and kpt wait, takes a resource without a status for one that is as it should be.
+/// kstatus, by which Flux and kpt wait, considers a resource without a status ready.
 #[test]
 fn a_resource_that_the_operator_has_not_seen_is_not_ready() {
     for (kind, schema) in schemas() {
@@ -130,7 +130,7 @@ fn a_resource_that_the_operator_has_not_seen_is_not_ready() {
 }
 
 #[test]
-fn people_find_what_they_expect() {
+fn short_names_and_printer_columns_are_stable() {
     let [cluster, tenant] = definitions();
     let scale = cluster.spec.versions[0]
         .subresources
@@ -157,7 +157,7 @@ fn people_find_what_they_expect() {
 
 /// Columns, scale and field selectors point at fields that exist.
 #[test]
-fn paths_lead_somewhere() {
+fn json_paths_name_existing_fields() {
     for (definition, (_, schema)) in definitions().iter().zip(schemas()) {
         let version = &definition.spec.versions[0];
         let columns = version

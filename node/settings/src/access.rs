@@ -1,4 +1,4 @@
-//! Access control settings: grants, each with the proof that it asks for.
+//! Access control settings: grants, each with the credential that it requires.
 //!
 //! Owns [`AccessSettings`]; JWT issuers are in [`issuer`]. Settings hold digests of tokens, never tokens. Like limits,
 //! this section is reloaded while the node runs. Grants are enforced by the server (`server::access`).
@@ -18,7 +18,7 @@ use crate::section::{named, section};
 use issuer::ISSUERS_MAX;
 pub use issuer::{IssuerSettings, JwtProof};
 
-/// A ConfigMap has room for no more.
+/// More grants would not fit into a ConfigMap.
 const GRANTS_MAX: usize = 5_000;
 /// Digests per grant: the token in use, the one before it, and spares for a gradual rotation.
 const DIGESTS_MAX: usize = 16;
@@ -85,7 +85,7 @@ section! {
 }
 
 section! {
-    /// The name that a client's certificate is for, one of these. Its common name does not count.
+    /// The subject alternative name of a client certificate: `dns` or `uri`. The common name is ignored.
     pub struct CertificateProof {
         /// A DNS name, `gateway.example.com`.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -98,12 +98,12 @@ section! {
 
 section! {
     /// The permissions of a client that presents a certain proof. Each grant names one proof: `token_sha256`, `jwt`,
-    /// `certificate` or `anonymous`. A client that fits several grants gets the union of their permissions.
+    /// `certificate` or `anonymous`. A client that matches several grants gets the union of their permissions.
     pub struct Grant {
-        /// For people, logs and metrics: letters, digits and `-_.:/@`.
+        /// Display name in logs and metrics: letters, digits and `-_.:/@`.
         name: String = String::new(),
         /// Digests of tokens that are 32 characters or longer, sent as bearer token or as password of basic auth. Several
-        /// while one replaces another.
+        /// during a rotation.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         token_sha256: Vec<TokenDigest> = Vec::new(),
         /// Matches a JWT with these claims.
@@ -118,10 +118,10 @@ section! {
         /// When the grant expires, as in `2026-12-31T00:00:00Z`. Absent: never.
         #[serde(skip_serializing_if = "Option::is_none")]
         expires: Option<Timestamp> = None,
-        /// The tenants it is for, `*` for all. None without multitenancy.
+        /// The tenants that the grant covers, `*` for all. None without multitenancy.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         tenants: Vec<String> = Vec::new(),
-        /// In the place of `tenants`: the claim of the JWT that names them, a text or a list, as in `claim.teams`.
+        /// Instead of `tenants`: the JWT claim that names them as a string or a list, such as `claim.teams`.
         #[serde(skip_serializing_if = "Option::is_none")]
         tenants_from: Option<String> = None,
         /// `write`, `read`, `metrics`, `admin`.
@@ -141,7 +141,7 @@ impl TokenDigest {
         Some(Self(digest))
     }
 
-    /// The first eight digits: enough to find it, for messages.
+    /// The first eight digits, which identify the digest in messages.
     pub fn short(&self) -> String {
         self.to_string().chars().take(8).collect()
     }
@@ -168,7 +168,7 @@ impl Serialize for TokenDigest {
 impl<'de> Deserialize<'de> for TokenDigest {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        // The text is not repeated: it may be the token itself.
+        // The error does not quote the text, which may be the token itself.
         Self::parse(&text).ok_or_else(|| {
             serde::de::Error::custom(
                 "is not the SHA-256 digest of a token, 64 hexadecimal digits: `vivace token` prints one",
@@ -330,15 +330,13 @@ fn is_false(value: &bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, the fields that are wrong out.
-
     use super::*;
     use crate::parse;
 
     const ONE: &str = "1111111111111111111111111111111111111111111111111111111111111111";
     const TWO: &str = "22222222222222222222222222222222222222222222222222222222222222ab";
 
-    fn wrong(multitenancy: bool, access: &str) -> Vec<String> {
+    fn problems_of(multitenancy: bool, access: &str) -> Vec<String> {
         match parse(&format!(
             "{{tenancy: {{multitenancy_enabled: {multitenancy}}}, access: {access}}}"
         )) {
@@ -349,11 +347,11 @@ mod tests {
 
     fn fields(multitenancy: bool, access: &str) -> Vec<String> {
         let field = |problem: &String| problem.split(": ").next().unwrap_or_default().to_owned();
-        wrong(multitenancy, access).iter().map(field).collect()
+        problems_of(multitenancy, access).iter().map(field).collect()
     }
 
     #[test]
-    fn a_written_section_asks_for_credentials() {
+    fn an_access_section_requires_credentials_by_default() {
         assert_eq!(parse("").unwrap().access, None);
         let access = parse("access: {}").unwrap().access.unwrap();
         assert_eq!(access.mode, AccessMode::Required);
@@ -470,7 +468,7 @@ mod tests {
                 {{name: d, anonymous: true, roles: [read]}}]}}"
         );
         assert_eq!(
-            wrong(false, &grants),
+            problems_of(false, &grants),
             [
                 "access.grants.1.name: \"a\" is also the name of grant 0",
                 "access.grants.1.token_sha256: the digest 11111111… is also in grant \"a\"",
@@ -487,9 +485,9 @@ mod tests {
                 .collect();
             format!("{{grants: [{}]}}", grants.join(","))
         };
-        assert!(wrong(false, &grants(GRANTS_MAX)).is_empty());
+        assert!(problems_of(false, &grants(GRANTS_MAX)).is_empty());
         assert_eq!(
-            wrong(false, &grants(GRANTS_MAX + 1)),
+            problems_of(false, &grants(GRANTS_MAX + 1)),
             ["access.grants: must be at most 5000"]
         );
         let digests = |count: usize| {
@@ -497,7 +495,7 @@ mod tests {
             let digests = digests.join(",");
             format!("{{grants: [{{name: a, token_sha256: [{digests}], roles: [write]}}]}}")
         };
-        assert!(wrong(false, &digests(DIGESTS_MAX)).is_empty());
+        assert!(problems_of(false, &digests(DIGESTS_MAX)).is_empty());
         assert_eq!(
             fields(false, &digests(DIGESTS_MAX + 1)),
             ["access.grants.0.token_sha256"]
@@ -505,9 +503,9 @@ mod tests {
     }
 
     #[test]
-    fn a_token_in_the_place_of_its_digest_is_not_repeated() {
+    fn a_token_given_instead_of_its_digest_is_not_echoed() {
         let token = "vvt_thisIsTheTokenAndNotItsDigestAtAll1234567890";
-        let problems = wrong(
+        let problems = problems_of(
             false,
             &format!("{{grants: [{{name: a, token_sha256: [{token}], roles: [write]}}]}}"),
         );

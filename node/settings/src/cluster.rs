@@ -1,6 +1,6 @@
 //! Cluster settings: peer discovery, peer authentication and the replication factor.
 //!
-//! Owns [`ClusterSettings`] and [`PeerTlsSettings`]. A node without `listen.peer` is alone and needs none of this.
+//! Owns [`ClusterSettings`] and [`PeerTlsSettings`]. A node without `listen.peer` is standalone and needs none of this.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,9 +18,9 @@ section! {
     /// Clustering. The same file may serve all nodes: per-node values come by flag or environment.
     pub struct ClusterSettings {
         /// Peer addresses (`host:port`) of cluster members, which a node with an empty disk tries in turn. Empty: such a node
-        /// founds a new cluster. The node's own address may be among them.
+        /// bootstraps a new cluster. The node's own address may be among them.
         join: Vec<String> = Vec::new(),
-        /// The name of the one node that founds the cluster, among nodes that share the same `join` addresses. If the bucket
+        /// The name of the one node that bootstraps the cluster, among nodes that share the same `join` addresses. If the bucket
         /// already belongs to a cluster, that node joins like the others. Absent: a node with addresses only joins.
         #[serde(skip_serializing_if = "Option::is_none")]
         founder: Option<String> = None,
@@ -30,7 +30,7 @@ section! {
         /// With `rebuild`: ignore the catalog checkpoint in the bucket, if it is damaged or gone. Spans of blocks that were
         /// merged shortly before the loss are counted twice.
         rebuild_without_root: bool = false,
-        /// A prefix in the same bucket whose blocks a newly founded cluster copies. The source cluster is not affected.
+        /// A prefix in the same bucket whose blocks a new cluster copies. The source cluster is not affected.
         /// Ignored unless the disk is empty.
         #[serde(skip_serializing_if = "Option::is_none")]
         restore_from: Option<String> = None,
@@ -53,7 +53,7 @@ section! {
         /// Certificates between nodes.
         #[serde(skip_serializing_if = "Option::is_none")]
         tls: Option<PeerTlsSettings> = None,
-        /// Speak to peers without TLS, so that any client that reaches the port may claim to be one. Only on loopback
+        /// Connect to peers without TLS, so that any client that reaches the port may claim to be one. Only on loopback
         /// addresses.
         plaintext: bool = false,
     }
@@ -68,7 +68,7 @@ section! {
         key_file: PathBuf = PathBuf::new(),
         /// PEM: the CAs of peers. Several during a rotation.
         ca_file: PathBuf = PathBuf::new(),
-        /// The DNS name that the certificate of every peer must be for.
+        /// The DNS name that every peer's certificate must cover.
         peer_name: String = String::from("peers.vivace.internal"),
     }
 }
@@ -175,11 +175,9 @@ fn is_host_and_port(address: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, the fields that are wrong out.
-
     use crate::parse;
 
-    fn wrong(text: &str) -> Vec<String> {
+    fn problems_of(text: &str) -> Vec<String> {
         match parse(text) {
             Ok(_) => Vec::new(),
             Err(error) => error.problems().iter().map(|problem| problem.field.clone()).collect(),
@@ -187,52 +185,58 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_alone_needs_nothing() {
-        assert!(wrong("").is_empty());
+    fn a_standalone_node_needs_no_cluster_settings() {
+        assert!(problems_of("").is_empty());
     }
 
     #[test]
-    fn peers_speak_tls_unless_they_share_a_machine() {
+    fn peers_need_tls_except_on_loopback() {
         let tls = "tls: {certificate_file: c, key_file: k, ca_file: a}";
-        assert_eq!(wrong("listen: {peer: 127.0.0.1:7946}"), ["cluster.tls"]);
-        assert!(wrong("{listen: {peer: 127.0.0.1:7946}, cluster: {plaintext: true}}").is_empty());
+        assert_eq!(problems_of("listen: {peer: 127.0.0.1:7946}"), ["cluster.tls"]);
+        assert!(problems_of("{listen: {peer: 127.0.0.1:7946}, cluster: {plaintext: true}}").is_empty());
         assert_eq!(
-            wrong("{listen: {peer: 10.0.0.1:7946}, cluster: {plaintext: true}}"),
+            problems_of("{listen: {peer: 10.0.0.1:7946}, cluster: {plaintext: true}}"),
             ["cluster.plaintext"]
         );
-        assert!(wrong(&format!("{{listen: {{peer: 10.0.0.1:7946}}, cluster: {{{tls}}}}}")).is_empty());
+        assert!(problems_of(&format!("{{listen: {{peer: 10.0.0.1:7946}}, cluster: {{{tls}}}}}")).is_empty());
         assert_eq!(
-            wrong(&format!(
+            problems_of(&format!(
                 "{{listen: {{peer: 127.0.0.1:7946}}, cluster: {{plaintext: true, {tls}}}}}"
             )),
             ["cluster.plaintext"]
         );
         assert_eq!(
-            wrong("{listen: {peer: 127.0.0.1:7946}, cluster: {tls: {ca_file: a, key_file: k}}}"),
+            problems_of("{listen: {peer: 127.0.0.1:7946}, cluster: {tls: {ca_file: a, key_file: k}}}"),
             ["cluster.tls.certificate_file"]
         );
     }
 
     #[test]
-    fn an_address_that_nobody_can_connect_to_is_not_advertised() {
+    fn an_unspecified_address_is_not_advertised() {
         let tls = "tls: {certificate_file: c, key_file: k, ca_file: a}";
         let with = |more: &str| format!("{{listen: {{peer: \"0.0.0.0:7946\"}}, cluster: {{{tls}{more}}}}}");
-        assert_eq!(wrong(&with("")), ["cluster.advertise"]);
-        assert!(wrong(&with(", advertise: \"node-0.peers:7946\"")).is_empty());
-        assert_eq!(wrong(&with(", advertise: \"node-0.peers\"")), ["cluster.advertise"]);
-        assert_eq!(wrong(&with(", advertise: \"node-0.peers:0\"")), ["cluster.advertise"]);
+        assert_eq!(problems_of(&with("")), ["cluster.advertise"]);
+        assert!(problems_of(&with(", advertise: \"node-0.peers:7946\"")).is_empty());
+        assert_eq!(
+            problems_of(&with(", advertise: \"node-0.peers\"")),
+            ["cluster.advertise"]
+        );
+        assert_eq!(
+            problems_of(&with(", advertise: \"node-0.peers:0\"")),
+            ["cluster.advertise"]
+        );
     }
 
     #[test]
     fn joining_needs_a_peer_port_and_addresses() {
-        assert_eq!(wrong("cluster: {join: [\"a:1\"]}"), ["cluster.join"]);
+        assert_eq!(problems_of("cluster: {join: [\"a:1\"]}"), ["cluster.join"]);
         let text = "{listen: {peer: 127.0.0.1:1}, cluster: {plaintext: true, join: [\"a:1\", \"a/b\"]}}";
-        assert_eq!(wrong(text), ["cluster.join.1"]);
-        assert_eq!(wrong("cluster: {replicas: 2}"), ["cluster.replicas"]);
-        assert_eq!(wrong("cluster: {founder: a}"), ["cluster.founder"]);
-        assert_eq!(wrong("cluster: {voters: 4}"), ["cluster.voters"]);
-        assert_eq!(wrong("cluster: {restore_from: /a}"), ["cluster.restore_from"]);
-        assert!(wrong("cluster: {restore_from: shop/main}").is_empty());
-        assert!(wrong("cluster: {voters: 5}").is_empty());
+        assert_eq!(problems_of(text), ["cluster.join.1"]);
+        assert_eq!(problems_of("cluster: {replicas: 2}"), ["cluster.replicas"]);
+        assert_eq!(problems_of("cluster: {founder: a}"), ["cluster.founder"]);
+        assert_eq!(problems_of("cluster: {voters: 4}"), ["cluster.voters"]);
+        assert_eq!(problems_of("cluster: {restore_from: /a}"), ["cluster.restore_from"]);
+        assert!(problems_of("cluster: {restore_from: shop/main}").is_empty());
+        assert!(problems_of("cluster: {voters: 5}").is_empty());
     }
 }

@@ -1,7 +1,7 @@
-//! From a file to checked settings.
+//! Loading the configuration file: decoding, parsing, validation and the check of secret files.
 //!
 //! Three steps, each of which reports its own problems: [`parse`] reads the text and runs [`NodeSettings::validate`],
-//! [`check_secret_files`] looks at the files that hold secrets, [`load`] does both for a path, [`read`] only the first.
+//! [`check_secret_files`] checks the files that hold secrets, [`load`] does both for a path, [`read`] only the first.
 //!
 //! A file is UTF-8, or begins with a byte order mark that says otherwise: Windows PowerShell's `>` writes UTF-16.
 

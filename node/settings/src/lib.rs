@@ -1,4 +1,4 @@
-//! Everything that can be set on a node, as one YAML file.
+//! The configuration of a node, as one YAML file.
 //!
 //! ```
 //! let settings = settings::parse("flush: {tail_age: 30s}\nlimits: {tenants: {acme: {retention: 3d}}}").unwrap();
@@ -11,7 +11,7 @@
 //! with [`NodeSettings::validate`] and prints it with [`NodeSettings::to_yaml`].
 //!
 //! **Always holds:** settings hold no secret and no live component, so they may be printed and compared; an unknown key,
-//! a duplicate key or a quantity without a unit is refused; what is printed reads back equal; an empty file is the
+//! a duplicate key or a quantity without a unit is refused; printing and parsing round-trip; an empty file is the
 //! defaults. **Not here:** the environment and the command line (the server reads both once, in `main`).
 
 pub mod access;
@@ -77,7 +77,7 @@ section! {
         /// Metrics from spans.
         #[serde(skip_serializing_if = "SpanMetricsSettings::is_default")]
         span_metrics: SpanMetricsSettings = SpanMetricsSettings::default(),
-        /// How spans are spread.
+        /// Sharding.
         shards: ShardSettings = ShardSettings::default(),
         /// How batches become log entries.
         replication: ReplicationSettings = ReplicationSettings::default(),

@@ -1,7 +1,7 @@
 //! Settings of flush, compaction and retention.
 //!
 //! Owns [`FlushSettings`], [`CompactionSettings`] and [`RetentionSettings`]. How long a tenant's spans are kept is a
-//! limit of the tenant ([`crate::limits::Limits`]); here are the safeguards that hold for all.
+//! limit of the tenant ([`crate::limits::Limits`]); the safeguards here apply to all tenants.
 
 use crate::problem::Problems;
 use crate::quantity::{ByteSize, Period};
@@ -13,7 +13,7 @@ section! {
         /// Compressed log bytes of a shard that are not in a block yet. 16 MiB are about 160,000 spans and 50 MB of memory; small
         /// cuts cost little, because their blocks are merged later and memory is used again while it is still warm.
         tail_bytes: ByteSize = ByteSize::mib(16),
-        /// Age of the oldest of them.
+        /// Age of the oldest span that is not in a block yet.
         tail_age: Period = Period::minutes(2),
     }
 }
@@ -23,7 +23,7 @@ section! {
     pub struct CompactionSettings {
         /// If false, blocks stay as they were flushed; queries stay correct but become slower.
         enabled: bool = true,
-        /// Merges that run at once on this node. Fewer do where memory is short and `job_memory` is absent.
+        /// Merges that run at once on this node. Fewer run if memory is short and `job_memory` is absent.
         jobs_max: u32 = 2,
         /// Memory of one merge. Absent: a share of the memory that the process may have ([`crate::memory`]).
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,7 +35,7 @@ section! {
         /// Blocks are merged with neighbours in time: those that end in the same window. It is at least this long, and
         /// longer for tenants that send little, up to a seventh of the time that they keep their spans.
         window: Period = Period::hours(1),
-        /// How often merges are looked for.
+        /// How often the node checks for blocks to merge.
         interval: Period = Period::secs(30),
     }
 }
@@ -45,7 +45,7 @@ section! {
     pub struct RetentionSettings {
         /// Time between leaving the catalog and being deleted from the object store; longer than the longest query.
         delete_grace: Period = Period::hours(1),
-        /// How often expired blocks are looked for.
+        /// How often the node checks for expired blocks.
         interval: Period = Period::minutes(10),
         /// Largest tolerated clock error. A larger jump of the wall clock against the monotonic clock stops deletion until
         /// the node restarts; a larger offset from the cluster's time stops it until the offset is gone.

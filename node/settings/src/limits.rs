@@ -14,7 +14,7 @@ use crate::section::{limits, named, section};
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
 /// hour.
 pub const RETENTION_MIN: Period = Period::hours(1);
-/// Queries in `keep`, and in `erase`.
+/// Most queries in `keep`, and in `erase`.
 pub const RULES_MAX: usize = 32;
 
 /// The handling of an attribute that is longer than allowed.
@@ -23,7 +23,7 @@ pub const RULES_MAX: usize = 32;
 pub enum Oversize {
     /// The value is cut and counted; the span is kept.
     Truncate,
-    /// The span is refused by name in `partial_success`.
+    /// The span is rejected and reported in `partial_success`.
     Reject,
 }
 
@@ -61,7 +61,7 @@ limits! {
         links_max: u32 = 1_000,
         /// How long spans are kept after their block ends.
         retention: Period = Period::days(14),
-        /// From this age on only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
+        /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
         thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`.
         keep: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
@@ -109,7 +109,7 @@ limits! {
     }
 }
 
-/// Such fields are not written, because nodes of earlier releases refuse keys that they do not know.
+/// Unset fields are not serialized, because nodes of earlier releases refuse keys that they do not know.
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -183,7 +183,7 @@ impl Limits {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))
     }
 
-    /// `thin_after`, if spans become that old.
+    /// `thin_after`, if it is below the retention.
     pub fn thins_after(&self) -> Option<Period> {
         self.thin_after.filter(|after| *after < self.retention)
     }

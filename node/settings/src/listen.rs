@@ -24,13 +24,13 @@ section! {
         otlp_http: SocketAddr = SocketAddr::new(LOOPBACK, 4318),
         /// Queries, status and metrics: HTTP and gRPC (h2c) on one port.
         http: SocketAddr = SocketAddr::new(LOOPBACK, 3200),
-        /// Other nodes. Absent: this node is alone.
+        /// Other nodes. Absent: this node is standalone.
         #[serde(skip_serializing_if = "Option::is_none")]
         peer: Option<SocketAddr> = None,
         /// The admin API: membership, drains, health. Absent: there is none.
         #[serde(skip_serializing_if = "Option::is_none")]
         admin: Option<SocketAddr> = None,
-        /// TLS on the three ports of clients above. Absent: they speak plain text.
+        /// TLS on the three client ports above. Absent: plain text.
         #[serde(skip_serializing_if = "Option::is_none")]
         tls: Option<ClientTlsSettings> = None,
         /// Connections of all three ports together; further ones are closed at once.
@@ -42,7 +42,7 @@ section! {
         /// Origins of web pages whose browsers may send spans over OTLP/HTTP (CORS): `https://shop.example`, or a pattern in
         /// which `*` stands for any characters, `https://*.shop.example` or `http://localhost:*`; `*` alone allows all.
         /// Clients other than browsers need no entry.
-        // Not written while it is empty: a node that is older than the operator does not know it.
+        // Not serialized while empty, because a node that is older than the operator refuses the key.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         allowed_origins: Vec<String> = Vec::new(),
         /// Bytes of a request as sent, compressed or not; above it, or above `request_bytes_max` where that is less, 413.
@@ -53,7 +53,7 @@ section! {
         inflate_ratio_max: u32 = 100,
         /// Bytes per second below which a body that is still arriving is aborted.
         body_rate_min: ByteSize = ByteSize::kib(1),
-        /// How long a body may be slower than that.
+        /// How long a body may be slower than `body_rate_min`.
         body_rate_grace: Period = Period::secs(10),
         /// Time for requests in flight to end after SIGTERM before the node stops without them.
         shutdown_grace: Period = Period::secs(30),
@@ -83,7 +83,7 @@ section! {
         /// not use the nodes' CA: their certificates would be accepted here too.
         #[serde(skip_serializing_if = "Option::is_none")]
         client_ca_file: Option<PathBuf> = None,
-        /// `refuse` or `allow` clients that speak plain text.
+        /// `refuse` or `allow` plaintext clients.
         plaintext: Plaintext = Plaintext::Refuse,
     }
 }
@@ -91,7 +91,7 @@ section! {
 section! {
     /// Multitenancy.
     pub struct TenancySettings {
-        /// Read the tenant from the header `X-Scope-OrgID` and answer 401 without it. Off: all is tenant `single-tenant`.
+        /// Read the tenant from the header `X-Scope-OrgID` and answer 401 without it. Off: the tenant is `single-tenant`.
         multitenancy_enabled: bool = false,
         /// Accept spans of tenants that no setting names, up to `tenants_auto_max`. Off: those answer 403.
         tenants_auto: bool = true,
@@ -186,7 +186,7 @@ pub(crate) fn check_origins(problems: &mut Problems, field: &str, patterns: &[St
     }
 }
 
-/// Two listeners clash on one port when the addresses are equal or one of them means every address.
+/// Two listeners clash on one port when the addresses are equal or one of them is unspecified.
 pub(crate) fn is_same_socket(a: SocketAddr, b: SocketAddr) -> bool {
     let overlaps = a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified();
     a.port() != 0 && a.port() == b.port() && overlaps

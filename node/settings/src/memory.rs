@@ -18,22 +18,22 @@ use crate::quantity::ByteSize;
 pub const PROCESS_BYTES: ByteSize = ByteSize::mib(64);
 /// Headroom, as a share of the memory above [`PROCESS_BYTES`].
 pub const UNCOUNTED_PERCENT: u64 = 12;
-/// The least memory in which every budget does one useful job.
+/// The least memory in which every budget is enough for one useful job.
 pub const MEMORY_LEAST: ByteSize = ByteSize::mib(256);
 
-/// One row of the table.
+/// The rule that sizes one budget.
 struct Share {
-    /// Of the memory above [`PROCESS_BYTES`].
+    /// Share of the memory above [`PROCESS_BYTES`].
     percent: u64,
     /// The bytes that one useful job needs.
     least: ByteSize,
-    /// More is of little use.
+    /// The upper bound, beyond which more memory is of little use.
     most: ByteSize,
     /// Actual memory per counted byte, in percent.
     taken_percent: u64,
 }
 
-/// 218 bytes a span. Shards cut when half of it is full, so that the other half takes spans while a block is built.
+/// 218 bytes a span. Shards cut when half of it is full, so that the other half accepts spans while a block is built.
 const HEADS: Share = Share {
     percent: 25,
     least: ByteSize::mib(32),
@@ -92,16 +92,16 @@ const MERGES: Share = Share {
 
 /// With less than this per merge, fewer merges run: they would write small row groups.
 const MERGE_USEFUL: ByteSize = ByteSize::mib(64);
-/// More does not make a merge better.
+/// A merge gains nothing from more memory.
 const MERGE_MOST: ByteSize = ByteSize::mib(512);
-/// More than this of [`Budgets::in_flight`] does not make one shard quicker.
+/// One shard gains no throughput from a larger part of [`Budgets::in_flight`].
 const PER_SHARD_MOST: ByteSize = ByteSize::mib(32);
 
 impl Share {
     fn of(&self, available: ByteSize) -> ByteSize {
         let above = available.0.saturating_sub(PROCESS_BYTES.0);
         let bytes = (above / 100 * self.percent).clamp(self.least.0, self.most.0);
-        whole(bytes)
+        whole_mib(bytes)
     }
 
     fn taken(&self, budget: ByteSize) -> u64 {
@@ -109,8 +109,8 @@ impl Share {
     }
 }
 
-/// In whole MiB, because refusals name it.
-fn whole(bytes: u64) -> ByteSize {
+/// Rounds down to whole MiB, because error messages quote the budget.
+fn whole_mib(bytes: u64) -> ByteSize {
     ByteSize(bytes >> 20 << 20)
 }
 
@@ -135,7 +135,7 @@ pub struct Budgets {
     pub summaries: ByteSize,
     /// `compaction.job_memory`
     pub job_memory: ByteSize,
-    /// `compaction.jobs_max`, or fewer where memory is short and [`Budgets::job_memory`] is not written.
+    /// `compaction.jobs_max`, or fewer where memory is short and [`Budgets::job_memory`] is not set.
     pub jobs_max: u32,
 }
 
@@ -155,7 +155,7 @@ impl Budgets {
             Some(written) => (written, jobs_max),
             None => {
                 let jobs = u64::from(jobs_max).min(merges.0 / MERGE_USEFUL.0).max(1);
-                let each = whole(merges.0 / jobs).min(MERGE_MOST);
+                let each = whole_mib(merges.0 / jobs).min(MERGE_MOST);
                 (each, u32::try_from(jobs).unwrap_or(jobs_max))
             }
         };
@@ -164,7 +164,7 @@ impl Budgets {
             in_flight,
             in_flight_per_shard: memory
                 .in_flight_per_shard
-                .unwrap_or(whole(in_flight.0 / 2).clamp(ByteSize::mib(1).min(in_flight), PER_SHARD_MOST)),
+                .unwrap_or(whole_mib(in_flight.0 / 2).clamp(ByteSize::mib(1).min(in_flight), PER_SHARD_MOST)),
             block_cache: memory.block_cache.unwrap_or_else(|| BLOCK_CACHE.of(available)),
             column_cache: memory.column_cache.unwrap_or_else(|| COLUMN_CACHE.of(available)),
             queries: memory.queries.unwrap_or_else(|| QUERIES.of(available)),
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_fits_into_any_memory() {
+    fn default_budgets_fit_into_any_memory_limit() {
         let sizes = [512, 768, 1 << 10, 4 << 10, 64 << 10].map(ByteSize::mib);
         for available in [MEMORY_LEAST].into_iter().chain(sizes) {
             let uncounted = (available.0 - PROCESS_BYTES.0) / 100 * UNCOUNTED_PERCENT;
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_for_the_usual_sizes() {
+    fn budgets_for_common_memory_limits() {
         let row = |mib: u64| {
             let all = budgets("", ByteSize::mib(mib));
             let mib = |size: ByteSize| size.0 >> 20;
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_budget_is_never_below_one_useful_job() {
-        // Less memory than a node is made for: refusals name the budgets, and nothing is zero.
+        // Even below the supported minimum, no budget is zero.
         for available in [ByteSize(0), ByteSize::mib(64), MEMORY_LEAST] {
             let all = budgets("", available);
             for (budget, least) in [
@@ -303,6 +303,10 @@ mod tests {
         let all = Budgets::of(&settings, MEMORY_LEAST);
         assert_eq!(all.written_into(&settings), settings);
         let one = budgets("memory: {in_flight_per_shard: 100MiB}", ByteSize::gib(1));
-        assert_eq!(one.in_flight, ByteSize::mib(100), "a shard has no more than all");
+        assert_eq!(
+            one.in_flight,
+            ByteSize::mib(100),
+            "the total is at least the budget of one shard"
+        );
     }
 }

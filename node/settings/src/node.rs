@@ -1,4 +1,4 @@
-//! The node itself: its name, its disk, its memory, its shards, its log lines.
+//! Settings of the node's identity, memory, sharding, replication, write-ahead log and logging.
 //!
 //! Owns [`IdentitySettings`], [`MemorySettings`], [`ShardSettings`], [`ReplicationSettings`], [`WalSettings`] and
 //! [`LogSettings`].
@@ -14,7 +14,7 @@ use crate::section::{named, section};
 section! {
     /// The cluster's name and the data directory.
     pub struct IdentitySettings {
-        /// Name of the cluster, kept beside its blocks when it is founded: a node that is set to another name does not join
+        /// Name of the cluster, stored beside its blocks at bootstrap: a node with another cluster name does not join
         /// it and does not start.
         cluster: String = String::from("vivace"),
         /// Folder of everything this node keeps on disk.
@@ -38,7 +38,7 @@ section! {
         /// Indexes and filters of blocks.
         #[serde(skip_serializing_if = "Option::is_none")]
         block_cache: Option<ByteSize> = None,
-        /// Columns of blocks, read by queries before: as they are stored, and as they are decoded.
+        /// Cache of the columns that queries have read, encoded and decoded.
         #[serde(skip_serializing_if = "Option::is_none")]
         column_cache: Option<ByteSize> = None,
         /// Memory that all queries of this node may hold together; a query that does not fit is refused.
@@ -54,10 +54,10 @@ section! {
 }
 
 section! {
-    /// How spans are spread.
+    /// Sharding.
     pub struct ShardSettings {
-        /// Number of shards, a power of two. Two suit one node of two to four cores. A cluster with `listen.peer` whose nodes
-        /// ask for more than it has splits them while it runs; there are never fewer.
+        /// Number of shards, a power of two. Two suit one node of two to four cores. If the value is raised, a cluster with
+        /// `listen.peer` splits its shards while it runs. Shards are never merged.
         count: u32 = 2,
     }
 }
@@ -67,7 +67,7 @@ section! {
     pub struct ReplicationSettings {
         /// How long the leader waits for more batches before it proposes an entry.
         linger: Period = Period::millis(10),
-        /// Uncompressed bytes at which it proposes without waiting.
+        /// Uncompressed bytes at which the leader proposes without waiting.
         batch_bytes: ByteSize = ByteSize::mib(1),
     }
 }
@@ -122,7 +122,7 @@ impl IdentitySettings {
 }
 
 impl MemorySettings {
-    /// Bytes for metrics from spans where a machine has plenty of memory.
+    /// Bytes for metrics from spans on a machine with plenty of memory.
     #[deprecated(note = "use `memory::Budgets`, which knows how much memory there is")]
     pub fn span_metrics_bytes(&self) -> usize {
         self.span_metrics.unwrap_or(ByteSize::mib(128)).as_usize()
@@ -186,7 +186,7 @@ impl WalSettings {
 
 impl LogSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
-        // Directives are the subscriber's own language, so the server reads them.
+        // The server validates directives, because their syntax is that of `tracing-subscriber`.
         let is_level = |name| self.level.eq_ignore_ascii_case(name);
         if self.level.trim().is_empty() {
             problems.add("level", "is missing: use error, warn, info, debug or trace");

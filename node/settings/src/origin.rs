@@ -1,4 +1,4 @@
-//! Origins of web pages as settings name them: `scheme://host` or `scheme://host:port`, as browsers send them.
+//! The syntax of CORS origins in the settings: `scheme://host` or `scheme://host:port`, as browsers send them.
 
 /// Origins that one setting may name, and the longest: a scheme, a DNS name and a port.
 pub(crate) const ORIGINS_MAX: usize = 64;
@@ -24,12 +24,10 @@ pub(crate) fn is_origin_pattern(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, the fields that are wrong out.
-
     use super::*;
     use crate::parse;
 
-    fn wrong(origins: &[String]) -> Vec<String> {
+    fn problems_of(origins: &[String]) -> Vec<String> {
         match parse(&format!("listen: {{allowed_origins: {origins:?}}}")) {
             Ok(_) => Vec::new(),
             Err(error) => error.problems().iter().map(ToString::to_string).collect(),
@@ -37,7 +35,7 @@ mod tests {
     }
 
     #[test]
-    fn patterns_are_origins_with_stars() {
+    fn patterns_are_origins_with_wildcards() {
         for pattern in [
             "*",
             "https://shop.example",
@@ -49,7 +47,7 @@ mod tests {
             "http://[::1]:8080",
             "capacitor://localhost",
         ] {
-            assert!(wrong(&[pattern.to_owned()]).is_empty(), "{pattern}");
+            assert!(problems_of(&[pattern.to_owned()]).is_empty(), "{pattern}");
         }
         for pattern in [
             "",
@@ -64,12 +62,12 @@ mod tests {
             "https://b\u{fc}cher.example",
             "https://a b",
         ] {
-            let problems = wrong(&[pattern.to_owned()]);
+            let problems = problems_of(&[pattern.to_owned()]);
             assert_eq!(problems.len(), 1, "{pattern}");
             assert!(problems[0].starts_with("listen.allowed_origins.0: "), "{problems:?}");
         }
         assert_eq!(
-            wrong(&["shop.example".to_owned()]),
+            problems_of(&["shop.example".to_owned()]),
             [
                 "listen.allowed_origins.0: \"shop.example\" is not an origin as browsers send it: write scheme://host or \
                  scheme://host:port without a path, with * for any characters"
@@ -80,11 +78,11 @@ mod tests {
     #[test]
     fn the_number_and_length_of_patterns_are_bounded() {
         let pattern = |length: usize| format!("https://{}", "a".repeat(length - 8));
-        assert!(wrong(&[pattern(ORIGIN_BYTES_MAX)]).is_empty());
-        assert_eq!(wrong(&[pattern(ORIGIN_BYTES_MAX + 1)]).len(), 1);
-        assert!(wrong(&vec!["*".to_owned(); ORIGINS_MAX]).is_empty());
+        assert!(problems_of(&[pattern(ORIGIN_BYTES_MAX)]).is_empty());
+        assert_eq!(problems_of(&[pattern(ORIGIN_BYTES_MAX + 1)]).len(), 1);
+        assert!(problems_of(&vec!["*".to_owned(); ORIGINS_MAX]).is_empty());
         assert_eq!(
-            wrong(&vec!["*".to_owned(); ORIGINS_MAX + 1]),
+            problems_of(&vec!["*".to_owned(); ORIGINS_MAX + 1]),
             ["listen.allowed_origins: must name at most 64 origins"]
         );
     }

@@ -6,7 +6,7 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::path::PathBuf;
 
-/// One thing to fix.
+/// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// Dotted path of the field, `limits.tenants.acme.retention`. Empty when the file as a whole is meant.

@@ -187,12 +187,12 @@ impl fmt::Display for ByteSize {
 
 impl fmt::Display for Period {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Parsing never makes more than u64 nanoseconds (584 years); a longer `Duration` built in code prints as that.
+        // Parsing never yields more than u64 nanoseconds (584 years); a longer `Duration` built in code prints as that.
         let mut nanos = u64::try_from(self.0.as_nanos()).unwrap_or(u64::MAX);
         if nanos == 0 {
             return f.write_str("0s");
         }
-        // Weeks are read but not written: `14d` says more than `2w`.
+        // Weeks are read but not written: `14d` is clearer than `2w`.
         for (unit, scale) in &PERIODS[1..] {
             if nanos >= *scale {
                 write!(f, "{}{unit}", nanos / scale)?;

@@ -40,7 +40,7 @@ section! {
         path_prefix: String = String::new(),
         /// Whether the web UI is served at `/`, and its files at `/ui/`. It uses only the public API at `/api/`.
         ui_enabled: bool = true,
-        /// Link from each span on the page to its logs; empty for none. The page fills in `{trace_id}`, `{span_id}`,
+        /// Link from each span in the web UI to its logs; empty for none. The UI fills in `{trace_id}`, `{span_id}`,
         /// `{service}`, `{tenant}`, `{start_ms}`, `{end_ms}`, `{start_iso}`, `{end_iso}`, `{span.KEY}` and `{resource.KEY}`.
         #[serde(skip_serializing_if = "String::is_empty")]
         ui_logs_url: String = String::new(),
@@ -49,7 +49,7 @@ section! {
         /// Origins (`https://host:port`) of web pages that may call `/api/mcp`. Clients other than browsers need no entry,
         /// nor do pages loaded from the same IP address or `localhost` that they call.
         mcp_origins: Vec<String> = Vec::new(),
-        /// Searches and metrics queries that run for longer are shared with the other nodes, each of which looks at the blocks
+        /// Searches and metrics queries that run for longer are distributed to the other nodes, each of which scans the blocks
         /// that it has cached.
         share_after: Period = Period::millis(50),
         /// Queries that run at once on this node, across all tenants.
@@ -129,12 +129,10 @@ fn is_path_prefix(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, the fields that are wrong out.
-
     use crate::origin::{ORIGIN_BYTES_MAX, ORIGINS_MAX};
     use crate::parse;
 
-    fn wrong(origins: &[String]) -> Vec<String> {
+    fn problems_of(origins: &[String]) -> Vec<String> {
         match parse(&format!("query: {{mcp_origins: {origins:?}}}")) {
             Ok(_) => Vec::new(),
             Err(error) => error.problems().iter().map(|problem| problem.field.clone()).collect(),
@@ -142,8 +140,8 @@ mod tests {
     }
 
     #[test]
-    fn origins_are_what_browsers_send() {
-        let named = |origin: &str| wrong(&[origin.to_owned()]);
+    fn mcp_origins_must_be_valid_origins() {
+        let named = |origin: &str| problems_of(&[origin.to_owned()]);
         for origin in ["https://tools.example", "http://[::1]:8080", "vscode-webview://panel"] {
             assert!(named(origin).is_empty(), "{origin}");
         }
@@ -167,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_prefix_is_the_beginning_of_a_path() {
+    fn the_path_prefix_is_validated() {
         for (prefix, is_right) in [
             ("", true),
             ("/tempo", true),
@@ -186,10 +184,10 @@ mod tests {
     }
 
     #[test]
-    fn origins_at_the_limit_and_one_beside_it() {
+    fn the_number_and_length_of_origins_are_bounded() {
         for (count, is_right) in [(ORIGINS_MAX - 1, true), (ORIGINS_MAX, true), (ORIGINS_MAX + 1, false)] {
             assert_eq!(
-                wrong(&vec!["https://a".to_owned(); count]).is_empty(),
+                problems_of(&vec!["https://a".to_owned(); count]).is_empty(),
                 is_right,
                 "{count}"
             );
@@ -200,7 +198,7 @@ mod tests {
             (ORIGIN_BYTES_MAX + 1, false),
         ] {
             let origin = format!("https://{:a<1$}", "", length - 8);
-            assert_eq!(wrong(&[origin]).is_empty(), is_right, "{length}");
+            assert_eq!(problems_of(&[origin]).is_empty(), is_right, "{length}");
         }
     }
 }

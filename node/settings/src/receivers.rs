@@ -50,7 +50,7 @@ section! {
         /// The tenant of spans that arrive over UDP. Required with multitenancy.
         #[serde(skip_serializing_if = "Option::is_none")]
         tenant: Option<String> = None,
-        /// Answers to remote samplers.
+        /// Remote sampling.
         sampling: SamplingSettings = SamplingSettings::default(),
     }
 }
@@ -203,7 +203,7 @@ impl Port {
         self.row().2
     }
 
-    /// The `transport` label of the receiver's metrics; `None` for a port that takes no spans.
+    /// The `transport` label of the receiver's metrics; `None` for a port that accepts no spans.
     pub fn transport(self) -> Option<&'static str> {
         Some(match self {
             Self::Zipkin => "zipkin",
@@ -285,7 +285,7 @@ fn addresses<'a>(
 }
 
 impl ReceiverSettings {
-    /// Whether every receiver is off. The section is then not written: an older node does not know it.
+    /// Whether every receiver is off. The section is then not serialized, because older nodes refuse it.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -1,4 +1,4 @@
-//! The rules of `keep` and `erase` alone, taken from whichever file holds them, to be tried before they are switched on.
+//! Extracts the rules `keep` and `erase` from a settings file or a resource, for a dry run.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +16,7 @@ pub struct RetentionRules {
     pub erase: Vec<String>,
 }
 
-/// Any mapping on the way to the rules.
+/// Any YAML mapping that holds the rules or encloses them.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Section {
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_beyond_their_limits_are_refused_and_absent_ones_are_not_written() {
+    fn rules_are_bounded_and_absent_rules_are_not_serialized() {
         let many = format!("erase: [{}]", ["a"; 33].join(","));
         for wrong in ["thin_after: 59m", "keep_percent: 101", &many] {
             let refusal = crate::parse(&format!("limits: {{defaults: {{{wrong}}}}}")).unwrap_err();

@@ -32,8 +32,8 @@ macro_rules! section {
     };
 }
 
-/// Declares limits and their per-tenant override: the same fields, each of which may be absent. Attributes behind `=>` are not
-/// the override's.
+/// Declares limits and their per-tenant override: the same fields, each of which may be absent. Attributes after `=>` do not
+/// apply to the override.
 macro_rules! limits {
     ($(#[$meta:meta])* pub struct $name:ident, $patch:ident {
         $($(#[$field_meta:meta])* $field:ident: $type:ty = $default:expr $(=> #[$own:meta])?,)*
@@ -79,7 +79,7 @@ macro_rules! patch {
     };
 }
 
-/// Reads the name of a kind, in any letter case.
+/// Implements case-insensitive deserialization for an enum without data.
 macro_rules! named {
     ($name:ident { $($kind:ident = $text:literal,)* }) => {
         impl<'de> serde::Deserialize<'de> for $name {

@@ -1,7 +1,7 @@
 //! Deserializes YAML into settings, checking only keys and value types.
 //!
 //! The YAML reader stops at the first error. To report more than one, an invalid file is read again for each of its sections,
-//! skipping all others. **Always holds:** at most one problem per section is reported, the first, in the reader's words; the
+//! skipping all others. **Always holds:** at most one problem per section is reported, the first, with the parser's message; the
 //! work is bounded by [`SECTIONS_MAX`] and [`READ_AGAIN_BYTES_MAX`].
 
 use std::fmt;
@@ -15,8 +15,8 @@ use crate::problem::Problem;
 
 /// Most sections of an invalid file that are checked; eighteen are defined.
 const SECTIONS_MAX: usize = 32;
-/// Larger texts report their first problem only: a running node reads its file every few seconds, and thirty readings of
-/// thousands of tenants would hold it up.
+/// Larger texts report their first problem only: a running node reads its file every few seconds, and parsing
+/// thousands of tenants thirty times would delay it.
 const READ_AGAIN_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn read(text: &str) -> Result<NodeSettings, Vec<Problem>> {
@@ -66,7 +66,7 @@ fn read_part(text: &str, only: Option<&str>, seen: &mut Vec<String>) -> Result<N
 /// The settings in a file, or those of one section of it.
 struct Part<'a> {
     only: Option<&'a str>,
-    /// The sections met, in their order.
+    /// The sections found, in their order.
     seen: &'a mut Vec<String>,
 }
 
@@ -93,7 +93,7 @@ impl<'de> Visitor<'de> for Part<'_> {
     }
 }
 
-/// A map of which one key is let through.
+/// A map that skips all keys but one.
 struct Filtered<'a, A> {
     part: Part<'a>,
     sections: A,

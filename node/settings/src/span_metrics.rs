@@ -1,10 +1,10 @@
-//! Metrics from spans: which are made, for which tenants, and where they are sent.
+//! Metrics from spans: which are generated, for which tenants, and where they are sent.
 //!
 //! Owns [`SpanMetricsSettings`], which is reloaded while the node runs. The metrics are configured in [`processors`],
-//! in the words of Tempo's metrics generator, whose blocks are taken as they are; the receivers are in
+//! with the names of Tempo's metrics generator, whose sections are accepted unchanged; the receivers are in
 //! [`remote_write`].
 //!
-//! **Always holds:** a file without this section counts and sends nothing. A tenant's block changes only the fields that it
+//! **Always holds:** a file without this section counts and sends nothing. A tenant's override changes only the fields that it
 //! names. Label names are valid for Prometheus.
 
 pub mod processors;
@@ -59,7 +59,7 @@ section! {
     pub struct SpanMetricsSettings {
         /// Time between two samples of a series that is sent.
         interval: Period = Period::secs(15),
-        /// Labels that every series gets; a series' own label of the same name stays.
+        /// Labels that every series gets; a series' own label of the same name takes precedence.
         external_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Label that names the tenant. Empty: there is none.
         tenant_label: String = String::new(),
@@ -73,7 +73,7 @@ section! {
 }
 
 section! {
-    /// Which metrics are made from the spans of a tenant.
+    /// Which metrics are generated from the spans of a tenant.
     pub struct GeneratorSettings {
         /// Groups of metrics. Absent: `[span-metrics, service-graphs]` where there is a receiver, else none.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -82,7 +82,7 @@ section! {
         dry_run: bool = false,
         /// Label sets of each processor on one node. Further ones are counted together, by service.
         label_sets_max: u32 = 10_000,
-        /// A series without increments for this long ends.
+        /// A series without increments for this long is marked stale and removed.
         stale_after: Period = Period::minutes(15),
         /// Spans that ended longer ago than this, or will end that far in the future, are not counted.
         late_max: Period = Period::hours(1),
@@ -169,7 +169,7 @@ impl SpanMetricsSettings {
         found
     }
 
-    /// A node that is older than the operator does not know this section.
+    /// The default section is not serialized, because a node that is older than the operator refuses it.
     pub(crate) fn is_default(&self) -> bool {
         *self == Self::default()
     }
@@ -208,13 +208,13 @@ impl SpanMetricsSettings {
 }
 
 impl GeneratorSettings {
-    /// Whether this part is made, itself or as part of its group.
+    /// Whether this processor is enabled, directly or through its group.
     pub fn makes(&self, part: Processor) -> bool {
         let named = self.processors.as_deref().unwrap_or_default();
         named.contains(&part) || part.group().is_some_and(|group| named.contains(&group))
     }
 
-    /// Whether anything is made.
+    /// Whether any processor is enabled.
     pub fn makes_any(&self) -> bool {
         Processor::PARTS.into_iter().any(|part| self.makes(part))
     }

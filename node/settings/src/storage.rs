@@ -1,4 +1,4 @@
-//! Where blocks live: a folder, or a bucket of S3, Google Cloud Storage or Azure.
+//! Settings of the object store: a folder, or a bucket of S3, Google Cloud Storage or Azure.
 //!
 //! Owns [`StorageSettings`]. Always holds: a secret is never in the settings, only the name of the file that has it,
 //! so the settings can be printed, kept in a ConfigMap and logged. Exactly one of the four sections may be present,
@@ -38,7 +38,7 @@ section! {
         retries_max: u32 = 6,
         /// Time all retries of one request may take together.
         retry_budget: Period = Period::minutes(1),
-        /// Write, read and delete one small object before the node says it is ready.
+        /// Write, read and delete one small object before the node reports ready.
         probe: bool = true,
         /// Size of the node's disk cache of blocks, in `cache` of the data directory; `0B` for nothing. Absent: 2 GiB,
         /// or nothing where the store is a folder of this machine.
@@ -47,7 +47,7 @@ section! {
         /// A folder on this machine; only with type Filesystem.
         #[serde(skip_serializing_if = "Option::is_none")]
         filesystem: Option<FilesystemSettings> = None,
-        /// A bucket of S3 or of a store that speaks S3; only with type S3.
+        /// A bucket of S3 or of an S3-compatible store; only with type S3.
         #[serde(skip_serializing_if = "Option::is_none")]
         s3: Option<S3Settings> = None,
         /// A bucket of Google Cloud Storage; only with type GCS.
@@ -68,7 +68,7 @@ section! {
 }
 
 section! {
-    /// S3. Without key files the usual chain is asked: environment, web identity (IRSA), container and instance metadata.
+    /// S3. Without key files the default credential chain is used: environment, web identity (IRSA), container and instance metadata.
     pub struct S3Settings {
         /// Name of the bucket. Required.
         bucket: String = String::new(),
@@ -94,7 +94,7 @@ section! {
 }
 
 section! {
-    /// GCS. Without a key file the application default credentials are asked (workload identity, metadata server).
+    /// GCS. Without a key file the application default credentials are used (workload identity, metadata server).
     pub struct GcsSettings {
         /// Name of the bucket. Required.
         bucket: String = String::new(),
@@ -104,7 +104,7 @@ section! {
 }
 
 section! {
-    /// Azure. Without a key file the usual chain is asked: environment, workload identity, managed identity.
+    /// Azure. Without a key file the default credential chain is used: environment, workload identity, managed identity.
     pub struct AzureSettings {
         /// Storage account. Required.
         account: String = String::new(),
@@ -121,7 +121,7 @@ section! {
     }
 }
 
-/// Smallest part of a multipart upload that all stores take.
+/// Smallest part of a multipart upload that all stores accept.
 #[deprecated(note = "not used by any release; the node uploads parts of 16 MiB")]
 pub const UPLOAD_PART: ByteSize = ByteSize::mib(8);
 
@@ -220,7 +220,7 @@ impl StorageSettings {
         }
         if let Some(azure) = &self.azure {
             check_bucket(problems, "azure.account", &azure.account);
-            // "$web" and "$root" are containers with a meaning.
+            // "$web" and "$root" are special containers of Azure.
             let container = azure.container.strip_prefix('$').unwrap_or(&azure.container);
             check_bucket(problems, "azure.container", container);
             check_endpoint(problems, "azure.endpoint", azure.endpoint.as_deref(), azure.allow_http);

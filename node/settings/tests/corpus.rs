@@ -1,5 +1,5 @@
 //! The corpus of the fuzz target (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 #[path = "../../fuzz/replay.rs"]
 mod replay;

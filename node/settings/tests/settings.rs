@@ -7,7 +7,7 @@ use settings::{ByteSize, NodeSettings, Period, SettingsError, load, parse};
 
 const EXAMPLE: &str = include_str!("../example.yaml");
 
-/// The lines a person would see.
+/// The error message, one line per problem.
 fn problems(text: &str) -> String {
     match parse(text) {
         Ok(_) => "valid".to_owned(),
@@ -22,7 +22,7 @@ fn the_example_is_the_defaults() {
 
 #[test]
 fn the_example_names_every_field() {
-    // Optional fields are commented out in the example; everything else must stand there with its default.
+    // Optional fields are commented out in the example; all others must be listed with their defaults.
     for line in NodeSettings::default().to_yaml().lines() {
         let key = line.trim().split(':').next().unwrap();
         assert!(EXAMPLE.contains(&format!("{key}:")), "example.yaml lacks {key}");
@@ -38,7 +38,7 @@ fn an_empty_file_is_the_defaults() {
 
 /// People comment out a section's contents and leave its name; so does the example for the sections that are optional.
 #[test]
-fn what_has_no_value_is_the_default() {
+fn a_key_without_a_value_has_its_default() {
     for text in [
         "limits:\n  # defaults: {retention: 7d}\n",
         "limits:\n  defaults:\n    # retention: 7d\n  tenants:\n",
@@ -67,7 +67,7 @@ fn each_section_may_be_commented_out() {
 }
 
 #[test]
-fn ports_are_closed_until_named_and_on_loopback_unless_a_host_is() {
+fn optional_ports_are_closed_by_default_and_bind_to_loopback() {
     assert_eq!(parse("").unwrap().optional_ports(), []);
     let text = "receivers: {zipkin: {}, jaeger: {udp_compact: 6831, http: '[::]:1'}, xray: {udp: 2, tcp: 2}}";
     let settings = parse(&format!("{text}\nquery: {{jaeger: {{}}, zipkin: {{}}}}")).unwrap();
@@ -115,7 +115,7 @@ fn kinds_are_named_in_any_letter_case() {
 }
 
 #[test]
-fn a_file_is_read_as_editors_save_it() {
+fn byte_order_marks_and_utf16_are_decoded() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("node.yaml");
     let text = "# für\r\nnode: {cluster: prod}\r\n";
@@ -171,7 +171,7 @@ memory: {heads: 1GiB}
 }
 
 #[test]
-fn a_tenant_has_the_defaults_except_what_it_overrides() {
+fn tenant_limits_inherit_the_defaults() {
     let limits = parse("limits: {defaults: {search_limit_max: 7}, tenants: {acme: {retention: 3d, ingest_rate: 1MB}}}")
         .unwrap()
         .limits;
@@ -185,7 +185,7 @@ fn a_tenant_has_the_defaults_except_what_it_overrides() {
 }
 
 #[test]
-fn what_cannot_be_read_names_the_field() {
+fn parse_errors_name_the_field() {
     for (text, start) in [
         (
             "flush: {tail_size: 1MiB}",
@@ -248,7 +248,7 @@ retention.delete_grace: 1s is too small: at least 1m"
 }
 
 #[test]
-fn each_section_says_what_is_wrong_with_its_shape() {
+fn each_section_reports_its_first_parse_error() {
     let text = "
 flush: {tail_size: 1MiB}
 nonsense: 1
@@ -288,7 +288,7 @@ fn a_syntax_error_is_reported_once() {
 }
 
 #[test]
-fn a_wrong_file_is_read_for_a_bounded_number_of_sections() {
+fn an_invalid_file_is_parsed_for_a_bounded_number_of_sections() {
     for (sections, expected) in [(31, 31), (32, 32), (33, 32), (1_000, 32)] {
         let text: String = (0..sections).map(|number| format!("s{number}: 1\n")).collect();
         assert_eq!(problems(&text).lines().count(), expected, "{sections}");
@@ -301,7 +301,7 @@ fn a_wrong_file_is_read_for_a_bounded_number_of_sections() {
 }
 
 #[test]
-fn ports_conflict_only_where_they_would() {
+fn only_overlapping_addresses_conflict() {
     for (text, expected) in [
         ("listen: {otlp_grpc: 127.0.0.1:1, otlp_http: 127.0.0.1:1}", false),
         ("listen: {otlp_grpc: 0.0.0.0:1, otlp_http: 127.0.0.1:1}", false),
@@ -412,7 +412,7 @@ fn a_log_level_is_one_of_five_or_directives() {
 }
 
 #[test]
-fn bounds_hold_at_the_limit_and_one_beside_it() {
+fn bounds_are_exact() {
     for (text, expected) in [
         ("listen: {connections_max: 1}", true),
         ("listen: {connections_max: 0}", false),

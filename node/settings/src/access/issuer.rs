@@ -18,8 +18,8 @@ const TEXT_BYTES_MAX: usize = 1_024;
 const TAKEN_HEADERS: [&str; 3] = ["authorization", "x-scope-orgid", "content-type"];
 
 section! {
-    /// A JWT issuer. The keys come from `jwks_file` or `jwks_url`; without either, from where the issuer's
-    /// `/.well-known/openid-configuration` says.
+    /// A JWT issuer. The keys come from `jwks_file` or `jwks_url`; without either, from the URL in the issuer's
+    /// `/.well-known/openid-configuration`.
     pub struct IssuerSettings {
         /// The claim `iss`, exactly as it appears in tokens.
         issuer: String = String::new(),
@@ -34,8 +34,8 @@ section! {
         /// PEM: the CAs trusted for that address. Absent: the system's CAs.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
-        /// A header that has the token where `Authorization` has something else, such as `X-ID-Token` of Grafana. A request
-        /// with this header is judged by it alone.
+        /// A header that carries the token instead of `Authorization`, such as Grafana's `X-ID-Token`. A request
+        /// with this header is authenticated by it alone.
         #[serde(skip_serializing_if = "Option::is_none")]
         token_header: Option<String> = None,
     }
@@ -49,7 +49,7 @@ section! {
         /// The claim `sub`. A `*` at the end stands for any characters: `system:serviceaccount:shop:*`.
         #[serde(skip_serializing_if = "Option::is_none")]
         subject: Option<String> = None,
-        /// Other claims: each is this text, or a list that has it. Dots address nested claims.
+        /// Other required claims; each must equal the value or be a list that contains it. Dots address nested claims.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         claims: BTreeMap<String, String> = BTreeMap::new(),
     }
@@ -94,17 +94,17 @@ impl IssuerSettings {
 impl JwtProof {
     /// Whether nodes accept this proof, provided that they know the issuer.
     pub fn is_sound(&self) -> bool {
-        self.has_sound_subject() && self.has_sound_claims()
+        self.has_valid_subject() && self.has_valid_claims()
     }
 
-    fn has_sound_subject(&self) -> bool {
+    fn has_valid_subject(&self) -> bool {
         self.subject.as_ref().is_none_or(|subject| {
             let beginning = subject.strip_suffix('*').unwrap_or(subject);
             is_text(subject) && !beginning.contains('*')
         })
     }
 
-    fn has_sound_claims(&self) -> bool {
+    fn has_valid_claims(&self) -> bool {
         self.claims.len() <= CLAIMS_MAX && self.claims.iter().all(|(name, value)| is_text(name) && is_text(value))
     }
 
@@ -112,10 +112,10 @@ impl JwtProof {
         if !issuers.contains_key(&self.issuer) {
             problems.add("issuer", format!("{:?} is not in access.issuers", self.issuer));
         }
-        if !self.has_sound_subject() {
+        if !self.has_valid_subject() {
             problems.add("subject", "must be the claim \"sub\", or a prefix of it followed by *");
         }
-        if !self.has_sound_claims() {
+        if !self.has_valid_claims() {
             problems.add(
                 "claims",
                 format!("must be at most {CLAIMS_MAX}, each with a name and a value"),
@@ -157,12 +157,10 @@ fn is_loopback(authority: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    //! Text in, the fields that are wrong out.
-
     use super::*;
     use crate::parse;
 
-    fn wrong(access: &str) -> Vec<String> {
+    fn problems_of(access: &str) -> Vec<String> {
         let text = format!("{{tenancy: {{multitenancy_enabled: true}}, access: {access}}}");
         let problems = parse(&text).err().map(|error| error.problems().to_vec());
         problems
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn issuers_name_audiences_and_where_their_keys_are() {
+    fn issuers_need_audiences_and_a_key_source() {
         for (issuer, expected) in [
             ("issuer: 'https://sso.example/realms/dev', audiences: [vivace]", &[][..]),
             ("issuer: 'http://127.0.0.1:8080/a', audiences: [vivace]", &[]),
@@ -219,7 +217,7 @@ mod tests {
                 .map(|field| format!("access.issuers.sso.{field}"))
                 .collect();
             assert_eq!(
-                wrong(&format!("{{issuers: {{sso: {{{issuer}}}}}}}")),
+                problems_of(&format!("{{issuers: {{sso: {{{issuer}}}}}}}")),
                 expected,
                 "{issuer}"
             );
@@ -228,14 +226,14 @@ mod tests {
             let issuers = (0..count).map(|index| format!("i{index}: {{issuer: 'https://a{index}', audiences: [a]}}"));
             format!("{{issuers: {{{}}}}}", issuers.collect::<Vec<_>>().join(", "))
         };
-        assert!(wrong(&issuers(ISSUERS_MAX)).is_empty());
-        assert_eq!(wrong(&issuers(ISSUERS_MAX + 1)), ["access.issuers"]);
+        assert!(problems_of(&issuers(ISSUERS_MAX)).is_empty());
+        assert_eq!(problems_of(&issuers(ISSUERS_MAX + 1)), ["access.issuers"]);
         let same = "{issuers: {a: {issuer: 'https://a', audiences: [a]}, b: {issuer: 'https://a', audiences: [b]}}}";
-        assert_eq!(wrong(same), ["access.issuers.b.issuer"]);
+        assert_eq!(problems_of(same), ["access.issuers.b.issuer"]);
     }
 
     #[test]
-    fn grants_for_tokens_of_an_issuer() {
+    fn jwt_grants_are_validated() {
         for (grant, expected) in [
             ("jwt: {issuer: sso}, tenants: [shop]", &[][..]),
             (
@@ -270,7 +268,7 @@ mod tests {
                 .iter()
                 .map(|field| format!("access.grants.0.{field}").trim_end_matches('.').to_owned())
                 .collect();
-            assert_eq!(wrong(&access), expected, "{grant}");
+            assert_eq!(problems_of(&access), expected, "{grant}");
         }
     }
 }

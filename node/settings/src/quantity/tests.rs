@@ -32,7 +32,7 @@ fn sizes_are_read() {
 }
 
 #[test]
-fn wrong_sizes_say_what_to_write() {
+fn errors_for_invalid_sizes_give_an_example() {
     for (text, message) in [
         (
             "",
@@ -84,7 +84,7 @@ fn periods_are_read() {
 }
 
 #[test]
-fn wrong_periods_say_what_to_write() {
+fn errors_for_invalid_periods_give_an_example() {
     for (text, message) in [
         ("30", r#""30" has no unit: write "30s", "2m" or "14d""#),
         ("1h30", r#""1h30" has no unit: write "30s", "2m" or "14d""#),
@@ -103,7 +103,7 @@ fn wrong_periods_say_what_to_write() {
 }
 
 #[test]
-fn printed_quantities_read_back_as_themselves() {
+fn printed_quantities_round_trip() {
     for bytes in [
         0,
         1,

@@ -51,7 +51,7 @@ named! { Processor {
 } }
 
 impl Processor {
-    /// Everything that can be made, without the groups.
+    /// All single processors, without the groups.
     pub const PARTS: [Self; 7] = [
         Self::SpanMetricsCount,
         Self::SpanMetricsLatency,
@@ -138,7 +138,7 @@ section! {
 }
 
 section! {
-    /// Which spans count. A span counts if every policy lets it through.
+    /// Which spans count. A span counts if it passes every policy.
     pub struct FilterPolicy {
         /// All attributes must match.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -146,7 +146,7 @@ section! {
         /// One attribute must match.
         #[serde(skip_serializing_if = "Option::is_none")]
         include_any: Option<PolicyMatch> = None,
-        /// Spans whose attributes all match do not count, whatever the others say.
+        /// Spans whose attributes all match do not count, regardless of the other fields.
         #[serde(skip_serializing_if = "Option::is_none")]
         exclude: Option<PolicyMatch> = None,
     }
@@ -159,11 +159,11 @@ limits! {
         histogram_buckets: Vec<f64> = doubling(0.002, 14),
         /// A span's own fields that are labels.
         intrinsic_dimensions: IntrinsicDimensions = IntrinsicDimensions::default(),
-        /// Attributes that are labels. Of equal names the resource's value counts.
+        /// Attributes that are labels. A resource attribute takes precedence over a span attribute of the same name.
         dimensions: Vec<String> = Vec::new(),
         /// Labels made of several attributes.
         dimension_mappings: Vec<DimensionMapping> = Vec::new(),
-        /// Make `traces_target_info` with the resource's attributes.
+        /// Generate `traces_target_info` with the resource's attributes.
         enable_target_info: bool = false,
         /// Attributes that `traces_target_info` leaves out.
         target_info_excluded_dimensions: Vec<String> = Vec::new(),
@@ -199,7 +199,7 @@ limits! {
         enable_client_server_prefix: bool = false,
         /// Label `virtual_node` that names the side without spans.
         enable_virtual_node_label: bool = false,
-        /// Make a histogram of the time between producer and consumer.
+        /// Generate a histogram of the time between producer and consumer.
         enable_messaging_system_latency_histogram: bool = false,
         /// Which spans count.
         filter_policies: Vec<FilterPolicy> = Vec::new(),

@@ -1,7 +1,7 @@
 //! Receivers of Prometheus remote write.
 //!
-//! Owns [`RemoteWriteSettings`]. Secrets are files; the sender reads them again when they change, and a file that is missing
-//! keeps no node from starting.
+//! Owns [`RemoteWriteSettings`]. Secrets are files; the sender reads them again when they change, and a missing file
+//! does not stop a node from starting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ section! {
         /// Sign requests for Amazon Managed Service for Prometheus.
         #[serde(skip_serializing_if = "Option::is_none")]
         sigv4: Option<Sigv4Settings> = None,
-        /// Certificates. Absent: the machine's certificate authorities, and no certificate of our own.
+        /// Certificates. Absent: the system's root CAs, and no client certificate.
         #[serde(skip_serializing_if = "Option::is_none")]
         tls: Option<ClientTlsSettings> = None,
     }
@@ -81,7 +81,7 @@ section! {
 }
 
 section! {
-    /// AWS Signature Version 4. Without key files the usual chain is asked: environment, web identity (IRSA), container and
+    /// AWS Signature Version 4. Without key files the default credential chain is used: environment, web identity (IRSA), container and
     /// instance metadata.
     pub struct Sigv4Settings {
         /// Required.
@@ -101,7 +101,7 @@ section! {
         /// File with the certificate authorities that may have signed the receiver's certificate, instead of the machine's.
         #[serde(skip_serializing_if = "Option::is_none")]
         ca_file: Option<PathBuf> = None,
-        /// File with the certificate that is shown to the receiver. Needs `key_file` too.
+        /// File with the client certificate. Needs `key_file` too.
         #[serde(skip_serializing_if = "Option::is_none")]
         certificate_file: Option<PathBuf> = None,
         /// File with its key.

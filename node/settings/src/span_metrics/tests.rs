@@ -8,7 +8,7 @@ fn read(text: &str) -> SpanMetricsSettings {
     parse(&format!("span_metrics: {text}")).unwrap().span_metrics
 }
 
-fn wrong(text: &str) -> String {
+fn problems_of(text: &str) -> String {
     match parse(&format!("span_metrics: {text}")) {
         Ok(_) => "valid".to_owned(),
         Err(error) => error.to_string(),
@@ -30,15 +30,15 @@ fn the_example_names_every_field_of_this_section() {
     }
 }
 
-/// Operators write settings for nodes that may be older than they are.
+/// The operator writes settings for nodes that may be older than itself.
 #[test]
-fn a_section_that_is_not_used_is_not_written() {
+fn an_unused_section_is_not_serialized() {
     assert!(!NodeSettings::default().to_yaml().contains("span_metrics"));
     assert!(!SpanMetricsSettings::default().is_used());
 }
 
 #[test]
-fn metrics_are_made_once_there_is_a_receiver() {
+fn a_receiver_enables_the_default_processors() {
     let all = |settings: &GeneratorSettings| {
         let parts = Processor::PARTS.into_iter().filter(|part| settings.makes(*part));
         parts.collect::<Vec<_>>()
@@ -56,7 +56,7 @@ fn metrics_are_made_once_there_is_a_receiver() {
 }
 
 #[test]
-fn a_tenant_changes_only_what_it_names() {
+fn a_tenant_overrides_only_the_named_fields() {
     let settings = read(
         "{defaults: {span_metrics: {dimensions: [a], enable_target_info: true}, service_graphs: {wait: 5s}},
           tenants: {acme: {span_metrics: {dimensions: [b.c]}, label_sets_max: 7}}}",
@@ -70,7 +70,7 @@ fn a_tenant_changes_only_what_it_names() {
 }
 
 #[test]
-fn tempo_s_blocks_are_taken_as_they_are() {
+fn tempo_processor_sections_are_accepted_unchanged() {
     let text = "
   defaults:
     processors: [service-graphs, span-metrics, local-blocks]
@@ -102,7 +102,7 @@ fn tempo_s_blocks_are_taken_as_they_are() {
 }
 
 #[test]
-fn what_is_wrong_names_the_field() {
+fn validation_errors_name_the_field() {
     for (text, expected) in [
         ("{interval: 10m}", "span_metrics.interval: 10m is too large: at most 5m"),
         (
@@ -151,7 +151,7 @@ fn what_is_wrong_names_the_field() {
             "span_metrics.tenants.acme.remote_write.0.url: must be a URL",
         ),
     ] {
-        assert!(wrong(text).starts_with(expected), "{text}: {}", wrong(text));
+        assert!(problems_of(text).starts_with(expected), "{text}: {}", problems_of(text));
     }
 }
 
@@ -185,7 +185,7 @@ fn a_receiver_is_checked() {
         ),
         ("{url: 'http://a/w', tls: {ca_file: /c}}", "tls: has no effect"),
     ] {
-        let said = wrong(&format!("{{remote_write: [{receiver}]}}"));
+        let said = problems_of(&format!("{{remote_write: [{receiver}]}}"));
         let said = said.strip_prefix("span_metrics.remote_write.0").unwrap_or(&said);
         let said = said.strip_prefix('.').unwrap_or(said);
         assert!(said.starts_with(expected), "{receiver}: {said}");
@@ -194,11 +194,11 @@ fn a_receiver_is_checked() {
         let all: Vec<_> = (0..count)
             .map(|number| format!("{{url: 'http://a:{}/w'}}", number + 1))
             .collect();
-        wrong(&format!("{{remote_write: [{}]}}", all.join(", ")))
+        problems_of(&format!("{{remote_write: [{}]}}", all.join(", ")))
     };
     assert_eq!(many(16), "valid");
     assert_eq!(many(17), "span_metrics.remote_write: must name at most 16 receivers");
-    let twice = wrong("{remote_write: [{url: 'http://a:1/x'}, {url: 'http://a:1/y'}]}");
+    let twice = problems_of("{remote_write: [{url: 'http://a:1/x'}, {url: 'http://a:1/y'}]}");
     assert_eq!(
         twice,
         "span_metrics.remote_write.1.name: \"a:1\" is already the name of another receiver"
