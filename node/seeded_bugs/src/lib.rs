@@ -1,9 +1,8 @@
-//! Seeded bugs: how the simulation proves that it would find a real one.
+//! Seeded bugs (mutation testing): they prove that the simulation would find a real one.
 //!
 //! Each is one condition at the place where a real mistake would be made: `if seeded_bugs::is(SeededBug::…)`. Without the
-//! feature `on` the answer is the constant `false` and the compiler removes the place; with it, a seeded bug is still off
-//! until the process selects it, so that a build with the feature behaves like any other until told otherwise. At most one
-//! is ever selected.
+//! feature `on` the condition is the constant `false`, and the compiler removes the branch. With it, a seeded bug is still off
+//! until the process selects it. At most one is ever selected.
 //!
 //! The crate has no dependencies, so every crate may use it. Out of scope: the simulation that finds the bugs (`node/sim`).
 
@@ -16,7 +15,6 @@ macro_rules! seeded_bugs {
         }
 
         impl SeededBug {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$name),+];
 
             /// Its name on the command line.
@@ -30,45 +28,45 @@ macro_rules! seeded_bugs {
 }
 
 seeded_bugs! {
-    /// The log says that a record is durable before it is synced.
+    /// The log reports a record as durable before it is synced.
     AckBeforeSync = "ack-before-sync",
-    /// The catalog takes a block whose range does not begin at the watermark.
+    /// The catalog accepts a block whose range does not begin at the watermark.
     SkipContiguity = "skip-contiguity",
     /// A query's live tails are newer than the catalog that its blocks are from.
     LiveBeforeCatalog = "live-before-catalog",
-    /// A disk that comes back empty is the node that it was.
+    /// A node that restarts with an empty disk keeps its old id.
     ReusedNodeId = "reused-node-id",
-    /// The log forgets what is built, not what the catalog names.
+    /// The log purges a range once its block is built, before the catalog names it.
     PurgeBeforeCatalog = "purge-before-catalog",
-    /// The set of known batches is not read back from a snapshot.
+    /// The deduplication set is not restored from a snapshot.
     DedupNotRestored = "dedup-not-restored",
-    /// A new leader begins with an empty set of known batches.
+    /// A new leader begins with an empty deduplication set.
     DedupLostOnLead = "dedup-lost-on-lead",
-    /// A flush whose block the catalog did not take counts as done.
+    /// A flush whose block the catalog did not accept counts as done.
     FlushUnconfirmed = "flush-unconfirmed",
-    /// A generation goes on taking batches behind its seal.
+    /// A generation accepts batches after its seal.
     TakesAfterSeal = "takes-after-seal",
-    /// A generation is forgotten as soon as there is a newer one, whether or not blocks have all of it.
+    /// A generation is retired as soon as there is a newer one, even if blocks do not cover it.
     ForgetSealed = "forget-sealed",
-    /// A batch goes to the shard that had its traces when it came, although that was split since.
+    /// A batch is stored in the shard that owned its traces on arrival, although that shard has since been split.
     StoresByOldMap = "stores-by-old-map",
-    /// Merged blocks come in, those they were made of stay.
+    /// A merge adds its output to the catalog and leaves its inputs there.
     MergeKeepsOld = "merge-keeps-old",
-    /// Damage in what was durable is taken for the torn end of a write, and cut off.
+    /// Recovery treats corruption of durable records as a torn write, and truncates the log.
     DamageIsTorn = "damage-is-torn",
-    /// A member that cannot be reached counts as having stored what was sent to it.
+    /// The leader counts an unreachable member as having persisted the entries sent to it.
     CountUnreachable = "count-unreachable",
-    /// A group that is removed has still something to apply: its log is gone, and the state machine reads on.
+    /// A group's log is deleted while its state machine still has entries to apply.
     EndWhileApplying = "end-while-applying",
-    /// An object that no record names is deleted however young it is.
+    /// An orphaned object is deleted regardless of its age.
     CollectYoung = "collect-young",
-    /// Metrics count spans that a new leader reads back from the log.
+    /// Metrics count spans that a new leader replays from the log.
     CountsReadBack = "counts-read-back",
     /// Metrics count spans at followers too.
     CountsFollowed = "counts-followed",
-    /// Metrics count what this node proposed before it was restarted.
+    /// Metrics count the entries that this node proposed before it was restarted.
     CountsFormerTerms = "counts-former-terms",
-    /// An object that no record names is never deleted.
+    /// An orphaned object is never deleted.
     KeepOrphans = "keep-orphans",
     /// A merged block has the summary of its first input alone.
     SummaryOfOneInput = "summary-of-one-input",
@@ -86,10 +84,10 @@ mod selection {
 
     use super::SeededBug;
 
-    /// Place of the selected bug plus one.
+    /// Index of the selected bug plus one; 0 for none.
     static SELECTED: AtomicUsize = AtomicUsize::new(0);
 
-    /// Switches this mistake on, for the whole process.
+    /// Enables this bug for the whole process.
     pub fn select(bug: SeededBug) {
         SELECTED.store(bug as usize + 1, Ordering::SeqCst);
     }
@@ -102,14 +100,14 @@ mod selection {
 #[cfg(feature = "on")]
 pub use selection::select;
 
-/// Whether this mistake is to be made.
+/// Whether this bug is enabled.
 #[cfg(feature = "on")]
 #[inline]
 pub fn is(bug: SeededBug) -> bool {
     selection::is(bug)
 }
 
-/// Whether this mistake is to be made: never.
+/// Always false without the feature `on`.
 #[cfg(not(feature = "on"))]
 #[inline(always)]
 pub const fn is(_: SeededBug) -> bool {

@@ -1,8 +1,7 @@
-//! The object store of a run: one bucket that all machines share, over a network of its own.
+//! The simulated object store: one bucket that all machines share, independent of the simulated network.
 //!
-//! Injected faults: requests fail before they have an effect, or after it (the reply is lost); everything but reading
-//! is slow; nothing answers for a while. Each machine sees it through a [`Bucket`] of its own. Listings and reads are
-//! as S3 has them today: consistent.
+//! Injected faults: requests fail before they have an effect, or after it (the reply is lost); all requests but reads
+//! are delayed; the store is unavailable for a while. Listings and reads are strongly consistent, as in S3.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,27 +23,27 @@ use parking_lot::Mutex;
 use crate::entropy::Rng;
 use crate::world::World;
 
-/// The thread that all runtimes run on. Others only compute: they must not wait for a runtime, which is paused while
+/// The thread that all runtimes run on. Other threads only compute: they must not wait for a runtime, which is paused while
 /// they run.
-static STAGE: OnceLock<ThreadId> = OnceLock::new();
+static RUNTIME_THREAD: OnceLock<ThreadId> = OnceLock::new();
 
 /// Marks the calling thread as the one on which simulated time passes. Called once, first.
 pub(crate) fn mark_runtime_thread() {
-    STAGE.get_or_init(|| std::thread::current().id());
+    RUNTIME_THREAD.get_or_init(|| std::thread::current().id());
 }
 
-/// How the store behaves.
+/// The store's latencies and error rates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FaultRates {
     pub(crate) delay_millis: (u64, u64),
-    /// How much longer the reply to a write takes, which has had its effect.
+    /// Extra delay of the reply to a write that has already taken effect.
     pub(crate) late_millis: (u64, u64),
     /// Requests per thousand that fail without effect.
     pub(crate) refused_per_mille: u64,
     /// Writes per thousand that take effect but report failure.
     pub(crate) lost_replies_per_mille: u64,
-    /// Nothing gets through.
-    pub(crate) is_away: bool,
+    /// Every request fails.
+    pub(crate) is_unavailable: bool,
 }
 
 impl Default for FaultRates {
@@ -54,7 +53,7 @@ impl Default for FaultRates {
             late_millis: (0, 0),
             refused_per_mille: 0,
             lost_replies_per_mille: 0,
-            is_away: false,
+            is_unavailable: false,
         }
     }
 }
@@ -62,7 +61,7 @@ impl Default for FaultRates {
 struct Inner {
     world: Arc<World>,
     objects: InMemory,
-    weather: Mutex<FaultRates>,
+    rates: Mutex<FaultRates>,
     rng: Mutex<Rng>,
 }
 
@@ -75,13 +74,13 @@ impl Bucket {
         Self(Arc::new(Inner {
             world,
             objects: InMemory::new(),
-            weather: Mutex::default(),
+            rates: Mutex::default(),
             rng: Mutex::new(Rng::of(seed, "bucket")),
         }))
     }
 
-    pub(crate) fn set_fault_rates(&self, weather: FaultRates) {
-        *self.0.weather.lock() = weather;
+    pub(crate) fn set_fault_rates(&self, rates: FaultRates) {
+        *self.0.rates.lock() = rates;
     }
 
     /// The true contents, without faults, for the checker.
@@ -89,21 +88,21 @@ impl Bucket {
         &self.0.objects
     }
 
-    /// On the way there; an error is one without effect.
-    async fn go(&self, what: &str, path: &Path) -> Result<()> {
+    /// Delays a request and may fail it before it has any effect.
+    async fn send_request(&self, what: &str, path: &Path) -> Result<()> {
         let delay = {
-            let weather = *self.0.weather.lock();
+            let rates = *self.0.rates.lock();
             let mut rng = self.0.rng.lock();
-            rng.between(weather.delay_millis.0, weather.delay_millis.1)
+            rng.between(rates.delay_millis.0, rates.delay_millis.1)
         };
         self.pause(delay).await;
-        self.arrive(what, path)
+        self.admit(what, path)
     }
 
-    fn arrive(&self, what: &str, path: &Path) -> Result<()> {
+    fn admit(&self, what: &str, path: &Path) -> Result<()> {
         let is_refused = {
-            let weather = *self.0.weather.lock();
-            weather.is_away || self.0.rng.lock().per_mille(weather.refused_per_mille)
+            let rates = *self.0.rates.lock();
+            rates.is_unavailable || self.0.rng.lock().per_mille(rates.refused_per_mille)
         };
         self.0.world.note(
             "bucket",
@@ -116,16 +115,16 @@ impl Bucket {
         }
     }
 
-    /// On the way back from a write.
-    async fn come_back(&self) -> Result<()> {
+    /// Delays the reply to a write and may lose it.
+    async fn send_reply(&self) -> Result<()> {
         let (delay, is_lost) = {
-            let weather = *self.0.weather.lock();
+            let rates = *self.0.rates.lock();
             let mut rng = self.0.rng.lock();
-            let mut delay = rng.between(weather.delay_millis.0, weather.delay_millis.1);
-            if weather.late_millis.1 > 0 {
-                delay += rng.between(weather.late_millis.0, weather.late_millis.1);
+            let mut delay = rng.between(rates.delay_millis.0, rates.delay_millis.1);
+            if rates.late_millis.1 > 0 {
+                delay += rng.between(rates.late_millis.0, rates.late_millis.1);
             }
-            (delay, rng.per_mille(weather.lost_replies_per_mille))
+            (delay, rng.per_mille(rates.lost_replies_per_mille))
         };
         self.pause(delay).await;
         if is_lost {
@@ -136,7 +135,7 @@ impl Bucket {
     }
 
     async fn pause(&self, millis: u64) {
-        if STAGE.get() == Some(&std::thread::current().id()) {
+        if RUNTIME_THREAD.get() == Some(&std::thread::current().id()) {
             tokio::time::sleep(Duration::from_millis(millis)).await;
         }
     }
@@ -164,9 +163,9 @@ impl fmt::Display for Bucket {
 #[async_trait]
 impl ObjectStore for Bucket {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
-        self.go("put", location).await?;
+        self.send_request("put", location).await?;
         let put = self.0.objects.put_opts(location, payload, options).await;
-        self.come_back().await?;
+        self.send_reply().await?;
         put
     }
 
@@ -176,14 +175,14 @@ impl ObjectStore for Bucket {
         options: PutMultipartOptions,
     ) -> Result<Box<dyn MultipartUpload>> {
         // Blocks of a simulation are smaller than a part.
-        self.go("put in parts", location).await?;
+        self.send_request("multipart put", location).await?;
         self.0.objects.put_multipart_opts(location, options).await
     }
 
     /// Never delayed: a thread that reads a range that the runtime thread is already reading waits for that read, and
     /// while it waits no time passes.
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
-        self.arrive("get", location)?;
+        self.admit("get", location)?;
         self.0.objects.get_opts(location, options).await
     }
 
@@ -194,12 +193,12 @@ impl ObjectStore for Bucket {
                 let this = this.clone();
                 async move {
                     let location = location?;
-                    this.go("delete", &location).await?;
+                    this.send_request("delete", &location).await?;
                     let one = futures::stream::iter([Ok(location.clone())]).boxed();
                     for deleted in this.0.objects.delete_stream(one).collect::<Vec<_>>().await {
                         deleted?;
                     }
-                    this.come_back().await?;
+                    this.send_reply().await?;
                     Ok(location)
                 }
             })
@@ -211,7 +210,7 @@ impl ObjectStore for Bucket {
         let prefix = prefix.cloned();
         let listed = async move {
             let root = prefix.clone().unwrap_or_default();
-            match this.go("list", &root).await {
+            match this.send_request("list", &root).await {
                 Ok(()) => this.0.objects.list(prefix.as_ref()),
                 Err(error) => futures::stream::iter([Err(error)]).boxed(),
             }
@@ -220,12 +219,12 @@ impl ObjectStore for Bucket {
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.go("list", &prefix.cloned().unwrap_or_default()).await?;
+        self.send_request("list", &prefix.cloned().unwrap_or_default()).await?;
         self.0.objects.list_with_delimiter(prefix).await
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
-        self.go("copy", to).await?;
+        self.send_request("copy", to).await?;
         self.0.objects.copy_opts(from, to, options).await
     }
 }

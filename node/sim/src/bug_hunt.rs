@@ -1,18 +1,18 @@
 //! Seeded bugs: switches one on for a run, and searches for a seed that finds it.
 //!
 //! A simulation that finds nothing proves nothing by itself. Each seeded bug is a plausible mistake, at the place where
-//! it would have been made; if no seed of a few hundred finds it, the scenario or the checker lacks something.
+//! it would have been made; if no seed of a few hundred finds it, the scenarios or the checker have a gap.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use seeded_bugs::SeededBug;
 
-use crate::series;
+use crate::seed_runner;
 
 /// Switches a seeded bug on.
 ///
-/// Errors: there is none of that name, or this program was built without them.
-pub(crate) fn bug(name: &str) -> anyhow::Result<()> {
+/// Errors: the name is unknown, or this program was built without seeded bugs.
+pub(crate) fn enable(name: &str) -> anyhow::Result<()> {
     let bug = named(name)?;
     #[cfg(feature = "seeded-bugs")]
     seeded_bugs::select(bug);
@@ -36,11 +36,11 @@ pub(crate) fn find_all(only: Option<&str>, seeds: u64, jobs: usize) -> anyhow::R
         Some(name) => vec![named(name)?],
         None => SeededBug::ALL.to_vec(),
     };
-    bug(wanted[0].name())?;
+    enable(wanted[0].name())?;
     let mut all = true;
     for bug in wanted {
         match find(bug, seeds, jobs)? {
-            Some((seed, said)) => println!("{:<22} seed {seed:>3}: {said}", bug.name()),
+            Some((seed, output)) => println!("{:<22} seed {seed:>3}: {output}", bug.name()),
             None => {
                 println!("{:<22} NOT FOUND in {seeds} seeds", bug.name());
                 all = false;
@@ -59,9 +59,9 @@ fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, 
             if seed >= seeds {
                 break;
             }
-            let (said, is_well) = series::one(seed, &["--seeded-bug", bug.name()])?;
-            if !is_well {
-                let why = said.split_once("BROKEN: ").map_or(said.as_str(), |(_, why)| why);
+            let (output, passed) = seed_runner::one(seed, &["--seeded-bug", bug.name()])?;
+            if !passed {
+                let why = output.split_once("BROKEN: ").map_or(output.as_str(), |(_, why)| why);
                 let mut found = found.lock();
                 if found.as_ref().is_none_or(|(earlier, _)| *earlier > seed) {
                     *found = Some((seed, why.lines().next().unwrap_or_default().to_owned()));

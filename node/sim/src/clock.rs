@@ -1,11 +1,11 @@
-//! Where the time comes from in a simulation: the world, for every library in the process.
+//! Simulated time for every library in the process.
 //!
-//! Our own code is handed its clocks, and tokio's stands still until it is moved. Others ask the C library: h2 forgets
-//! a stream a second after it was reset, and answers late frames for it differently from then on; hyper writes the date
-//! into each answer. `clock_gettime` is therefore replaced in this binary, as `getrandom` is ([`crate::entropy`]).
+//! Vivace's code gets its clocks injected, and tokio's clock is paused. Other libraries call the C library: h2 drops
+//! a stream a second after it was reset, and treats late frames for it differently from then on; hyper writes the date
+//! into each response. `clock_gettime` is therefore replaced in this binary, as `getrandom` is ([`crate::entropy`]).
 //!
-//! Simulated time is for the thread that all runtimes run on, and only while something runs there. Blocking waits are
-//! in real time: the kernel knows no other ([`crate::host`]).
+//! Simulated time applies only to the thread that all runtimes run on, and only while a runtime is running. Blocking waits
+//! use real time, because the kernel implements them ([`crate::host`]).
 
 use std::cell::Cell;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ pub(crate) fn simulate(is_simulated: bool) {
 }
 
 /// The C library's `clock_gettime`, as std calls it.
-#[expect(unsafe_code, reason = "the one function that every time in the process comes from")]
+#[expect(unsafe_code, reason = "replaces the C library's source of time")]
 mod replaced {
     use std::ffi::{c_int, c_long};
 
@@ -58,7 +58,7 @@ mod replaced {
     /// `time` points to a `timespec` that may be written, as for the function of the same name in the C library.
     #[unsafe(no_mangle)]
     unsafe extern "C" fn clock_gettime(clock: c_int, time: *mut Timespec) -> c_int {
-        // A thread that is ending has no such cell any more, and no business with the simulation.
+        // An exiting thread may have dropped its thread-locals; it gets real time.
         let is_simulated = IS_SIMULATED.try_with(std::cell::Cell::get).unwrap_or(false);
         let begins = match clock {
             CLOCK_REALTIME => START_UNIX_MILLIS,
@@ -75,7 +75,7 @@ mod replaced {
             seconds: (now / 1000).cast_signed(),
             nanos: (now % 1000 * 1_000_000).cast_signed(),
         };
-        // SAFETY: the caller says that a `timespec` may be written there.
+        // SAFETY: the caller guarantees that a `timespec` may be written there.
         unsafe { time.write(now) };
         0
     }

@@ -1,8 +1,8 @@
-//! Where randomness comes from in a simulation: the seed, for everything in the process.
+//! Deterministic randomness: every random value in the process derives from the seed.
 //!
-//! Keys of hash maps, the choices of `select!`, openraft's election timeouts and our own ids all begin at the C
-//! library's `getrandom`. It is replaced in this binary by numbers that follow from the seed, so no code has to be
-//! told. Each value depends on the number of earlier draws, and that is the same in every run because only one thread
+//! Keys of hash maps, the choices of `select!`, openraft's election timeouts and our own ids all come from the C
+//! library's `getrandom`. This binary replaces it with a seeded generator, so no other code has to
+//! change. Each value depends on the number of earlier draws, and that is the same in every run because only one thread
 //! runs at a time ([`crate::host`]).
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static SEED: AtomicU64 = AtomicU64::new(0);
 static DRAWN: AtomicU64 = AtomicU64::new(0);
 
-/// From now on everything random follows from `seed`. Called once, first.
+/// Seeds the replacement of `getrandom`. Called once, at startup.
 pub(crate) fn seed(seed: u64) {
     SEED.store(mix(seed), Ordering::SeqCst);
     DRAWN.store(0, Ordering::SeqCst);
@@ -21,7 +21,7 @@ pub(crate) fn drawn() -> u64 {
     DRAWN.load(Ordering::SeqCst)
 }
 
-/// A bijection that leaves no pattern (SplitMix64).
+/// The mixing function of SplitMix64, a bijection.
 pub(crate) fn mix(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -30,10 +30,7 @@ pub(crate) fn mix(number: u64) -> u64 {
 }
 
 /// The C library's `getrandom`, as std, tokio and rand call it.
-#[expect(
-    unsafe_code,
-    reason = "the one function that everything random in the process comes from"
-)]
+#[expect(unsafe_code, reason = "replaces the C library's source of randomness")]
 mod replaced {
     use super::{DRAWN, Ordering, SEED, mix};
 

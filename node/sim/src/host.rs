@@ -1,12 +1,12 @@
-//! One machine of the simulation: a runtime of its own, with a clock that moves only when the simulation says so.
+//! The tokio runtime of one simulated machine, with a paused clock that only the simulation advances.
 //!
 //! A runtime per node makes a crash realistic: dropping it drops every task of the node at once, in the middle of
 //! whatever it was doing. All runtimes run in turn on one thread.
 //!
-//! A node also puts work on blocking threads. [`RunToken`] lets them and their runtime run in strict turn: a thread
-//! starts only once the runtime has nothing left to do, and the runtime goes on only when the thread has ended. So
-//! which of two things came first never depends on the machine. Threads end after their work, for otherwise there would
-//! be no end to wait for. Waits here are in real time; while the runtime works, every clock shows the world's
+//! A node also puts work on blocking threads. [`RunToken`] makes them alternate strictly with their runtime: a thread
+//! starts only once the runtime is idle, and the runtime resumes only when the thread has exited. So the order of events
+//! never depends on the real machine. Threads are not kept alive after their work, because their exit is the signal that
+//! the runtime waits for. These waits use real time; while the runtime runs, every clock shows simulated time
 //! ([`crate::clock`]).
 
 use std::future::Future;
@@ -18,9 +18,9 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::clock;
 
-/// A thread that waits for work that only the runtime can do would wait for ever; then both may run, and the run is
-/// said not to repeat. Of real time: no work takes so long.
-const STUCK: Duration = Duration::from_secs(300);
+/// Deadlock timeout, in real time and far above any real job. If a thread waits for work that only the runtime can do,
+/// both may run after this time, and the run is reported as not deterministic.
+const DEADLOCK_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 struct TokenState {
@@ -32,39 +32,39 @@ struct TokenState {
 
 #[derive(Debug, Default)]
 struct RunToken {
-    turn: Mutex<TokenState>,
+    state: Mutex<TokenState>,
     changed: Condvar,
 }
 
 impl RunToken {
     fn enter(&self) {
-        let mut turn = self.turn.lock();
-        while !(turn.is_over || turn.is_parked && !turn.is_working) {
-            self.changed.wait(&mut turn);
+        let mut state = self.state.lock();
+        while !(state.is_over || state.is_parked && !state.is_working) {
+            self.changed.wait(&mut state);
         }
-        turn.is_working = true;
+        state.is_working = true;
     }
 
     fn leave(&self) {
-        self.turn.lock().is_working = false;
+        self.state.lock().is_working = false;
         self.changed.notify_all();
     }
 
     fn park(&self) {
         clock::simulate(false);
-        self.turn.lock().is_parked = true;
+        self.state.lock().is_parked = true;
         self.changed.notify_all();
     }
 
     fn unpark(&self) {
-        let mut turn = self.turn.lock();
-        while turn.is_working && !turn.was_stuck {
-            if self.changed.wait_for(&mut turn, STUCK).timed_out() {
-                turn.was_stuck = true;
+        let mut state = self.state.lock();
+        while state.is_working && !state.was_stuck {
+            if self.changed.wait_for(&mut state, DEADLOCK_TIMEOUT).timed_out() {
+                state.was_stuck = true;
             }
         }
-        turn.is_parked = false;
-        drop(turn);
+        state.is_parked = false;
+        drop(state);
         clock::simulate(true);
     }
 }
@@ -76,7 +76,6 @@ pub(crate) struct Host {
 }
 
 impl Host {
-    /// A machine that is switched on.
     pub(crate) fn new() -> std::io::Result<Self> {
         let token = Arc::new(RunToken::default());
         let hook = |act: fn(&RunToken)| {
@@ -86,7 +85,7 @@ impl Host {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
-            // Every so many rounds tokio looks at its queues in another order, and a round may also be a thread's end.
+            // Tokio changes its polling order every N ticks, and the exit of a thread may count as a tick.
             .global_queue_interval(u32::MAX)
             .event_interval(u32::MAX)
             .thread_keep_alive(Duration::ZERO)
@@ -104,25 +103,25 @@ impl Host {
         drop(self.runtime.spawn(task));
     }
 
-    /// Runs the machine for this long of its own time.
+    /// Runs the machine for `time` of simulated time.
     pub(crate) fn run(&self, time: Duration) {
         self.runtime.block_on(async { tokio::time::sleep(time).await });
     }
 
-    /// Lets its clock jump, as if it had been stopped for so long.
+    /// Advances the clock without running tasks in between, as if the process had been paused.
     pub(crate) fn skip_time(&self, time: Duration) {
         self.runtime.block_on(async { tokio::time::advance(time).await });
     }
 
-    /// Whether runtime and threads had to run at once: then another run may be different.
+    /// Whether the deadlock timeout expired, after which the run is not deterministic.
     pub(crate) fn was_stuck(&self) -> bool {
-        self.token.turn.lock().was_stuck
+        self.token.state.lock().was_stuck
     }
 }
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.token.turn.lock().is_over = true;
+        self.token.state.lock().is_over = true;
         self.token.changed.notify_all();
     }
 }

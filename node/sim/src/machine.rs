@@ -1,4 +1,4 @@
-//! One machine of a run: its disk, its clock, and a whole node on it, which starts, stops, crashes and comes back.
+//! One simulated machine: its disk, its clock, and a whole node on it, which starts, stops, crashes and restarts.
 //!
 //! The node is the real one, from [`Node::open_on`] on; only its platform is simulated. Its log and snapshots are on a
 //! [`SimVfs`], which loses unsynced writes; its id, its spool and its caches are files in a folder of the real machine,
@@ -31,10 +31,10 @@ use wal::{ErrorKind, SimVfs, Wal, WalError};
 use crate::bucket::Bucket;
 use crate::entropy::Rng;
 use crate::host::Host;
-use crate::net::{Net, Place};
+use crate::net::{MachineId, Net};
 use crate::world::{FOLDER, MachineClock, World};
 
-/// Requests on their way into a node; more than clients ever have.
+/// Capacity of a node's request channel; more than the clients ever have in flight.
 const REQUESTS_MAX: usize = 1024;
 
 /// Size of a log segment's header.
@@ -56,9 +56,9 @@ pub(crate) enum Request {
         query: MetricsQuery,
         done: oneshot::Sender<Result<MetricsAnswer, ApiError>>,
     },
-    /// An operator says that this node is lost for good.
+    /// An operator declares this node permanently lost.
     GiveUp(NodeId),
-    /// Ends the node in an orderly way.
+    /// Shuts the node down gracefully.
     Stop,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Environment {
     pub(crate) seed: u64,
 }
 
-/// How the log of a node is written: when the simulation says so.
+/// Replaces the log's writer thread, so that the simulation decides when the log is written.
 #[derive(Default)]
 struct SimWalDriver {
     wal: Mutex<Option<Wal>>,
@@ -95,40 +95,40 @@ impl WalDriver for SimWalDriver {
 
 /// The observable state of a running node.
 #[derive(Default)]
-struct Shown {
+struct NodeHandles {
     querier: Mutex<Option<std::sync::Weak<dyn Querier>>>,
     observer: Mutex<Option<Observer>>,
     /// The node failed to open because its disk is corrupt.
     is_damaged: AtomicBool,
-    is_over: AtomicBool,
+    has_exited: AtomicBool,
 }
 
 /// A node's process, from its start to its end.
 struct Process {
     host: Host,
     wal_driver: Arc<SimWalDriver>,
-    shown: Arc<Shown>,
-    door: mpsc::Sender<Request>,
+    handles: Arc<NodeHandles>,
+    requests: mpsc::Sender<Request>,
 }
 
 pub(crate) struct Machine {
-    pub(crate) place: Place,
+    pub(crate) place: MachineId,
     pub(crate) clock: Arc<MachineClock>,
-    /// Its settings hold from the next start on.
-    pub(crate) around: Environment,
+    /// A change of its settings takes effect at the next start.
+    pub(crate) environment: Environment,
     address: SocketAddr,
     disk: SimVfs,
     folder: TempDir,
     rng: Rng,
-    life: Option<Process>,
-    /// While it stands still, as by SIGSTOP.
-    stopped_since: Option<u64>,
+    process: Option<Process>,
+    /// When the process was paused, as by SIGSTOP; `None` while it runs.
+    paused_since: Option<u64>,
     next_write: u64,
     /// How long a write and sync of the log takes.
     pub(crate) sync_millis: (u64, u64),
     /// Whether the machine's shards have paused applying committed entries.
     pub(crate) applying_waits: watch::Sender<bool>,
-    /// Shards that its node asks for; `None`: as the run began.
+    /// Overrides `shards.count` from the next start on.
     pub(crate) shards: Option<u32>,
     /// The addresses that a node with an empty disk joins through.
     pub(crate) join: Vec<SocketAddr>,
@@ -136,26 +136,26 @@ pub(crate) struct Machine {
     pub(crate) is_damaged: bool,
     /// The span metrics counters of every process that has run here.
     counters: Vec<Arc<SpanCounters>>,
-    /// Whether one of them ended otherwise than in order.
+    /// Whether any of these processes ended without a graceful shutdown.
     pub(crate) was_killed: bool,
 }
 
 impl Machine {
     /// A machine with an empty disk, switched off.
-    pub(crate) fn new(place: Place, around: Environment) -> anyhow::Result<Self> {
-        let mut rng = Rng::of(around.seed, &format!("machine {place}"));
+    pub(crate) fn new(place: MachineId, environment: Environment) -> anyhow::Result<Self> {
+        let mut rng = Rng::of(environment.seed, &format!("machine {place}"));
         Ok(Self {
             place,
-            clock: Arc::new(MachineClock::new(Arc::clone(&around.world))),
+            clock: Arc::new(MachineClock::new(Arc::clone(&environment.world))),
             address: address_of(place),
             disk: SimVfs::new(rng.next()),
-            // Names are drawn by the clock, which is the same in another process that runs this seed.
+            // The name includes the process id, because the random part is equal in every process that runs this seed.
             folder: tempfile::Builder::new()
                 .prefix(&format!("{FOLDER}{}", std::process::id()))
                 .tempdir()?,
             rng,
-            life: None,
-            stopped_since: None,
+            process: None,
+            paused_since: None,
             next_write: 0,
             sync_millis: (1, 4),
             applying_waits: watch::Sender::new(false),
@@ -164,29 +164,29 @@ impl Machine {
             is_damaged: false,
             counters: Vec::new(),
             was_killed: false,
-            around,
+            environment,
         })
     }
 
     fn note(&self, what: &str) {
-        self.around.world.note(&format!("machine {}", self.place), what);
+        self.environment.world.note(&format!("machine {}", self.place), what);
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.life.is_some()
+        self.process.is_some()
     }
 
     /// The node's view of the cluster, once it is open.
     pub(crate) fn observer(&self) -> Option<Observer> {
-        self.life.as_ref()?.shown.observer.lock().clone()
+        self.process.as_ref()?.handles.observer.lock().clone()
     }
 
     /// Whether the node has nothing left to erase, and whether that covers the bucket. `None`: it is not open.
     pub(crate) fn erased(&self) -> Option<(bool, bool)> {
         let status = self
-            .life
+            .process
             .as_ref()?
-            .shown
+            .handles
             .querier
             .lock()
             .as_ref()?
@@ -210,7 +210,7 @@ impl Machine {
             .collect()
     }
 
-    /// Starts the node on what is on the disk.
+    /// Starts the node on the disk's current contents.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
         if self.is_up() {
             return Ok(());
@@ -218,17 +218,17 @@ impl Machine {
         self.note("starts");
         self.disk.restart();
         let host = Host::new()?;
-        let nic = self.around.net.nic(self.place, self.address);
-        self.around.net.forget_former(self.place);
-        let (wal_driver, shown) = (Arc::<SimWalDriver>::default(), Arc::<Shown>::default());
-        let (door, requests) = mpsc::channel(REQUESTS_MAX);
+        let nic = self.environment.net.nic(self.place, self.address);
+        self.environment.net.reset_streams_of(self.place);
+        let (wal_driver, handles) = (Arc::<SimWalDriver>::default(), Arc::<NodeHandles>::default());
+        let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let platform = Platform {
             vfs: Arc::new(self.disk.clone()),
             network: Arc::new(nic),
             wal_driver: Some(Arc::clone(&wal_driver) as _),
             applying_waits: Some(self.applying_waits.subscribe()),
         };
-        let mut settings = self.around.settings.clone();
+        let mut settings = self.environment.settings.clone();
         settings.listen.peer = Some(self.address);
         settings.cluster.name = Some(format!("node-{}", self.place));
         settings.cluster.zone = format!("zone-{}", self.place % 3);
@@ -236,37 +236,37 @@ impl Machine {
         settings.shards.count = self.shards.unwrap_or(settings.shards.count);
         settings.node.data_dir = self.folder.path().to_owned();
         let mut context = NodeContext::new(settings, Arc::clone(&self.clock) as _);
-        // As many as the machine has would make runs differ between machines.
+        // A fixed size, because the real CPU count would make runs differ between machines.
         context.cpu = CpuPool::new(2);
         self.counters.push(Arc::clone(&context.span_counters));
-        let life = live(
+        let task = run_node(
             platform,
             context,
-            self.around.bucket.clone(),
+            self.environment.bucket.clone(),
             requests,
-            Arc::clone(&shown),
-            Arc::clone(&self.around.world),
+            Arc::clone(&handles),
+            Arc::clone(&self.environment.world),
             self.place,
         );
-        host.spawn(life);
-        self.life = Some(Process {
+        host.spawn(task);
+        self.process = Some(Process {
             host,
             wal_driver,
-            shown,
-            door,
+            handles,
+            requests: sender,
         });
         Ok(())
     }
 
-    /// Ends the process at once. With `how` the power may go too.
+    /// Kills the process; `how` decides whether the machine loses power too.
     pub(crate) fn crash(&mut self, how: Crash) {
-        let Some(life) = self.life.take() else { return };
-        self.was_killed |= !life.shown.is_over.load(Ordering::Relaxed);
+        let Some(process) = self.process.take() else { return };
+        self.was_killed |= !process.handles.has_exited.load(Ordering::Relaxed);
         self.note(&format!("crashes, {how:?}"));
-        self.stopped_since = None;
-        self.around.net.vanish(self.place, how == Crash::KeepAll);
+        self.paused_since = None;
+        self.environment.net.disconnect(self.place, how == Crash::KeepAll);
         self.disk.crash(how);
-        drop(life);
+        drop(process);
     }
 
     /// Loses power in the middle of one of the next writes.
@@ -275,7 +275,7 @@ impl Machine {
         self.disk.crash_in(nth, how);
     }
 
-    /// The disk comes back empty: another node.
+    /// Replaces the disk with an empty one, so the machine restarts as a new node.
     pub(crate) fn wipe(&mut self) -> anyhow::Result<()> {
         self.crash(Crash::DropUnsynced);
         self.note("has an empty disk");
@@ -293,7 +293,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Crashes, and a bit of its log is another one from then on.
+    /// Crashes the machine and flips one bit of its log.
     pub(crate) fn flip_log_bit(&mut self) {
         self.crash(Crash::DropUnsynced);
         self.disk.restart();
@@ -306,7 +306,7 @@ impl Machine {
             let bytes = self.disk.contents(path).unwrap_or_default();
             bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0)
         };
-        // Behind the header, without which recovery would not read the file.
+        // The bit lies after the header, without which recovery would not read the file.
         let logs: Vec<(PathBuf, usize)> = logs.map(|path| (path.clone(), used(&path))).collect();
         let logs: Vec<_> = logs.into_iter().filter(|(_, used)| *used > HEADER_BYTES).collect();
         let at = self.rng.below(logs.len().max(1) as u64);
@@ -323,42 +323,42 @@ impl Machine {
         self.disk.fail_sync(nth);
     }
 
-    /// Stands still from now on.
-    pub(crate) fn stop_clock(&mut self) {
+    /// Pauses the process, as SIGSTOP would.
+    pub(crate) fn pause(&mut self) {
         if self.is_up() {
-            self.note("stands still");
-            self.stopped_since.get_or_insert(self.around.world.now_millis());
+            self.note("is paused");
+            self.paused_since.get_or_insert(self.environment.world.now_millis());
         }
     }
 
-    /// Goes on, with all the time that has passed.
+    /// Resumes a paused process, whose clock jumps by the length of the pause.
     pub(crate) fn resume(&mut self) {
-        if let (Some(since), Some(life)) = (self.stopped_since.take(), &self.life) {
-            self.note("goes on");
-            let missed = self.around.world.now_millis() - since;
-            life.host.skip_time(Duration::from_millis(missed));
+        if let (Some(since), Some(process)) = (self.paused_since.take(), &self.process) {
+            self.note("resumes");
+            let missed = self.environment.world.now_millis() - since;
+            process.host.skip_time(Duration::from_millis(missed));
         }
     }
 
-    /// Hands a request to the node; says whether there is one to take it.
-    pub(crate) fn ask(&self, request: Request) -> bool {
-        let life = self.life.as_ref();
-        life.is_some_and(|life| life.door.try_send(request).is_ok())
+    /// Sends a request to the node; returns false if no process accepts it.
+    pub(crate) fn submit(&self, request: Request) -> bool {
+        let process = self.process.as_ref();
+        process.is_some_and(|process| process.requests.try_send(request).is_ok())
     }
 
-    /// One millisecond of its life.
+    /// Advances the machine by one millisecond.
     pub(crate) fn tick(&mut self) {
-        if self.stopped_since.is_some() {
+        if self.paused_since.is_some() {
             return;
         }
-        let Some(life) = &self.life else { return };
-        let now = self.around.world.now_millis();
+        let Some(process) = &self.process else { return };
+        let now = self.environment.world.now_millis();
         if now >= self.next_write {
-            let wal = life.wal_driver.wal.lock().clone();
+            let wal = process.wal_driver.wal.lock().clone();
             if let Some(wal) = wal
                 && wal.drive()
             {
-                self.around.world.count(b'w', self.place as u64, 0);
+                self.environment.world.count(b'w', self.place as u64, 0);
                 self.next_write = now + self.rng.between(self.sync_millis.0, self.sync_millis.1);
             }
         }
@@ -367,20 +367,20 @@ impl Machine {
             self.lose_power();
             return;
         }
-        if life.wal_driver.has_failed.load(Ordering::Relaxed) {
-            self.is_damaged = life.wal_driver.is_damaged.load(Ordering::Relaxed);
+        if process.wal_driver.has_failed.load(Ordering::Relaxed) {
+            self.is_damaged = process.wal_driver.is_damaged.load(Ordering::Relaxed);
             self.note("cannot use its log and ends");
             self.crash(Crash::KeepAll);
             return;
         }
-        life.host.run(Duration::from_millis(1));
-        if life.host.was_stuck() {
-            self.around
+        process.host.run(Duration::from_millis(1));
+        if process.host.was_stuck() {
+            self.environment
                 .world
-                .broken("harness: runtime and threads waited for each other");
+                .record_violation("harness: runtime and threads waited for each other");
         }
-        if life.shown.is_over.load(Ordering::Relaxed) {
-            self.is_damaged = life.shown.is_damaged.load(Ordering::Relaxed);
+        if process.handles.has_exited.load(Ordering::Relaxed) {
+            self.is_damaged = process.handles.is_damaged.load(Ordering::Relaxed);
             self.note("process ends");
             self.crash(Crash::KeepAll);
         }
@@ -393,43 +393,43 @@ impl Machine {
 
     fn lose_power(&mut self) {
         self.was_killed = true;
-        self.around.net.vanish(self.place, false);
-        self.life = None;
+        self.environment.net.disconnect(self.place, false);
+        self.process = None;
     }
 }
 
-/// Where a machine is.
-pub(crate) fn address_of(place: Place) -> SocketAddr {
+/// A machine's peer address.
+pub(crate) fn address_of(place: MachineId) -> SocketAddr {
     let last = u8::try_from(place + 1).unwrap_or(u8::MAX);
     SocketAddr::from(([127, 0, 0, last], 7946))
 }
 
-/// A node from its start to its end.
-async fn live(
+/// Opens a node and serves requests until it is stopped.
+async fn run_node(
     platform: Platform,
     context: NodeContext,
     bucket: Bucket,
     mut requests: mpsc::Receiver<Request>,
-    shown: Arc<Shown>,
+    handles: Arc<NodeHandles>,
     world: Arc<World>,
-    place: Place,
+    place: MachineId,
 ) {
     let node = match Node::open_on(platform, context, Arc::new(bucket)).await {
         Ok(node) => node,
         Err(error) => {
             let why = format!("{error:#}");
             world.note(&format!("machine {place}"), &format!("cannot open: {why}"));
-            shown
+            handles
                 .is_damaged
                 .store(why.contains("is damaged on this disk"), Ordering::Relaxed);
-            shown.is_over.store(true, Ordering::Relaxed);
+            handles.has_exited.store(true, Ordering::Relaxed);
             return;
         }
     };
     let observer = node.observer();
-    *shown.observer.lock() = Some(observer.clone());
+    *handles.observer.lock() = Some(observer.clone());
     let backend = node.backend();
-    *shown.querier.lock() = Some(Arc::downgrade(&backend.querier));
+    *handles.querier.lock() = Some(Arc::downgrade(&backend.querier));
     world.note(&format!("machine {place}"), "is open");
     while let Some(request) = requests.recv().await {
         match request {
@@ -461,8 +461,8 @@ async fn live(
             Request::Stop => break,
         }
     }
-    *shown.observer.lock() = None;
+    *handles.observer.lock() = None;
     drop(observer);
     (backend.close)().await;
-    shown.is_over.store(true, Ordering::Relaxed);
+    handles.has_exited.store(true, Ordering::Relaxed);
 }

@@ -1,7 +1,7 @@
-//! The network between machines: byte streams that are delayed, held up, and broken.
+//! The simulated network: byte streams with latency, packet loss, partitions and resets.
 //!
-//! As TCP does it: bytes arrive in order or not at all. A lossy or cut link delays them until one side gives up; a
-//! process that dies resets its streams, a machine that loses power says nothing.
+//! As with TCP, bytes arrive in order or not at all. A lossy or cut link delays them until one side gives up; a
+//! process that dies resets its streams, and a machine that loses power sends nothing.
 //!
 //! Owned by the simulation, which calls [`Net::deliver`] once per tick; machines hold [`Nic`]s.
 
@@ -24,15 +24,15 @@ use tokio::sync::oneshot;
 use crate::entropy::Rng;
 use crate::world::World;
 
-/// Bytes on their way in one direction of a stream before its writer waits.
+/// Bytes in flight in one direction of a stream before its writer blocks.
 const WINDOW_BYTES: usize = 1 << 20;
 /// Streams that wait to be accepted.
 const BACKLOG: usize = 128;
 /// A lost packet is sent again after this long.
 const RETRANSMIT_MILLIS: (u64, u64) = (150, 900);
 
-/// A machine, by its place in the list.
-pub(crate) type Place = usize;
+/// A machine, by its index in the run's list.
+pub(crate) type MachineId = usize;
 
 /// The behaviour of one direction between two machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,16 +57,16 @@ impl Default for Link {
 /// One direction of one stream.
 #[derive(Debug)]
 struct Pipe {
-    from: Place,
-    to: Place,
-    under_way: VecDeque<(u64, Bytes)>,
-    under_way_bytes: usize,
+    from: MachineId,
+    to: MachineId,
+    in_flight: VecDeque<(u64, Bytes)>,
+    in_flight_bytes: usize,
     ready: BytesMut,
-    /// When the last byte arrives, after which there is nothing more.
+    /// When the reader sees the end of the stream.
     ends_at: Option<u64>,
     is_at_end: bool,
     is_reset: bool,
-    /// The writer lost power: nothing more comes, not even an end.
+    /// The writer lost power: no more bytes arrive, and no end of stream.
     is_silent: bool,
     reader_is_gone: bool,
     reader: Option<Waker>,
@@ -74,7 +74,7 @@ struct Pipe {
 }
 
 struct Dialing {
-    from: Place,
+    from: MachineId,
     to: SocketAddr,
     at: u64,
     done: oneshot::Sender<io::Result<Stream>>,
@@ -82,7 +82,7 @@ struct Dialing {
 
 #[derive(Default)]
 struct Backlog {
-    place: Place,
+    place: MachineId,
     arrived: VecDeque<Stream>,
     waiting: Option<Waker>,
 }
@@ -93,12 +93,12 @@ struct State {
     next_pipe: u64,
     dialing: VecDeque<Dialing>,
     backlogs: BTreeMap<SocketAddr, Backlog>,
-    links: BTreeMap<(Place, Place), Link>,
-    /// Where a machine is, whether or not a process listens there.
-    machines: BTreeMap<SocketAddr, (Place, bool)>,
+    links: BTreeMap<(MachineId, MachineId), Link>,
+    /// Each address's machine and whether it has power, regardless of a listening process.
+    machines: BTreeMap<SocketAddr, (MachineId, bool)>,
 }
 
-/// Clones share it.
+/// Clones share the network.
 #[derive(Clone)]
 pub(crate) struct Net {
     world: Arc<World>,
@@ -122,8 +122,8 @@ impl Net {
         }
     }
 
-    /// The network card of a machine, which has power now.
-    pub(crate) fn nic(&self, place: Place, address: SocketAddr) -> Nic {
+    /// Marks a machine as powered on and returns its network interface.
+    pub(crate) fn nic(&self, place: MachineId, address: SocketAddr) -> Nic {
         self.state.lock().machines.insert(address, (place, true));
         Nic {
             net: self.clone(),
@@ -131,7 +131,7 @@ impl Net {
         }
     }
 
-    pub(crate) fn set_link(&self, from: Place, to: Place, change: impl FnOnce(&mut Link)) {
+    pub(crate) fn set_link(&self, from: MachineId, to: MachineId, change: impl FnOnce(&mut Link)) {
         change(self.state.lock().links.entry((from, to)).or_default());
     }
 
@@ -139,11 +139,11 @@ impl Net {
         self.state.lock().links.clear();
     }
 
-    /// The process of a machine is gone. With `has_power` the machine tells its peers so; without, it just falls
+    /// Ends the streams of a machine's process. With `has_power` they are reset; without, they fall
     /// silent.
-    pub(crate) fn vanish(&self, place: Place, has_power: bool) {
+    pub(crate) fn disconnect(&self, place: MachineId, has_power: bool) {
         let mut state = self.state.lock();
-        // A stream that goes takes the lock.
+        // Dropping a stream takes the lock, so these are dropped after it is released.
         let mut gone = Vec::new();
         for backlog in state.backlogs.values_mut().filter(|backlog| backlog.place == place) {
             gone.extend(backlog.arrived.drain(..));
@@ -172,7 +172,7 @@ impl Net {
     }
 
     /// Streams of a machine's former process are reset once a new process runs there.
-    pub(crate) fn forget_former(&self, place: Place) {
+    pub(crate) fn reset_streams_of(&self, place: MachineId) {
         for pipe in self.state.lock().pipes.values_mut() {
             if pipe.from == place || pipe.to == place {
                 pipe.is_reset = true;
@@ -192,7 +192,7 @@ impl Net {
             if call.done.is_closed() {
                 continue;
             }
-            match state.place_of_call(&call, now) {
+            match state.connection_result(&call, now) {
                 None => state.dialing.push_back(call),
                 Some(outcome) => {
                     self.world.count(b'c', call.from as u64, u64::from(outcome.is_ok()));
@@ -214,15 +214,15 @@ impl Net {
             if link.is_cut || pipe.is_reset {
                 continue;
             }
-            while pipe.under_way.front().is_some_and(|(at, _)| *at <= now)
-                && let Some((_, bytes)) = pipe.under_way.pop_front()
+            while pipe.in_flight.front().is_some_and(|(at, _)| *at <= now)
+                && let Some((_, bytes)) = pipe.in_flight.pop_front()
             {
                 self.world.count(b'd', *id, 0);
-                pipe.under_way_bytes -= bytes.len();
+                pipe.in_flight_bytes -= bytes.len();
                 pipe.ready.extend_from_slice(&bytes);
                 pipe.wake();
             }
-            if pipe.under_way.is_empty() && pipe.ends_at.is_some_and(|at| at <= now) && !pipe.is_at_end {
+            if pipe.in_flight.is_empty() && pipe.ends_at.is_some_and(|at| at <= now) && !pipe.is_at_end {
                 pipe.is_at_end = true;
                 pipe.wake();
             }
@@ -238,8 +238,8 @@ impl Net {
 }
 
 impl State {
-    /// Where a call gets through to now; `None` while it is under way.
-    fn place_of_call(&mut self, call: &Dialing, now: u64) -> Option<io::Result<Place>> {
+    /// The result of a connection attempt; `None` while it is pending.
+    fn connection_result(&mut self, call: &Dialing, now: u64) -> Option<io::Result<MachineId>> {
         if call.at > now {
             return None;
         }
@@ -254,7 +254,7 @@ impl State {
         }
     }
 
-    fn connect(&mut self, net: &Net, from: Place, to: Place) -> (Stream, Stream) {
+    fn connect(&mut self, net: &Net, from: MachineId, to: MachineId) -> (Stream, Stream) {
         let (forth, back) = (self.next_pipe, self.next_pipe + 1);
         self.next_pipe += 2;
         self.pipes.insert(forth, Pipe::new(from, to));
@@ -267,7 +267,7 @@ impl State {
         (stream(back, forth), stream(forth, back))
     }
 
-    fn arrival(&mut self, from: Place, to: Place, now: u64) -> u64 {
+    fn arrival(&mut self, from: MachineId, to: MachineId, now: u64) -> u64 {
         let link = self.links.get(&(from, to)).copied().unwrap_or_default();
         let mut delay = self.rng.between(link.delay_millis.0, link.delay_millis.1);
         if self.rng.per_mille(link.lost_per_mille) {
@@ -286,12 +286,12 @@ impl Backlog {
 }
 
 impl Pipe {
-    fn new(from: Place, to: Place) -> Self {
+    fn new(from: MachineId, to: MachineId) -> Self {
         Self {
             from,
             to,
-            under_way: VecDeque::new(),
-            under_way_bytes: 0,
+            in_flight: VecDeque::new(),
+            in_flight_bytes: 0,
             ready: BytesMut::new(),
             ends_at: None,
             is_at_end: false,
@@ -310,11 +310,11 @@ impl Pipe {
     }
 }
 
-/// A machine's way into the network.
+/// A machine's network interface.
 #[derive(Clone)]
 pub(crate) struct Nic {
     net: Net,
-    place: Place,
+    place: MachineId,
 }
 
 impl StreamNetwork for Nic {
@@ -421,19 +421,19 @@ impl AsyncWrite for Stream {
         if pipe.is_reset || pipe.ends_at.is_some() {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let room = WINDOW_BYTES.saturating_sub(pipe.under_way_bytes + pipe.ready.len());
+        let room = WINDOW_BYTES.saturating_sub(pipe.in_flight_bytes + pipe.ready.len());
         if room == 0 {
             pipe.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
         let (from, to) = (pipe.from, pipe.to);
-        let last = pipe.under_way.back().map_or(0, |(at, _)| *at);
+        let last = pipe.in_flight.back().map_or(0, |(at, _)| *at);
         let take = room.min(bytes.len());
         let at = state.arrival(from, to, now).max(last);
         self.net.world.count(b's', self.writes, at);
         if let Some(pipe) = state.pipes.get_mut(&self.writes) {
-            pipe.under_way_bytes += take;
-            pipe.under_way.push_back((at, Bytes::copy_from_slice(&bytes[..take])));
+            pipe.in_flight_bytes += take;
+            pipe.in_flight.push_back((at, Bytes::copy_from_slice(&bytes[..take])));
         }
         Poll::Ready(Ok(take))
     }
@@ -455,7 +455,7 @@ impl Stream {
         if let Some(pipe) = state.pipes.get_mut(&self.writes)
             && !pipe.is_silent
         {
-            let last = pipe.under_way.back().map_or(now + 1, |(at, _)| *at);
+            let last = pipe.in_flight.back().map_or(now + 1, |(at, _)| *at);
             pipe.ends_at.get_or_insert(last);
         }
     }

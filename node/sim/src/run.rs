@@ -1,8 +1,8 @@
-//! One run: a cluster is founded and grows, faults are injected under client load, all faults end, and then every
+//! One run: a cluster is bootstrapped and grows, faults are injected under client load, all faults end, and then every
 //! acknowledged span must be found.
 
-mod night;
-mod rules;
+mod orphans;
+mod retention_rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +22,11 @@ use crate::net::Net;
 use crate::scenario::{Event, Scenario};
 use crate::world::World;
 
-/// For a cluster to be founded and to have as many copies as it should.
+/// Timeout for a cluster to bootstrap and reach its replication factor.
 const SETTLE_MILLIS: u64 = 120_000;
-/// After everything was put right: for every batch to be taken.
+/// Timeout for every batch to be accepted after the faults end.
 const RECOVER_MILLIS: u64 = 90_000;
-/// For every span to be in a block.
+/// Timeout for every span to be in a block.
 const FLUSH_MILLIS: u64 = 60_000;
 /// How often the logs of members are compared.
 const COMPARE_MILLIS: u64 = 1_009;
@@ -35,7 +35,7 @@ const COMPARE_MILLIS: u64 = 1_009;
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
     /// The violated invariant, if any.
-    pub(crate) broken: Option<String>,
+    pub(crate) violation: Option<String>,
     /// Must be equal in every run of the seed.
     pub(crate) fingerprint: (u64, u64),
     pub(crate) simulated_millis: u64,
@@ -46,25 +46,25 @@ impl std::fmt::Display for Outcome {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self {
             seed,
-            broken,
+            violation,
             fingerprint: (hash, events),
             simulated_millis,
             tally,
         } = self;
         write!(
             f,
-            "seed {seed}: {} s, {} batches stored, {} sent again, answers {} whole {} partial {} failed, \
+            "seed {seed}: {} s, {} batches stored, {} retried, answers {} complete {} partial {} failed, \
              {events} events {hash:016x}: ",
             simulated_millis / 1000,
             tally.acknowledged,
-            tally.again,
-            tally.whole_answers,
+            tally.retries,
+            tally.complete_answers,
             tally.partial_answers,
             tally.failed_answers,
         )?;
-        match broken {
+        match violation {
             None => f.write_str("ok"),
-            Some(broken) => write!(f, "BROKEN: {broken}"),
+            Some(violation) => write!(f, "BROKEN: {violation}"),
         }
     }
 }
@@ -87,14 +87,14 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
     let scenario = Scenario::draw(seed);
     let net = Net::new(Arc::clone(&world), seed);
     let bucket = Bucket::new(Arc::clone(&world), seed);
-    let around = Environment {
+    let environment = Environment {
         world: Arc::clone(&world),
         net: net.clone(),
         bucket: bucket.clone(),
         settings: settings_of(&scenario)?,
         seed,
     };
-    let machines = (0..scenario.machines).map(|place| Machine::new(place, around.clone()));
+    let machines = (0..scenario.machines).map(|place| Machine::new(place, environment.clone()));
     let mut run = Run {
         machines: machines.collect::<anyhow::Result<_>>()?,
         clients: Clients::new(Arc::clone(&world), seed)?,
@@ -105,12 +105,12 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
         lost: Vec::new(),
         corrupted: None,
     };
-    world.note("story", &format!("{:?}", run.scenario));
-    run.play()?;
+    world.note("scenario", &format!("{:?}", run.scenario));
+    run.execute()?;
     let (hash, events) = world.fingerprint();
     Ok(Outcome {
         seed,
-        broken: world.verdict(),
+        violation: world.verdict(),
         fingerprint: (hash ^ crate::entropy::drawn(), events),
         simulated_millis: world.now_millis(),
         tally: run.clients.tally,
@@ -135,7 +135,7 @@ span_metrics: {{defaults: {{processors: [span-metrics, service-graphs]}}}}
         scenario.machines, scenario.replicas, scenario.shards, scenario.flush_millis
     );
     let mut settings = settings::parse(&text).context("settings of the run")?;
-    // Smaller than anybody may set them, so that segments end often.
+    // Below the minimum that the settings allow, so that segments roll over often.
     settings.wal.segment_bytes = settings::ByteSize::kib(256);
     settings.wal.quota_bytes = settings::ByteSize::mib(32);
     settings.storage.filesystem = Some(settings::storage::FilesystemSettings { path: None });
@@ -143,9 +143,9 @@ span_metrics: {{defaults: {{processors: [span-metrics, service-graphs]}}}}
 }
 
 impl Run {
-    fn play(&mut self) -> anyhow::Result<()> {
+    fn execute(&mut self) -> anyhow::Result<()> {
         self.machines[0].start()?;
-        self.until("the first machine founds a cluster", SETTLE_MILLIS, |run| {
+        self.until("the first machine bootstraps a cluster", SETTLE_MILLIS, |run| {
             run.machines[0].observer().is_some()
         })?;
         let all: Vec<_> = (0..self.machines.len()).map(address_of).collect();
@@ -162,7 +162,7 @@ impl Run {
         if self.is_over() {
             return Ok(());
         }
-        self.world.note("story", "begins");
+        self.world.note("scenario", "begins");
         let begun = self.world.now_millis();
         self.clients.rate_per_mille = self.scenario.rate_per_mille;
         if self.scenario.splits {
@@ -174,11 +174,11 @@ impl Run {
         let mut events = events.into_iter().peekable();
         while self.world.now_millis() < begun + self.scenario.length_millis && !self.is_over() {
             while let Some((_, event)) = events.next_if(|(at, _)| begun + at <= self.world.now_millis()) {
-                self.happen(event)?;
+                self.inject(event)?;
             }
             self.replace_damaged()?;
             if self.world.now_millis().is_multiple_of(97) {
-                self.clients.ask_around(&self.machines);
+                self.clients.query_at_random(&self.machines);
             }
             if self.world.now_millis().is_multiple_of(COMPARE_MILLIS) {
                 self.check_logs();
@@ -205,22 +205,23 @@ impl Run {
     }
 
     /// Advances time until the condition holds; a timeout fails the run.
-    fn until(&mut self, what: &str, millis: u64, is_so: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
+    fn until(&mut self, what: &str, millis: u64, condition: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         let end = self.world.now_millis() + millis;
-        while !is_so(self) && !self.is_over() {
+        while !condition(self) && !self.is_over() {
             if self.world.now_millis() >= end {
                 let refusal = &self.clients.last_refusal;
-                self.world
-                    .broken(format!("I7 in {millis} ms this did not come: {what}; {refusal}"));
+                self.world.record_violation(format!(
+                    "I7 timed out after {millis} ms waiting until {what}; {refusal}"
+                ));
                 break;
             }
-            self.revive()?;
+            self.restart_exited()?;
             self.tick();
         }
         Ok(())
     }
 
-    /// An operator replaces a disk that lets no node start: the ring's part of its log is damaged.
+    /// Replaces, as an operator would, each disk on which no node can start because the ring's log is damaged.
     fn replace_damaged(&mut self) -> anyhow::Result<()> {
         for machine in self.machines.iter_mut().filter(|machine| machine.is_damaged) {
             self.lost.extend(self.corrupted);
@@ -231,7 +232,7 @@ impl Run {
     }
 
     /// Restarts a process that has ended, as a supervisor would.
-    fn revive(&mut self) -> anyhow::Result<()> {
+    fn restart_exited(&mut self) -> anyhow::Result<()> {
         if self.machines[0].join.is_empty() || !self.world.now_millis().is_multiple_of(1_000) {
             return Ok(());
         }
@@ -243,11 +244,11 @@ impl Run {
         Ok(())
     }
 
-    /// An operator sees which disks are gone.
+    /// Declares the nodes with lost disks as lost, as an operator would.
     fn give_up_lost(&self) {
         for lost in &self.lost {
             for machine in &self.machines {
-                machine.ask(Request::GiveUp(*lost));
+                machine.submit(Request::GiveUp(*lost));
             }
         }
     }
@@ -270,8 +271,8 @@ impl Run {
         })
     }
 
-    fn happen(&mut self, event: Event) -> anyhow::Result<()> {
-        self.world.note("story", &format!("{event:?}"));
+    fn inject(&mut self, event: Event) -> anyhow::Result<()> {
+        self.world.note("scenario", &format!("{event:?}"));
         let all = 0..self.machines.len();
         match event {
             Event::Kill(place) => self.machines[place].crash(Crash::KeepAll),
@@ -283,8 +284,8 @@ impl Run {
                 }
             }
             Event::Stop(place) => {
-                // A node that stands still or is starting hears of it later, or never.
-                self.machines[place].ask(Request::Stop);
+                // A paused or starting node receives the request later, or never.
+                self.machines[place].submit(Request::Stop);
             }
             Event::Start(place) => self.machines[place].start()?,
             Event::Wipe(place) => {
@@ -294,20 +295,20 @@ impl Run {
                     self.machines[place].wipe()?;
                 }
             }
-            Event::Rot(place) => {
+            Event::FlipBit(place) => {
                 if let Some(observer) = self.machines[place].observer() {
                     self.corrupted = Some(observer.node());
                     self.machines[place].flip_log_bit();
                 }
             }
-            Event::StandStill(place) => self.machines[place].stop_clock(),
-            Event::GoOn(place) => self.machines[place].resume(),
+            Event::Pause(place) => self.machines[place].pause(),
+            Event::Resume(place) => self.machines[place].resume(),
             Event::FailSync(place) => self.machines[place].fail_sync(),
             Event::SlowDisk(place, millis) => self.machines[place].sync_millis = millis,
-            Event::ApplyLater(place, yes) => {
+            Event::PauseApply(place, yes) => {
                 self.machines[place].applying_waits.send_replace(yes);
             }
-            Event::Part(some) => {
+            Event::Partition(some) => {
                 for one in some {
                     for other in all.clone().filter(|other| *other != one) {
                         self.net.set_link(one, other, |link| link.is_cut = true);
@@ -327,15 +328,15 @@ impl Run {
                 self.net.heal();
                 self.give_up_lost();
             }
-            Event::FaultRates(weather) => self.bucket.set_fault_rates(weather),
-            Event::WrongClock(place, millis) => self.machines[place].clock.set_wrong_by(millis),
+            Event::FaultRates(rates) => self.bucket.set_fault_rates(rates),
+            Event::ClockSkew(place, millis) => self.machines[place].clock.set_skew(millis),
         }
         Ok(())
     }
 
     /// Ends all faults.
     fn heal_all(&mut self) -> anyhow::Result<()> {
-        self.world.note("story", "all is put right");
+        self.world.note("scenario", "all faults end");
         self.clients.rate_per_mille = 0;
         self.net.heal();
         self.bucket.set_fault_rates(crate::bucket::FaultRates::default());
@@ -344,10 +345,10 @@ impl Run {
             machine.start()?;
             machine.sync_millis = (1, 4);
             machine.applying_waits.send_replace(false);
-            machine.clock.set_wrong_by(0);
+            machine.clock.set_skew(0);
         }
-        self.until("every batch is taken", RECOVER_MILLIS, |run| {
-            run.clients.all_stored() && run.clients.is_quiet() && run.is_settled()
+        self.until("every batch is accepted", RECOVER_MILLIS, |run| {
+            run.clients.all_stored() && run.clients.has_no_queries() && run.is_settled()
         })
     }
 
@@ -357,7 +358,7 @@ impl Run {
         self.check_ranges();
         self.check_coverage();
         self.check_counted(self.clients.stored_spans());
-        self.ask_all(false)?;
+        self.query_all(false)?;
         self.until("every span is in a block", FLUSH_MILLIS, |run| {
             run.stored_in_blocks()
                 .is_some_and(|spans| spans >= run.clients.stored_spans())
@@ -366,18 +367,18 @@ impl Run {
             return Ok(());
         }
         let (in_blocks, stored) = (self.stored_in_blocks().unwrap_or(0), self.clients.stored_spans());
-        if in_blocks < stored || in_blocks > stored && self.knows_batches() {
+        if in_blocks < stored || in_blocks > stored && self.deduplicates_retries() {
             self.world
-                .broken(format!("I2 blocks hold {in_blocks} spans, {stored} were sent"));
+                .record_violation(format!("I2 blocks hold {in_blocks} spans, {stored} were sent"));
         }
         self.check_objects()?;
         self.check_replicas();
         self.check_coverage();
-        self.clients.knows_batches = self.knows_batches();
-        self.ask_all(true)?;
-        self.clients.knows_batches = false;
-        if self.scenario.has_night && !self.is_over() {
-            self.pass_a_night()?;
+        self.clients.deduplicates_retries = self.deduplicates_retries();
+        self.query_all(true)?;
+        self.clients.deduplicates_retries = false;
+        if self.scenario.collects_orphans && !self.is_over() {
+            self.check_orphan_collection()?;
         }
         if self.scenario.has_rules && !self.is_over() {
             self.erase_and_thin()?;
@@ -385,11 +386,11 @@ impl Run {
         Ok(())
     }
 
-    /// Whether a batch that comes again is always recognised before it is stored. Not across a change of generations, which
-    /// inherit nothing, and not by a clock that makes five minutes pass at once: then blocks have spans twice, and only
-    /// queries must not.
-    fn knows_batches(&self) -> bool {
-        let is_jump = |event: &Event| matches!(event, Event::WrongClock(..));
+    /// Whether every retried batch is deduplicated before it is stored. That fails across a change of generations, and
+    /// after a clock jump beyond the five-minute window. Blocks may then hold spans twice, and only
+    /// queries must count them once.
+    fn deduplicates_retries(&self) -> bool {
+        let is_jump = |event: &Event| matches!(event, Event::ClockSkew(..));
         let has_jumped = self.scenario.events.iter().any(|(_, event)| is_jump(event));
         !self.scenario.grows_under_load
             && !self.scenario.splits
@@ -398,7 +399,7 @@ impl Run {
             && !has_jumped
     }
 
-    /// Spans in blocks, when no unit has a tail that waits.
+    /// The number of spans in the catalog's blocks; `None` if no node is open.
     fn stored_in_blocks(&self) -> Option<u64> {
         let observer = self.machines.iter().find_map(Machine::observer)?;
         let view = observer.ring();
@@ -407,25 +408,29 @@ impl Run {
         Some(blocks.map(|block| block.spans).sum())
     }
 
-    /// Every trace, each at one machine, and every tenant's count at all of them.
-    fn ask_all(&mut self, everywhere: bool) -> anyhow::Result<()> {
+    /// Looks up every trace, at one machine or `everywhere`, and queries every tenant's count at all machines.
+    fn query_all(&mut self, everywhere: bool) -> anyhow::Result<()> {
         for (number, trace) in self.clients.traces().into_iter().enumerate() {
             for place in 0..self.machines.len() {
                 if everywhere || place == number % self.machines.len() {
-                    self.clients.ask(trace, &self.machines[place], true);
+                    self.clients.query_trace(trace, &self.machines[place], true);
                 }
             }
             if number % 16 == 15 {
-                self.until("queries are answered", SETTLE_MILLIS, |run| run.clients.is_quiet())?;
+                self.until("queries are answered", SETTLE_MILLIS, |run| {
+                    run.clients.has_no_queries()
+                })?;
             }
         }
         for tenant in self.clients.tenants() {
             for place in 0..self.machines.len() {
-                self.clients.count(tenant.clone(), &self.machines[place], true);
-                self.until("counts are answered", SETTLE_MILLIS, |run| run.clients.is_quiet())?;
+                self.clients.query_count(tenant.clone(), &self.machines[place], true);
+                self.until("counts are answered", SETTLE_MILLIS, |run| run.clients.has_no_queries())?;
             }
         }
-        self.until("queries are answered", SETTLE_MILLIS, |run| run.clients.is_quiet())
+        self.until("queries are answered", SETTLE_MILLIS, |run| {
+            run.clients.has_no_queries()
+        })
     }
 
     /// The catalog names only existing objects, and knows of every object in the bucket (I8).
@@ -442,20 +447,22 @@ impl Run {
                 .objects()
                 .head(&path)
                 .now_or_never()
-                .context("memory does not wait")?;
+                .context("the in-memory store never blocks")?;
             match found {
                 Ok(found) if found.size == object.bytes => {}
-                found => self.world.broken(format!("I8 the catalog names {path}, but {found:?}")),
+                found => self
+                    .world
+                    .record_violation(format!("I8 the catalog names {path}, but {found:?}")),
             }
         }
-        // Nothing was uploaded that the catalog had not heard of, or nobody would ever delete it.
+        // Every upload must be announced, because an unannounced object is never deleted.
         let listed: Vec<_> = self
             .bucket
             .objects()
             .list(None)
             .collect()
             .now_or_never()
-            .context("memory does not wait")?;
+            .context("the in-memory store never blocks")?;
         for found in listed {
             let key = found?.location;
             let Some(object) = Store::object_of_key(key.as_ref()) else {
@@ -463,13 +470,14 @@ impl Run {
             };
             let catalog = view.state.catalog.view();
             if !catalog.knows_object(object) && !catalog.is_announced(object) {
-                self.world.broken(format!("I8 {key} was uploaded and never announced"));
+                self.world
+                    .record_violation(format!("I8 {key} was uploaded and never announced"));
             }
         }
         Ok(())
     }
 
-    /// Members of a shard have the same entries at the same places, as far as both applied them and still have them (I11).
+    /// Members of a shard have the same entries at the same indexes, as far as both applied them and still have them (I11).
     fn check_logs(&self) {
         // Reading a damaged log here would reveal damage that the node must detect itself.
         if self.corrupted.is_some() {
@@ -493,14 +501,14 @@ impl Run {
                 .filter_map(|(observer, _)| observer.entries_digest(key, after, upto));
             let distinct: BTreeSet<u64> = digests.collect();
             if distinct.len() > 1 {
-                self.world.broken(format!(
+                self.world.record_violation(format!(
                     "I11 members of shard {key} have different entries above {after} up to {upto}"
                 ));
             }
         }
     }
 
-    /// No entry of a log is in two objects (I2). Queries would pass over the second copy of a span, and so over this.
+    /// No entry of a log is in two objects (I2). Queries deduplicate spans, so they would not reveal a violation.
     fn check_ranges(&self) {
         let observers = self.machines.iter().filter_map(Machine::observer);
         let Some(view) = observers
@@ -520,7 +528,7 @@ impl Run {
         let ranges: BTreeSet<_> = ranges.collect();
         for (one, next) in ranges.iter().zip(ranges.iter().skip(1)) {
             if one.0 == next.0 && next.1 < one.2 {
-                self.world.broken(format!(
+                self.world.record_violation(format!(
                     "I2 entries above {} up to {} of shard {} are in two objects",
                     next.1, one.2, one.0
                 ));
@@ -532,14 +540,14 @@ impl Run {
     /// was killed or cut off (I14).
     fn check_counted(&self, spans: u64) {
         let counted: u64 = self.machines.iter().map(Machine::counted_spans).sum();
-        if counted > spans && self.knows_batches() {
+        if counted > spans && self.deduplicates_retries() {
             self.world
-                .broken(format!("I14 nodes counted {counted} spans, {spans} were sent"));
+                .record_violation(format!("I14 nodes counted {counted} spans, {spans} were sent"));
         }
         let was_killed = self.machines.iter().any(|machine| machine.was_killed);
-        if counted < spans && self.scenario.is_orderly && !was_killed && self.clients.all_stored() {
+        if counted < spans && self.scenario.is_graceful && !was_killed && self.clients.all_stored() {
             self.world
-                .broken(format!("I14 nodes counted {counted} spans, {spans} were stored"));
+                .record_violation(format!("I14 nodes counted {counted} spans, {spans} were stored"));
         }
     }
 
@@ -554,16 +562,16 @@ impl Run {
             groups.entry(replica.key).or_default().push(replica.group);
         }
         for (key, copies) in groups {
-            // A member hears of a flush by the shard's log, perhaps before it does by the ring's.
+            // A member may learn of a flush from the shard's log before its view of the ring shows it.
             let known = observers.iter().map(|observer| observer.ring());
             let covered = known.filter_map(|view| view.state.catalog.view().watermark(key)).max();
-            // The catalog forgets a generation that is over before its members do.
+            // The catalog drops a retired generation before its members do.
             let Some(covered) = covered else { continue };
             let purged = copies.iter().map(|copy| copy.purged).max().unwrap_or_default();
             let committed = copies.iter().map(|copy| copy.committed).max().unwrap_or_default();
             if purged > covered || covered > committed {
-                self.world.broken(format!(
-                    "I10 shard {key} forgot its log up to {purged}, blocks cover {covered}, committed is {committed}"
+                self.world.record_violation(format!(
+                    "I10 shard {key} purged its log up to {purged}, blocks cover {covered}, committed is {committed}"
                 ));
             }
         }
@@ -583,7 +591,7 @@ impl Run {
                 .any(|(other, theirs)| other == applied && theirs != digest)
             {
                 self.world
-                    .broken(format!("I11 two members differ at entry {applied} of the ring"));
+                    .record_violation(format!("I11 two members differ at entry {applied} of the ring"));
             }
         }
     }

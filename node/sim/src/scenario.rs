@@ -2,54 +2,54 @@
 
 use crate::bucket::FaultRates;
 use crate::entropy::Rng;
-use crate::net::Place;
+use crate::net::MachineId;
 
 /// A fault, or the end of one.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Event {
     /// The process is killed; the machine keeps its writes.
-    Kill(Place),
+    Kill(MachineId),
     /// The machine loses power: unsynced writes are gone, or torn.
-    LosePower(Place, IsTorn),
+    LosePower(MachineId, IsTorn),
     /// The machine loses power in the middle of a write.
-    LosePowerWriting(Place),
+    LosePowerWriting(MachineId),
     /// All machines lose power at once.
     Blackout,
-    /// Stopped in an orderly way, to come back.
-    Stop(Place),
-    Start(Place),
+    /// A graceful shutdown; the node is started again later.
+    Stop(MachineId),
+    Start(MachineId),
     /// The disk is lost; an empty one takes its place. At most one in a run: more may lose data beyond the durability
     /// guarantee.
-    Wipe(Place),
-    /// One bit of the log is flipped when the machine comes back. Counts as a lost disk: with a second one more may go
-    /// than the promise covers.
-    Rot(Place),
+    Wipe(MachineId),
+    /// The machine crashes, and one bit of its log is flipped. Counts as the run's one lost disk,
+    /// like [`Event::Wipe`].
+    FlipBit(MachineId),
     /// The machine is paused, as by SIGSTOP.
-    StandStill(Place),
-    GoOn(Place),
+    Pause(MachineId),
+    Resume(MachineId),
     /// One of the next syncs fails.
-    FailSync(Place),
+    FailSync(MachineId),
     /// Syncs take this long.
-    SlowDisk(Place, (u64, u64)),
+    SlowDisk(MachineId, (u64, u64)),
     /// Pauses or resumes applying committed entries, as on an overloaded machine.
-    ApplyLater(Place, bool),
+    PauseApply(MachineId, bool),
     /// A network partition between these machines and the others.
-    Part(Vec<Place>),
-    /// One direction alone.
-    CutOneWay(Place, Place),
+    Partition(Vec<MachineId>),
+    /// An asymmetric partition: one direction of a link is cut.
+    CutOneWay(MachineId, MachineId),
     Lossy(u64),
     HealNet,
     FaultRates(FaultRates),
     /// The wall clock is wrong by this many milliseconds.
-    WrongClock(Place, i64),
+    ClockSkew(MachineId, i64),
 }
 
 impl Event {
-    /// Whether no process is killed and no link cut by it.
-    fn is_orderly(&self) -> bool {
+    /// Whether the event neither kills a process nor cuts a link.
+    fn is_graceful(&self) -> bool {
         matches!(
             self,
-            Self::Stop(_) | Self::Start(_) | Self::SlowDisk(..) | Self::ApplyLater(..) | Self::FaultRates(_)
+            Self::Stop(_) | Self::Start(_) | Self::SlowDisk(..) | Self::PauseApply(..) | Self::FaultRates(_)
         )
     }
 }
@@ -57,7 +57,7 @@ impl Event {
 /// Whether parts of unsynced writes survive.
 pub(crate) type IsTorn = bool;
 
-/// A run as it was drawn.
+/// The parameters and the fault schedule of one run.
 #[derive(Debug, Clone)]
 pub(crate) struct Scenario {
     pub(crate) machines: usize,
@@ -67,22 +67,22 @@ pub(crate) struct Scenario {
     pub(crate) flush_millis: u64,
     /// New batches per thousand milliseconds.
     pub(crate) rate_per_mille: u64,
-    /// How long things go wrong.
+    /// Length of the phase with faults.
     pub(crate) length_millis: u64,
     pub(crate) merges: bool,
     /// Copies of each shard, where there are enough machines.
     pub(crate) replicas: u32,
-    /// Whether nodes ask for twice as many shards once the scenario has begun, each from its next start on.
+    /// Whether `shards.count` doubles when the faults begin; each node applies it at its next start.
     pub(crate) splits: bool,
     /// Whether clients already send while the cluster grows.
     pub(crate) grows_under_load: bool,
-    /// Whether half a day passes at the end.
-    pub(crate) has_night: bool,
+    /// Whether garbage collection of orphaned objects is checked at the end.
+    pub(crate) collects_orphans: bool,
     /// Whether a trace is erased and blocks are thinned at the end.
     pub(crate) has_rules: bool,
-    /// Whether nodes are only stopped in order and busy, never killed or cut off.
-    pub(crate) is_orderly: bool,
-    /// In order.
+    /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
+    pub(crate) is_graceful: bool,
+    /// Sorted by time.
     pub(crate) events: Vec<(u64, Event)>,
 }
 
@@ -91,7 +91,7 @@ impl Scenario {
         let mut rng = Rng::of(seed, "story");
         let machines = match rng.below(10) {
             0 => 1,
-            // All of them vote in the ring: with five, a leader without a majority can keep a bridge from electing another.
+            // All machines vote in the ring: with five, a leader without a majority can keep a bridge from electing another.
             1 => 5,
             _ => 3,
         };
@@ -108,33 +108,33 @@ impl Scenario {
             replicas: if later.per_mille(500) { 5 } else { 3 },
             splits: later.per_mille(250),
             grows_under_load: rng.per_mille(600),
-            has_night: later.per_mille(250),
+            collects_orphans: later.per_mille(250),
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
-            is_orderly: Rng::of(seed, "orderly").per_mille(100),
+            is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
-        // Orphans are collected where merges are made, on the same beats.
-        scenario.has_night &= scenario.merges && !scenario.has_rules;
+        // Only scenarios with merges run garbage collection often enough.
+        scenario.collects_orphans &= scenario.merges && !scenario.has_rules;
         let mut at = rng.between(500, 3_000);
         while at < length_millis {
             scenario.draw_event(at, &mut rng);
             at += rng.between(300, 5_000);
         }
         scenario.draw_late_flush(&mut Rng::of(seed, "late flush"));
-        scenario.draw_still_flush(&mut Rng::of(seed, "still flush"));
+        scenario.draw_paused_flush(&mut Rng::of(seed, "still flush"));
         scenario.draw_slow_store(&mut Rng::of(seed, "slow store"));
         scenario.draw_late_batches(&mut Rng::of(seed, "late batches"));
         scenario.draw_busy_machines(&mut Rng::of(seed, "busy machines"));
-        if scenario.is_orderly {
-            scenario.events.retain(|(_, event)| event.is_orderly());
+        if scenario.is_graceful {
+            scenario.events.retain(|(_, event)| event.is_graceful());
         }
         scenario.events.sort_by_key(|(at, _)| *at);
         scenario
     }
 
-    /// A leader's upload takes so long that another one has flushed the same when it is done: its catalog command is
-    /// then out of date. Of the events that are drawn one by one, too few meet like this.
+    /// A leader's upload takes so long that its successor flushes the same range first, so its catalog command is
+    /// stale. Independently drawn events rarely coincide like this.
     fn draw_late_flush(&mut self, rng: &mut Rng) {
         if self.machines < 3 || !rng.per_mille(400) {
             return;
@@ -149,14 +149,14 @@ impl Scenario {
         let parted = at + self.flush_millis + rng.between(500, 2_500);
         self.events.extend([
             (at, Event::FaultRates(slow)),
-            (parted, Event::Part(vec![place])),
+            (parted, Event::Partition(vec![place])),
             (parted + 1, Event::FaultRates(FaultRates::default())),
             (parted + rng.between(4_500, 7_000), Event::HealNet),
         ]);
     }
 
-    /// A leader stands still when its upload is there and no record names it yet, and the store is looked through meanwhile.
-    fn draw_still_flush(&mut self, rng: &mut Rng) {
+    /// A leader is paused between its upload and its catalog command, while the garbage collector lists the store.
+    fn draw_paused_flush(&mut self, rng: &mut Rng) {
         if !self.merges || self.machines < 3 || !rng.per_mille(600) {
             return;
         }
@@ -170,10 +170,10 @@ impl Scenario {
         for _ in 0..3 {
             let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
             stops += rng.between(500, 2_500);
-            let goes_on = stops + rng.between(6_000, 8_000);
+            let resumes = stops + rng.between(6_000, 8_000);
             self.events
-                .extend([(stops, Event::StandStill(place)), (goes_on, Event::GoOn(place))]);
-            stops = goes_on;
+                .extend([(stops, Event::Pause(place)), (resumes, Event::Resume(place))]);
+            stops = resumes;
         }
         self.events.push((stops, Event::FaultRates(FaultRates::default())));
         self.length_millis = self.length_millis.max(stops + 1_000);
@@ -195,9 +195,9 @@ impl Scenario {
         }
     }
 
-    /// All nodes are restarted one by one, as when there are to be more shards; while those are split one after the
-    /// other, nodes stand still in turn. They send the batches received meanwhile to a sealed generation, which the
-    /// slow store keeps.
+    /// A rolling restart raises the shard count. While the shards are split one after the other, nodes are
+    /// paused in turn. They send the batches received meanwhile to a sealed generation, which the slow store keeps
+    /// from retiring.
     fn draw_late_batches(&mut self, rng: &mut Rng) {
         if self.machines < 3 || !self.splits || !rng.per_mille(700) {
             return;
@@ -217,15 +217,15 @@ impl Scenario {
             let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
             let short = rng.between(500, 2_500);
             self.events
-                .extend([(at, Event::StandStill(place)), (at + short, Event::GoOn(place))]);
+                .extend([(at, Event::Pause(place)), (at + short, Event::Resume(place))]);
             at += short + rng.between(100, 1_500);
         }
         self.events.push((at, Event::FaultRates(FaultRates::default())));
         self.length_millis = self.length_millis.max(at + 1_000);
     }
 
-    /// Machines take turns being too busy to apply committed entries: something is still to be applied when a
-    /// generation is over and its log goes.
+    /// Machines take turns being too busy to apply committed entries, so entries are still unapplied when a
+    /// generation is retired and its log is deleted.
     fn draw_busy_machines(&mut self, rng: &mut Rng) {
         if self.machines < 3 || !rng.per_mille(400) {
             return;
@@ -237,8 +237,8 @@ impl Scenario {
             let place = usize::try_from(rng.below(self.machines as u64)).unwrap_or(0);
             let busy = rng.between(200, longest);
             self.events.extend([
-                (at, Event::ApplyLater(place, true)),
-                (at + busy, Event::ApplyLater(place, false)),
+                (at, Event::PauseApply(place, true)),
+                (at + busy, Event::PauseApply(place, false)),
             ]);
             at += busy + rng.between(200, 3_000);
         }
@@ -249,7 +249,7 @@ impl Scenario {
         let other = (place + 1) % self.machines;
         let short = rng.between(100, 4_000);
         let long = rng.between(2_000, 9_000);
-        let is_loss = |event: &Event| matches!(event, Event::Wipe(_) | Event::Rot(_));
+        let is_loss = |event: &Event| matches!(event, Event::Wipe(_) | Event::FlipBit(_));
         let has_lost = self.events.iter().any(|(_, event)| is_loss(event));
         let mut add = |at, event| self.events.push((at, event));
         match rng.below(15) {
@@ -272,8 +272,8 @@ impl Scenario {
                 }
             }
             5 => {
-                add(at, Event::StandStill(place));
-                add(at + long, Event::GoOn(place));
+                add(at, Event::Pause(place));
+                add(at + long, Event::Resume(place));
             }
             6 => {
                 add(at, Event::FailSync(place));
@@ -284,7 +284,7 @@ impl Scenario {
                 add(at + long, Event::SlowDisk(place, (1, 4)));
             }
             8 | 9 => {
-                add(at, Event::Part(vec![place]));
+                add(at, Event::Partition(vec![place]));
                 add(at + long, Event::HealNet);
             }
             10 => {
@@ -296,9 +296,9 @@ impl Scenario {
                 add(at + long, Event::HealNet);
             }
             12 => {
-                let weather = match rng.below(4) {
+                let rates = match rng.below(4) {
                     0 => FaultRates {
-                        is_away: true,
+                        is_unavailable: true,
                         ..FaultRates::default()
                     },
                     1 => FaultRates {
@@ -314,13 +314,13 @@ impl Scenario {
                         ..FaultRates::default()
                     },
                 };
-                add(at, Event::FaultRates(weather));
+                add(at, Event::FaultRates(rates));
                 add(at + long, Event::FaultRates(FaultRates::default()));
             }
             13 if self.machines >= 3 && !has_lost => {
                 let lost = match rng.per_mille(500) {
                     true => Event::Wipe(place),
-                    false => Event::Rot(place),
+                    false => Event::FlipBit(place),
                 };
                 add(at, lost);
                 add(at + long, Event::Start(place));
@@ -333,8 +333,8 @@ impl Scenario {
                     let hour = 3_600_000;
                     let wrong = [-hour, hour, 240_000, -10_000];
                     let wrong = rng.pick(&wrong).unwrap_or(hour);
-                    add(at, Event::WrongClock(place, wrong));
-                    add(at + long, Event::WrongClock(place, 0));
+                    add(at, Event::ClockSkew(place, wrong));
+                    add(at + long, Event::ClockSkew(place, 0));
                 }
             }
         }

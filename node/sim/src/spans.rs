@@ -37,7 +37,7 @@ pub(crate) enum Trace {
 }
 
 /// A span with its resource and scope, in one string of bytes: equal if nothing was altered.
-pub(crate) type Whole = Vec<u8>;
+pub(crate) type EncodedSpan = Vec<u8>;
 
 impl Spans {
     pub(crate) fn new(seed: u64) -> Self {
@@ -80,10 +80,10 @@ impl Spans {
         2 + mix(self.seed ^ mix(batch ^ 0xba7c)) % 5
     }
 
-    pub(crate) fn span(&self, batch: u64, place: u64) -> Span {
-        let random = |purpose: u64| mix(self.seed ^ mix(batch ^ mix(place ^ mix(purpose))));
-        let trace = Self::traces_of(batch)[usize::from(place % 2 == 1)];
-        let start = START_UNIX_NANOS + batch * 1_000_000 + place * 1_000;
+    pub(crate) fn span(&self, batch: u64, index: u64) -> Span {
+        let random = |purpose: u64| mix(self.seed ^ mix(batch ^ mix(index ^ mix(purpose))));
+        let trace = Self::traces_of(batch)[usize::from(index % 2 == 1)];
+        let start = START_UNIX_NANOS + batch * 1_000_000 + index * 1_000;
         let text = |length: u64| {
             let letters = (0..length).map(|at| char::from(b'a' + (random(at + 100) % 26) as u8));
             letters.collect::<String>()
@@ -150,7 +150,7 @@ impl Spans {
                     version: "1".to_owned(),
                     ..InstrumentationScope::default()
                 }),
-                spans: (0..self.count_of(batch)).map(|place| self.span(batch, place)).collect(),
+                spans: (0..self.count_of(batch)).map(|index| self.span(batch, index)).collect(),
                 schema_url: String::new(),
             }],
             schema_url: "https://example.org/schema".to_owned(),
@@ -166,28 +166,28 @@ impl Spans {
     }
 
     /// All spans that a trace will ever have, each with its batch.
-    pub(crate) fn of_trace(&self, trace: Trace) -> BTreeMap<Whole, u64> {
+    pub(crate) fn of_trace(&self, trace: Trace) -> BTreeMap<EncodedSpan, u64> {
         let id = self.trace_id(trace).0;
         let batches = Self::batches_of(trace);
-        let wholes = batches.flat_map(|batch| {
-            let found = wholes(&[self.resource(batch)], &id);
-            found.into_iter().map(move |whole| (whole, batch))
+        let encoded_spans = batches.flat_map(|batch| {
+            let found = encoded_spans(&[self.resource(batch)], &id);
+            found.into_iter().map(move |encoded| (encoded, batch))
         });
-        wholes.collect()
+        encoded_spans.collect()
     }
 }
 
 /// The spans of an answer.
 ///
-/// Errors: it is no OTLP.
-pub(crate) fn read(answer: &[u8], trace: TraceId) -> Result<(Vec<Whole>, usize), prost::DecodeError> {
+/// Errors: the answer is not valid OTLP.
+pub(crate) fn read(answer: &[u8], trace: TraceId) -> Result<(Vec<EncodedSpan>, usize), prost::DecodeError> {
     let data = TracesData::decode(answer)?;
     let scopes = data.resource_spans.iter().flat_map(|resource| &resource.scope_spans);
     let all = scopes.map(|scope| scope.spans.len()).sum();
-    Ok((wholes(&data.resource_spans, &trace.0), all))
+    Ok((encoded_spans(&data.resource_spans, &trace.0), all))
 }
 
-fn wholes(resources: &[ResourceSpans], trace: &[u8]) -> Vec<Whole> {
+fn encoded_spans(resources: &[ResourceSpans], trace: &[u8]) -> Vec<EncodedSpan> {
     let mut found = Vec::new();
     for resource in resources {
         for scope in &resource.scope_spans {
@@ -212,8 +212,8 @@ fn wholes(resources: &[ResourceSpans], trace: &[u8]) -> Vec<Whole> {
 }
 
 /// Formats a span for failure reports.
-pub(crate) fn shown(whole: &[u8]) -> String {
-    match ResourceSpans::decode(whole) {
+pub(crate) fn describe(encoded: &[u8]) -> String {
+    match ResourceSpans::decode(encoded) {
         Ok(resource) => format!("{resource:?}"),
         Err(error) => error.to_string(),
     }

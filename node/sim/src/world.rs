@@ -12,7 +12,7 @@ use model::Clock;
 use parking_lot::Mutex;
 use twox_hash::XxHash3_64;
 
-/// How the folders of machines begin, on the real machine.
+/// Name prefix of the simulated machines' folders in the real file system.
 pub(crate) const FOLDER: &str = "vivace-sim-";
 /// When the simulated world begins.
 pub(crate) const START_UNIX_MILLIS: u64 = 1_767_225_600_000;
@@ -27,7 +27,7 @@ struct Record {
     hash: XxHash3_64,
     events: u64,
     /// The first violation of an invariant.
-    broken: Option<String>,
+    violation: Option<String>,
 }
 
 impl std::fmt::Debug for World {
@@ -43,7 +43,7 @@ impl World {
         let record = Record {
             hash: XxHash3_64::new(),
             events: 0,
-            broken: None,
+            violation: None,
         };
         Arc::new(Self {
             now_millis: AtomicU64::new(0),
@@ -52,7 +52,7 @@ impl World {
         })
     }
 
-    /// Since the beginning.
+    /// Simulated time since the start of the run.
     pub(crate) fn now(&self) -> Duration {
         Duration::from_millis(self.now_millis.load(Ordering::Relaxed))
     }
@@ -65,7 +65,7 @@ impl World {
         crate::clock::set(self.now_millis.fetch_add(1, Ordering::Relaxed) + 1);
     }
 
-    /// Wall time of a clock that is right.
+    /// Wall time without skew.
     pub(crate) fn unix_nanos(&self) -> u64 {
         (START_UNIX_MILLIS + self.now_millis()) * 1_000_000
     }
@@ -98,7 +98,7 @@ impl World {
         let mut record = self.record.lock();
         record.hash.write_u64(self.now_millis());
         record.hash.write(who.as_bytes());
-        // Folders of machines are named as no other process names them.
+        // Folder names differ between processes, so they are left out of the fingerprint.
         let mut parts = counted.split(FOLDER);
         record.hash.write(parts.next().unwrap_or_default().as_bytes());
         for part in parts {
@@ -114,15 +114,15 @@ impl World {
     }
 
     /// Records a violated invariant; only the first is kept.
-    pub(crate) fn broken(&self, what: impl Into<String>) {
+    pub(crate) fn record_violation(&self, what: impl Into<String>) {
         let what = what.into();
         self.note("BROKEN", &what);
-        self.record.lock().broken.get_or_insert(what);
+        self.record.lock().violation.get_or_insert(what);
     }
 
     /// The violated invariant, if any.
     pub(crate) fn verdict(&self) -> Option<String> {
-        self.record.lock().broken.clone()
+        self.record.lock().violation.clone()
     }
 
     /// Hash and number of everything that happened.
@@ -136,27 +136,27 @@ impl World {
 #[derive(Debug)]
 pub(crate) struct MachineClock {
     world: Arc<World>,
-    wrong_by_millis: AtomicI64,
+    skew_millis: AtomicI64,
 }
 
 impl MachineClock {
     pub(crate) fn new(world: Arc<World>) -> Self {
         Self {
             world,
-            wrong_by_millis: AtomicI64::new(0),
+            skew_millis: AtomicI64::new(0),
         }
     }
 
-    pub(crate) fn set_wrong_by(&self, millis: i64) {
-        self.wrong_by_millis.store(millis, Ordering::Relaxed);
+    pub(crate) fn set_skew(&self, millis: i64) {
+        self.skew_millis.store(millis, Ordering::Relaxed);
     }
 }
 
 impl Clock for MachineClock {
     fn unix_nanos(&self) -> u64 {
         let right = i64::try_from(self.world.unix_nanos()).unwrap_or(i64::MAX);
-        let wrong_by = self.wrong_by_millis.load(Ordering::Relaxed) * 1_000_000;
-        u64::try_from(right.saturating_add(wrong_by)).unwrap_or(0)
+        let skew = self.skew_millis.load(Ordering::Relaxed) * 1_000_000;
+        u64::try_from(right.saturating_add(skew)).unwrap_or(0)
     }
 
     fn monotonic(&self) -> Duration {

@@ -1,8 +1,8 @@
 /**
- * Reads the address and opens the screen that it names; the frame around the screens, keys and paste.
+ * The entry point and router: opens the screen that the URL names, and owns the header, keyboard shortcuts and paste handling.
  *
  * A screen is a module with `open(root, state, context)`. A screen is reopened when its subject changes (another trace, another
- * query or window) and told of every other change of the address by `update`.
+ * query or window) and notified of every other URL change by `update`.
  */
 
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
@@ -23,7 +23,7 @@ import { idIn, queryOf } from './core/traceql.js';
 /**
  * The frame's services for a screen.
  * @typedef {object} Context
- * @property {(text: string) => void} announce Tells it to screen readers
+ * @property {(text: string) => void} announce Announces the text to screen readers
  * @property {(keys: Keys) => void} keys The screen's own keys while it is open, by `KeyboardEvent.key`
  * @property {(text: string) => void} title Sets the title of the tab
  * @property {(query: string) => void} edit Puts a query into the box, ready for one more condition
@@ -55,7 +55,7 @@ const SHORT_WINDOW_SECONDS = 3600;
 const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
 
 /**
- * The screen that an address names, and the parameters whose change reopens it.
+ * The screen that a URL names, and the parameters whose change reopens it.
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
@@ -83,7 +83,7 @@ function submit(text) {
   go(id ?? { q: queryOf(text) });
 }
 
-/** The address with absolute times, so that it shows the same data later. */
+/** The URL with absolute times, so that it shows the same data later. */
 function permalink() {
   const state = read();
   const window = windowOf(state, defaultWindow(screenOf(state)[0]));
@@ -122,7 +122,7 @@ async function draw() {
     if (open !== mine) return;
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);
-    // The address may have changed while the module was loaded.
+    // The URL may have changed while the module was loaded.
     mine.screen = module.open(place, read(), context);
   } catch (error) {
     replace(
@@ -133,7 +133,7 @@ async function draw() {
 }
 
 /**
- * Updates the header from the address.
+ * Updates the header from the URL.
  * @param {State} state
  * @param {string} name
  */
@@ -237,7 +237,7 @@ addEventListener('paste', (event) => {
   go(id);
 });
 
-/** Links within the page change the address without loading it anew. */
+/** Links within the page change the URL without a reload. */
 addEventListener('click', (event) => {
   const link = event.target instanceof Element ? event.target.closest('a') : null;
   const address = link?.getAttribute('href');
@@ -248,7 +248,7 @@ addEventListener('click', (event) => {
 });
 
 const { dataset } = document.documentElement;
-/** Each theme with its sign and the next one. @type {Record<string, [sign: string, next: string]>} */
+/** Each theme with its icon and the next one. @type {Record<string, [sign: string, next: string]>} */
 const THEMES = { system: ['◐', 'light'], light: ['○', 'dark'], dark: ['●', 'system'] };
 
 /** @param {string} theme */

@@ -3,5 +3,5 @@ try {
   const chosen = localStorage.getItem('vivace.theme');
   if (chosen === 'light' || chosen === 'dark') document.documentElement.dataset.theme = chosen;
 } catch {
-  // Without storage nothing was chosen.
+  // Without local storage, the default theme applies.
 }

@@ -1,8 +1,8 @@
 //! The web UI: its files, the document, and their security headers.
 //!
 //! Plain ES modules, styles and one document in `page/`, embedded: there is no build step. They are sent without their
-//! comments ([`slim`]). Files are asked for under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
-//! may keep each for ever. Not here: routes and HTTP, which are the server's.
+//! comments ([`slim`]). Files are served under `ui/REVISION/`, where the revision is a hash of all of them, so that a browser
+//! may cache each for ever. Not here: routes and HTTP, which are the server's.
 //!
 //! Each screen has a folder in `page/`. `core/` has URL state, the API client and formatting; `components/` has the widgets
 //! that several screens use. `start.js` is the entry point.
@@ -236,13 +236,13 @@ mod tests {
     }
 
     #[test]
-    fn files_are_sent_without_comments_and_every_line_in_its_place() {
+    fn comments_are_stripped_and_line_numbers_kept() {
         let text = "/** What\n * for. */\n// Why.\nif (a) {\n  /** @type {X} */ (b).c(); // kept\n  /* gone */\n}\n";
         assert_eq!(slim(text), "\n\n\nif (a) {\n/** @type {X} */ (b).c(); // kept\n\n}\n");
         for (name, text) in FILES.iter().filter(|(name, _)| name.ends_with(".js")) {
-            // Indentation would matter in a text that goes over several lines. In a pattern a backtick is \x60.
+            // Indentation would matter in a multi-line template literal. In a pattern a backtick is \x60.
             let open = slim(text).lines().position(|line| line.matches('`').count() % 2 == 1);
-            assert_eq!(open, None, "{name}: a text in backticks goes on in the next line");
+            assert_eq!(open, None, "{name}: a template literal spans several lines");
         }
     }
 
@@ -250,7 +250,7 @@ mod tests {
     fn files_open_with_a_comment_and_obey_the_content_security_policy() {
         for (name, text) in texts() {
             if name.ends_with(".js") || name.ends_with(".css") {
-                assert!(text.starts_with("/*"), "{name} does not open with what it is for");
+                assert!(text.starts_with("/*"), "{name} has no header comment");
             }
             for forbidden in [
                 "innerHTML",

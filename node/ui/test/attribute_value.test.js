@@ -1,5 +1,5 @@
 /**
- * Attribute values as people read, copy and search them.
+ * Tests of formatting, copying and searching attribute values.
  */
 
 import assert from 'node:assert/strict';

@@ -32,7 +32,7 @@ test('of nested slow spans the one that explains the others is marked', () => {
   assert.deepEqual([...unusualRows(trace, usual).keys()], [rowOf(trace, 'a')]);
 });
 
-test('the percentiles of the answer are told apart by their label', () => {
+test('percentiles are distinguished by their label', () => {
   const labels = { 'resource.service.name': 'db', name: 'INSERT' };
   const series = [
     { labels: { ...labels, p: 0.5 }, value: 0.01, points: [] },

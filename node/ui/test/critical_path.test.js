@@ -45,7 +45,7 @@ test('a span waits for the child that ended last, then for the one that ended be
   );
 });
 
-test('what ends after its parent was not waited for, but for a thousandth of the trace', () => {
+test('a child that outlives its parent is off the path, beyond a small skew tolerance', () => {
   assert.deepEqual(
     ownTimes(
       `
@@ -62,7 +62,7 @@ test('what ends after its parent was not waited for, but for a thousandth of the
   );
 });
 
-test('groups of alike spans are looked through', () => {
+test('the path passes through groups of similar spans', () => {
   assert.deepEqual(
     ownTimes(
       `
@@ -84,7 +84,7 @@ test('groups of alike spans are looked through', () => {
   );
 });
 
-test('a closed row shows the whole time that passed below it', () => {
+test('a collapsed row includes the critical time of its descendants', () => {
   const trace = load(`
         r - shop root 0-100
         a r shop mid  10-90
@@ -94,14 +94,14 @@ test('a closed row shows the whole time that passed below it', () => {
   assert.deepEqual(whole.get(rowOf(trace, 'a')), [10e6, 90e6]);
 });
 
-test('it is said why there is no path', () => {
+test('a missing path has a reason', () => {
   const reason = (/** @type {string} */ lines) => criticalPath(load(lines)).reason;
   assert.match(reason('a x shop orphan 0-9'), /not here/);
   assert.match(reason('a - shop backwards 9-0'), /no duration/);
   assert.equal(reason('a - shop root 0-9'), '');
 });
 
-test('a trace whose spans call each other in a circle ends', () => {
+test('a cycle of parent ids terminates', () => {
   assert.deepEqual(
     ownTimes(
       `

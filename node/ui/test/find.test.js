@@ -1,5 +1,5 @@
 /**
- * Rows that are looked for.
+ * Tests of finding text and failures in a trace.
  */
 
 import assert from 'node:assert/strict';
@@ -39,7 +39,7 @@ test('text is found in names, services, ids, attributes and events', () => {
   assert.deepEqual(found(' '), []);
 });
 
-test('one goes round', () => {
+test('next and previous wrap around', () => {
   const rows = load(Array.from({ length: 10 }, (_, at) => `${at} - shop s${at} ${at}-20`).join('\n'));
   const some = [rows[2], rows[5], rows[9]];
   const next = [nextOf(some, rows[5], 1), nextOf(some, rows[9], 1), nextOf(some, rows[3], -1), nextOf(some, rows[0], -1)];

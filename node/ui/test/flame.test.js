@@ -9,7 +9,7 @@ import { toTrace } from '../page/trace/spans.js';
 import { toRows } from '../page/trace/tree.js';
 import { load, rowOf } from './traces.js';
 
-test('what runs at the same time is below each other, with all that belongs to it', () => {
+test('concurrent spans are stacked with their subtrees', () => {
   const trace = load(
     `
     r - shop root   0-100

@@ -1,4 +1,4 @@
-/** Numbers in, words out. */
+/** Tests of formatting, colours and chart paths. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
@@ -7,7 +7,7 @@ import { colourAt, placeOf } from '../page/components/colour.js';
 import { pathOf } from '../page/components/line_chart.js';
 import { clock, count, duration, idOf, moment, msOf, percent, short, store, zoneName } from '../page/core/format.js';
 
-test('durations have three digits that matter', () => {
+test('durations have three significant digits', () => {
   for (const [ns, text] of /** @type {const} */ ([
     [0, '0'],
     [7, '7 ns'],
@@ -54,6 +54,6 @@ test('a service whose colour is taken gets the next free one', () => {
   assert.equal(new Set(Array.from(Array(20).keys(), colourAt)).size, 20);
 });
 
-test('a curve keeps its gaps, and a point alone is a dot', () => {
+test('a curve keeps its gaps, and an isolated point is a dot', () => {
   assert.equal(pathOf([1, 2, undefined, 2], 2), 'M125 50L375 3M875 3h0');
 });

@@ -30,7 +30,7 @@ function columns(calls, ...roots) {
     .join(' | ');
 }
 
-test('what a service calls is to its right', () => {
+test('callees are to the right of their caller', () => {
   assert.equal(columns('web>shop web>db shop>db shop>pay pay>bank', 'web'), 'web | db… shop | db pay | bank');
 });
 
@@ -38,12 +38,12 @@ test('a service is beside its callers', () => {
   assert.equal(columns('r>a r>b b>x a>z', 'r'), 'r | a b | z x');
 });
 
-test('a call that closes a circle leads back', () => {
+test('a call that closes a cycle is a back edge', () => {
   assert.equal(columns('web>shop shop>pay pay>shop', 'web', 'pay'), 'web | shop | pay');
   assert.equal(columns('b>a a>b', 'a'), 'a | b');
   assert.equal(columns('a>a a>b', 'a'), 'a | b');
 });
 
-test('what no root reaches has a place too', () => {
+test('services that no root reaches are placed too', () => {
   assert.equal(columns('web>a x>y c>d d>c', 'web'), 'c web x | d a y');
 });

@@ -1,4 +1,4 @@
-/** Answers of the metrics API in, series, error groups and proposed attributes out. */
+/** Tests of series, error groups and proposed attributes, built from responses of the metrics API. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
@@ -21,7 +21,7 @@ test('a point without a value is a gap', () => {
   assert.deepEqual(measured({}), { series: [], ends: [] });
 });
 
-test('intervals that are there in part are left out or made up for', () => {
+test('partial intervals are dropped or extrapolated', () => {
   const ends = [10_000, 20_000, 30_000, 40_000, 50_000];
   const one = { labels: {}, points: [1, 10, 10, 10, 5] };
   assert.deepEqual(trimmed({ series: [one], ends }, 9_000, 45_000).series[0]?.points, [10, 10, 10, 10]);

@@ -18,7 +18,7 @@ function merged(first, second) {
   return pairs(a, b).map((pair) => `${'.'.repeat(pair.depth)}${!pair.a ? '+' : !pair.b ? '-' : ''}${(pair.b ?? pair.a)?.span.name}`);
 }
 
-test('what one of the two does not have stands where it would be', () => {
+test('a span of only one trace keeps its position', () => {
   const first = `
     r - shop root 0-99
     a r shop auth 1-5
@@ -37,7 +37,7 @@ test('what one of the two does not have stands where it would be', () => {
   assert.deepEqual(merged(second, first), ['root', '.+auth', '.one', '..+read', '.-new', '.two', '+tail']);
 });
 
-test('what is missing with all below it stays together', () => {
+test('a removed subtree stays together', () => {
   const first = `
     r - shop root  0-99
     a r shop cache 1-5
@@ -48,7 +48,7 @@ test('what is missing with all below it stays together', () => {
   assert.deepEqual(merged(first, 'r - shop other 0-99'), ['-root', '.-cache', '..-get', '...-hit', '+other']);
 });
 
-test('equal names below different parents find each other', () => {
+test('equal names are paired by their parents', () => {
   const lines = `
     r - shop root 0-99
     a r shop x    1-5
@@ -60,7 +60,7 @@ test('equal names below different parents find each other', () => {
   assert.deepEqual(merged(lines, without), ['root', '.x', '..-get', '.y', '..get']);
 });
 
-test('ids, threads and addresses differ by nature; versions and outcomes do not', () => {
+test('ids, threads and addresses are volatile; versions and outcomes are not', () => {
   for (const key of ['thread.name', 'app.request.id', 'requestId', 'network.peer.port']) assert.ok(isVolatile(key, [1, 2]), key);
   for (const key of ['app.cache.hit', 'valid', 'server.address', 'http.response.status_code']) assert.ok(!isVolatile(key, [1, 2]), key);
   const hashes = ['0123456789abcdef', 'fedcba9876543210'];

@@ -1,4 +1,4 @@
-/** A trace in, its operations out. */
+/** Tests of a trace's statistics by operation. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';

@@ -1,4 +1,4 @@
-/** Queries in, queries out. */
+/** Tests of building and editing TraceQL text. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
@@ -21,7 +21,7 @@ import {
 const ID = '4bf92f3577b34da6a3ce929d0e0e4736';
 const SPAN = '00f067aa0ba902b7';
 
-test('a trace id is found in whatever people paste', () => {
+test('a trace id is found in pasted text', () => {
   for (const [text, expected] of /** @type {const} */ ([
     [ID, { trace: ID }],
     [` "${ID.toUpperCase()}" `, { trace: ID }],
@@ -98,12 +98,12 @@ test('the percentile of "slower than p95" is taken over the whole filter, also w
   });
 });
 
-test('conditions are what stands between the outermost ands', () => {
+test('conditions are the operands of the outermost &&', () => {
   assert.deepEqual(conditions(' a = "x && y" && (b = 1 && c = 2) '), ['a = "x && y"', '(b = 1 && c = 2)']);
   assert.deepEqual(conditions('a = 1 || b = 2'), ['a = 1 || b = 2']);
 });
 
-test('what is wanted at the caret', () => {
+test('the completion context at the caret', () => {
   for (const [query, kind, typed, name, before] of /** @type {const} */ ([
     ['{ ¦', 'name', '', '', '{ }'],
     ['{ resource.ser¦', 'name', 'resource.ser', '', '{ }'],
@@ -125,7 +125,7 @@ test('what is wanted at the caret', () => {
   }
 });
 
-/** Texts of pieces that matter, the same each time. @param {(text: string) => void} check */
+/** Checks a fixed pseudo-random sequence of texts made of significant tokens. @param {(text: string) => void} check */
 function forAnyText(check) {
   const pieces = [
     '{',
@@ -166,7 +166,7 @@ function forAnyText(check) {
   for (let turn = 0; turn < 5000; turn += 1) check(Array.from(Array(next(12)), () => pieces[next(pieces.length)]).join(''));
 }
 
-test('whatever is typed has tokens, a place for the caret, and can be filtered once', () => {
+test('any text has tokens and a completion context, and adding a filter is idempotent', () => {
   forAnyText((text) => {
     assert.equal(
       tokens(text)
@@ -179,7 +179,7 @@ test('whatever is typed has tokens, a place for the caret, and can be filtered o
       const { from, to, typed } = placeAt(text, caret);
       assert.ok(from <= caret && caret <= to && to <= text.length && text.slice(from, caret) === typed, text);
     }
-    // Where a bracket or a quote is open nobody can say where a filter ends.
+    // With an open bracket or quote, the end of a filter is undefined.
     if (!/[()"`\\]/.test(text)) {
       const filtered = withFilter(text, 'kind = server');
       assert.ok(hasFilter(filtered, 'kind = server'), `${text} -> ${filtered}`);

@@ -1,5 +1,5 @@
 /**
- * Order, missing parents, groups of alike spans, folds, and traces that no SDK made.
+ * Order, missing parents, groups of similar spans, folds, and malformed traces.
  */
 
 import assert from 'node:assert/strict';
@@ -37,7 +37,7 @@ test('siblings are ordered by start, then name, then span id', () => {
   );
 });
 
-test('spans whose parent is not here hang below one row for it', () => {
+test('spans with the same missing parent share one placeholder row', () => {
   const lines = `
         r - shop root 0-9
         b x shop two  3-4
@@ -47,7 +47,7 @@ test('spans whose parent is not here hang below one row for it', () => {
   assert.deepEqual(drawn(load(lines, { isPlain: true })), ['root', 'one', 'two']);
 });
 
-test('five alike leaves are one row, in the place of the first', () => {
+test('five similar leaves form one row at the position of the first', () => {
   const trace = load(`
         r - shop root 0-99
         a r db SELECT 1-2
@@ -65,7 +65,7 @@ test('five alike leaves are one row, in the place of the first', () => {
   assert.deepEqual(drawn(openRows(trace, ({ kind }) => kind === ALIKE)), ['root', '.5xSELECT', '.UPDATE', '.SELECT', '.SELECT', '..inner']);
 });
 
-test('a closed row hides all below it, and only that', () => {
+test('a collapsed row hides exactly its descendants', () => {
   const trace = load(`
         r - shop root 0-9
         a r shop a 1-4
@@ -99,7 +99,7 @@ test('a path of numbers among siblings leads to its row', () => {
   assert.deepEqual([at(), at(2), at(0, 2), at(0, 0, 1), at(0, 0, 0, 0), at(1, 0)], Array(6).fill(undefined));
 });
 
-test('each span has one row, whatever the ids say', () => {
+test('each span has one row, even with cycles and duplicate ids', () => {
   const loops = load(`
         r - shop root 0-9
         a b shop a 1-2
@@ -117,7 +117,7 @@ test('each span has one row, whatever the ids say', () => {
   assert.deepEqual(drawn(twice), ['one', '.two', '.three', '..four']);
 });
 
-test('a chain of 50,000 spans is no deeper than the stack', () => {
+test('a chain of 50,000 spans does not overflow the stack', () => {
   const spans = Array.from({ length: 50_000 }, (_, at) => ({
     traceId: '',
     spanId: btoa(String(at)),

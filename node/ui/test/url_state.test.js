@@ -1,11 +1,11 @@
-/** Addresses in, addresses out. */
+/** Tests of the state in the URL. */
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import { next, parse, windowOf, written } from '../page/core/url_state.js';
 
-test('an address survives being read and written', () => {
+test('the state round-trips through the URL', () => {
   for (const address of [
     '?',
     '?status',
@@ -18,7 +18,7 @@ test('an address survives being read and written', () => {
   assert.deepEqual(parse('?unknown=1&constructor=2'), {});
 });
 
-test('window and tenant stay, and a window is one thing', () => {
+test('window and tenant stay, and a window is replaced as a whole', () => {
   const now = parse('?q=x&since=15m&tenant=acme');
   assert.equal(written(next(now, { trace: '1f' })), '?trace=1f&since=15m&tenant=acme');
   assert.equal(written(next(now, { ...now, start: '5', end: '9' })), '?q=x&since=15m&start=5&end=9&tenant=acme');
@@ -27,7 +27,7 @@ test('window and tenant stay, and a window is one thing', () => {
   assert.equal(written(next(now, { tenant: null })), '?since=15m');
 });
 
-test('a window until now is asked without an end', () => {
+test('a window that ends now is requested without an end', () => {
   assert.deepEqual(windowOf({}), { params: { since: '1h' }, seconds: 3600, isLive: true });
   assert.deepEqual(windowOf({ since: '90m' }, '15m'), { params: { since: '90m' }, seconds: 5400, isLive: true });
   assert.deepEqual(windowOf({ start: '10.7', end: '20.2' }), { params: { start: 10, end: 21 }, seconds: 11, isLive: false });

@@ -21,7 +21,7 @@ test('a group took as long as one of its spans was running', () => {
   assert.deepEqual(extentOf(load(GROUPED)[1]), { from: 0, to: 61e6, took: 41e6 });
 });
 
-test('an address names folds by ids: a group by that of its first span', () => {
+test('the URL names folds by span id, and a group by its first span', () => {
   const rows = load(GROUPED);
   const ids = [0, 1].map((at) => rowId(rows[at])).join(',');
   const places = (/** @type {ReturnType<typeof rowsOf>} */ found) => found.map(({ at }) => at);
@@ -33,7 +33,7 @@ test('an address names folds by ids: a group by that of its first span', () => {
   assert.deepEqual(closed(rows[0], rows[1]), [true, false]);
 });
 
-test('only another host can begin before its parent', () => {
+test('clock skew is reported only across hosts', () => {
   const rows = load(`
     r - web  root 10-100
     a r web  own  5-20

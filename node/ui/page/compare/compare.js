@@ -43,7 +43,7 @@ export function open(root, { trace = '', with: other = '' }, context) {
   return { close: () => close?.() };
 }
 
-/** The longer or shorter time with its sign. @param {number} ns */
+/** Formats a difference of durations with its sign. @param {number} ns */
 const signed = (ns) => (ns === 0 ? '0' : `${ns > 0 ? '+' : '−'}${duration(Math.abs(ns))}`);
 
 /** @param {Change} change */
@@ -56,7 +56,7 @@ const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ?
  * @param {HTMLElement} root
  * @param {Trace} a
  * @param {Trace} b
- * @param {any} patch An error where the node does not compare these.
+ * @param {any} patch The node's diff, or an error if it could not compare the traces.
  * @param {import('../start.js').Context} context
  */
 function shown(root, a, b, patch, { announce }) {

@@ -10,12 +10,12 @@ import { topOf } from '../trace/tree.js';
 
 /**
  * @typedef {object} Pair
- * @property {Row} [a] None where only B has it.
+ * @property {Row} [a] Absent if only B has the span.
  * @property {Row} [b]
- * @property {import('../trace/spans.js').Span} span That of B, or of A.
+ * @property {import('../trace/spans.js').Span} span The span of B, or else of A.
  * @property {Pair} [parent]
  * @property {number} depth
- * @property {number} more How much longer it took in B.
+ * @property {number} more How much longer the span took in B.
  * @property {number} own `more` minus that of the children.
  */
 
@@ -23,14 +23,14 @@ import { topOf } from '../trace/tree.js';
 const identity = (row) => row && `${row.span.service}\n${row.span.name}\n${row.span.sent.kind}`;
 
 /**
- * The tree of `b`, with each span inserted that only `a` has: below the partner of its parent, after that of its sibling.
- * @param {Row[]} a Of spans only.
+ * The tree of `b`, plus each span that only `a` has, inserted below its parent's partner and after its sibling's partner.
+ * @param {Row[]} a Plain rows, without groups or missing parents.
  * @param {Row[]} b
  * @returns {Pair[]} Each after its parent.
  */
 export function pairs(a, b) {
   const alike = Map.groupBy(a, identity);
-  /** Both ways. @type {Map<Row, Row>} */
+  /** Maps each paired row to its partner, in both directions. @type {Map<Row, Row>} */
   const partners = new Map();
   for (const row of b) {
     const left = alike.get(identity(row)) ?? [];

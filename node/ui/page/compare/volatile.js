@@ -13,7 +13,7 @@ const VALUE = /^([\da-f-]{16,}|\d+(\.\d+){3}(:\d+)?|\d{4}-\d\d-\d\d[T ]\d.*)$/i;
 /**
  * An attribute that only one span has is a real difference, whatever its name; so is a version that looks like an id.
  * @param {string} key
- * @param {unknown[]} values Of both spans; `null` where one lacks it.
+ * @param {unknown[]} values The values in both spans; `null` where one lacks it.
  */
 export const isVolatile = (key, values) =>
   !values.includes(null) &&

@@ -1,4 +1,4 @@
-/** Copies a text as it is. `navigator.clipboard` exists only on HTTPS and localhost; elsewhere the text is selected and copied. */
+/** Copying to the clipboard. `navigator.clipboard` exists only on HTTPS and localhost; elsewhere the text is selected and copied. */
 
 import { button, el } from '../core/dom.js';
 
@@ -22,7 +22,7 @@ async function copy(text) {
 const SAID_MS = 1500;
 
 /**
- * A button that copies and says so.
+ * A button that copies a text and briefly confirms it.
  * @param {string | (() => string)} text
  * @param {string} [label]
  * @param {string} [what] The accessible name

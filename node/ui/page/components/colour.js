@@ -1,6 +1,6 @@
 /**
- * Service to colour: ten hues in two tones, none of them red, which means an error. A service takes the place that its
- * name's hash gives, or the next free one, and keeps it in this browser.
+ * Service to colour: ten hues in two tones, none of them red, which means an error. A service gets the slot of its
+ * name's hash, or the next free one, and keeps it in this browser.
  */
 
 import { el } from '../core/dom.js';
@@ -39,7 +39,7 @@ export function placeOf(name, taken) {
 }
 
 /**
- * The colour of a service in CSS, right in light and in dark.
+ * The CSS colour of a service, for both the light and the dark theme.
  * @param {string} service
  * @returns {string}
  */

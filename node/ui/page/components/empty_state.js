@@ -1,4 +1,4 @@
-/** Empty states: the nearest match, or commands that send spans to this very node, ready to copy. */
+/** Empty states: the nearest match, or commands that send spans to this node, ready to copy. */
 
 import { between, href, read } from '../core/url_state.js';
 import { fetchJson } from '../core/api_client.js';

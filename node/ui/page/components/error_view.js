@@ -32,9 +32,9 @@ export async function attempt(place, load, explain = errorView) {
 const isAborted = (error) => error instanceof DOMException && error.name === 'AbortError';
 
 /**
- * The message or sign-in form for an error. A node that does not answer is asked again every five seconds for as long as this is shown.
+ * The message or sign-in form for an error. While it is shown, a request to an unreachable node is retried every five seconds.
  * @param {unknown} error
- * @param {() => unknown} again asks once more
+ * @param {() => unknown} again Retries the request
  * @returns {HTMLElement}
  */
 export function errorView(error, again) {
@@ -60,7 +60,7 @@ export function errorView(error, again) {
     requestToken(signedIn);
     return form;
   }
-  // A restarting node is unreachable, then unavailable; a proxy before it answers 502.
+  // A restarting node is unreachable, then unavailable; a proxy in front of it answers 502.
   const isTransient = [0, 502, 503].includes(status);
   const shown = el(
     'div.problem',

@@ -1,5 +1,5 @@
 /**
- * Lines over time. Drag chooses a window, a click an interval; by keys, left and right move through the intervals and Enter chooses
+ * A line chart. Dragging selects a window, a click an interval; with the keyboard, left and right move through the intervals and Enter chooses
  * one.
  */
 
@@ -39,7 +39,7 @@ export function lineChart(label, format, click) {
     return text;
   }
 
-  /** @param {number} index by keys */
+  /** @param {number} index The interval chosen with the keyboard */
   function point(index) {
     current = Math.min(ends.length - 1, Math.max(0, index));
     pointer.show([current / ends.length, 0], [(current + 1) / ends.length, 1]);
@@ -100,7 +100,7 @@ export function lineChart(label, format, click) {
 const highest = (lines) => Math.max(0, ...lines.flatMap(({ points }) => points.map((point) => point ?? 0)));
 
 /**
- * Points in a box of 1000 by 100, each in the middle of its interval; a gap stays one, and a point alone is a dot.
+ * Points in a box of 1000 by 100, each in the middle of its interval; gaps are not bridged, and an isolated point is a dot.
  * @param {(number | undefined)[]} points
  * @param {number} max
  * @returns {string}

@@ -1,8 +1,8 @@
 /**
- * The box for a trace id or TraceQL, with proposals from the data while one types: names and their values, each asked with
+ * The input for a trace id or TraceQL, with autocomplete from the data: attribute names and values, each filtered by
  * the conditions that were typed before.
  *
- * Tab or Enter takes the marked proposal, Esc closes the list, Enter without a mark submits.
+ * Tab or Enter accepts the marked proposal, Esc closes the list, Enter without a mark submits.
  */
 
 import { read, windowOf } from '../core/url_state.js';
@@ -75,7 +75,7 @@ export function rememberSearch(text) {
 
 let boxes = 0;
 
-/** @param {string} label @param {(text: string) => void} submit @param {boolean} [offersRecent] while it is empty */
+/** @param {string} label @param {(text: string) => void} submit @param {boolean} [offersRecent] Lists recent searches while the input is empty */
 export function queryInput(label, submit, offersRecent = false) {
   boxes += 1;
   const id = `proposals${boxes}`;
@@ -197,7 +197,7 @@ export function queryInput(label, submit, offersRecent = false) {
     set(text) {
       input.value = text;
     },
-    /** Makes room for one more condition in the first filter. @param {string} query */
+    /** Places the caret for one more condition in the first filter. @param {string} query */
     extend(query) {
       const end = query.indexOf('}');
       const before = query.slice(0, end).trimEnd() + (/\{\s*$/.test(query.slice(0, end)) ? ' ' : ' && ');

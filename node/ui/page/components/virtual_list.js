@@ -19,7 +19,7 @@ let lists = 0;
  * @typedef {object} RowsOptions
  * @property {string} label The accessible name
  * @property {string} kind The class of its rows, which gives the widths of the columns
- * @property {Record<string, Child>} columns Their heads, by the class of their cells
+ * @property {Record<string, Child>} columns Column headers, by the class of their cells
  * @property {'grid' | 'treegrid'} [role]
  * @property {(index: number) => [props: Props & { class?: string }, ...cells: Child[]]} fill
  * @property {(index: number) => void} select After keys or the pointer have selected a row
@@ -30,7 +30,7 @@ let lists = 0;
 
 /**
  * @typedef {object} Rows
- * @property {HTMLElement} element Give it a height; it scrolls
+ * @property {HTMLElement} element The scrolling container; the caller sets its height
  * @property {HTMLElement} header
  * @property {number} selected -1: none
  * @property {(count: number) => void} setCount Redraws with this many rows
@@ -39,7 +39,7 @@ let lists = 0;
  * @property {() => void} close
  */
 
-/** Deeper levels are indented no further, so that names stay on screen; screen readers are told the level. */
+/** Deeper levels are indented no further, so that names stay on screen; screen readers still get the level. */
 const LEVELS_MAX = 18;
 
 /**

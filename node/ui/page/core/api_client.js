@@ -1,9 +1,9 @@
 /**
  * Requests to the node: tenant and token are added, requests to a busy node are retried, and a failure is thrown as an
- * `ApiError` with the node's message. Only `/api/…` is asked, relative to the page, so that any prefix works.
+ * `ApiError` with the node's message. Only `/api/…` is requested, relative to the page, so that any prefix works.
  *
- * Requests and pauses belong to the screen that is open when they begin. When it is left they end with an `AbortError`,
- * and the node drops its queries.
+ * Requests and pauses belong to the screen that is open when they begin. Leaving the screen aborts them with an `AbortError`,
+ * and the node cancels its queries.
  */
 
 import { sessionToken } from './token.js';
@@ -44,7 +44,7 @@ export class ApiError extends Error {
 }
 
 /**
- * The JSON that the node answers. `lack` is added as the reason for a partial answer, and `cursor` for the next page.
+ * Fetches JSON from the node. `lack` is added as the reason for a partial answer, and `cursor` for the next page.
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
  * @param {unknown} [body] sent as JSON, with POST
@@ -58,7 +58,7 @@ export async function fetchJson(path, params = {}, body) {
   const token = sessionToken();
   /** @type {any} */
   const headers = {
-    // Without it a refusal opens the browser's own prompt for a password, where the page asks for a token.
+    // Without this header, a 401 opens the browser's password prompt instead of the UI's token form.
     'X-Requested-With': 'fetch',
     ...(body ? { 'Content-Type': 'application/json' } : {}),
     ...(tenant && { 'X-Scope-OrgID': tenant }),
@@ -92,7 +92,7 @@ function answerOf(text, { headers, status }) {
     const lack = (answer.status === 'PARTIAL' && answer.message) || (headers.get('X-Vivace-Partial') ?? '');
     return Object.assign(answer, { lack, cursor: headers.get('X-Vivace-Cursor') });
   } catch {
-    // A proxy that shows its login page instead.
+    // The body is not JSON, typically because a proxy returned its login page.
     throw new ApiError(status, 'This answer is not from the node: a proxy in front of it has answered.', 'session');
   }
 }

@@ -1,18 +1,18 @@
 /**
- * Makes elements. User data becomes text and never markup: nothing here parses HTML, and the Content Security Policy
+ * Creates DOM elements. User data becomes text and never markup: nothing here parses HTML, and the Content Security Policy
  * would stop it.
  */
 
 /** @typedef {Node | string | number | null | undefined | false | Child[]} Child Content of an element; null, undefined and false are left out. */
 
 /**
- * Attributes and listeners. `undefined` and `null` take an attribute away; `style` is an object whose names are those of CSS.
+ * Attributes and listeners. `undefined` and `null` remove an attribute; `style` is an object with CSS property names.
  * @typedef {{ [K in keyof HTMLElementEventMap as `on${K}`]?: (event: HTMLElementEventMap[K]) => unknown } & { style?: Record<string, string | number> } & Record<string, unknown>} Props
  */
 
 /** @template {string} Tag @typedef {Tag extends keyof HTMLElementTagNameMap ? HTMLElementTagNameMap[Tag] : HTMLElement} Named */
 
-/** A link leads to this page or to a web address, and runs nothing. */
+/** Allowed link targets: this page or an HTTP(S) URL, never a script. */
 const LINK = /^(https?:\/\/|[?#.])/i;
 
 /**

@@ -1,5 +1,5 @@
 /**
- * Numbers, durations, times and ids as people read them. Times are in the zone that was chosen, and say which.
+ * Formatting of numbers, durations, times and ids. Times are in the chosen time zone.
  */
 
 const UNITS = /** @type {const} */ ([
@@ -98,7 +98,7 @@ export function iso(unixMs) {
   return new Date(unixMs - shift).toISOString().replace('T', ' ');
 }
 
-/** Unix milliseconds of nanoseconds in digits, which are too many for a number. @param {string} [unixNs] */
+/** Converts Unix nanoseconds, a string because they exceed a double's precision, to milliseconds. @param {string} [unixNs] */
 export const msOf = (unixNs = '') => Number(unixNs.slice(0, -6));
 
 /**

@@ -1,4 +1,4 @@
-/** Client of the metrics API, and sums over its series. A sample is of the interval that ends at its time. */
+/** Client of the metrics API, and sums over its series. A sample covers the interval that ends at its time. */
 
 import { fetchJson } from './api_client.js';
 
@@ -82,7 +82,7 @@ export const failedOf = (series) => series.filter(({ labels }) => labels.status 
 const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400];
 
 /**
- * Seconds of an interval so that a window has about `count` of them.
+ * The step in seconds that divides a window into about `count` intervals.
  * @param {number} seconds
  * @param {number} [count]
  * @returns {number}
@@ -100,18 +100,18 @@ export function sum(series, length) {
 }
 
 /**
- * All points together.
+ * The sum of all points.
  * @param {Pick<Series, 'points'>} series
  */
 export const totalOf = ({ points }) => points.reduce((/** @type {number} */ total, point) => total + (point ?? 0), 0);
 
 /**
- * Rates without the false slopes at the edges of a window: its first and its last interval are there in part only, and count as if
- * they were whole. The last one is extrapolated once a third or a minute of it is over; the others are left out.
+ * Rates without the false slopes at the edges of a window: its first and last intervals are only partly covered, but are
+ * divided by the full step. The last one is extrapolated once a third or a minute of it is over; the others are left out.
  * @param {Measured} measured
  * @param {number} fromMs where the window begins
  * @param {number} toMs where it ends, or now
- * @param {boolean} [areRates] Percentiles are right however much of an interval is there
+ * @param {boolean} [areRates] False for percentiles, which need no extrapolation
  * @returns {Measured}
  */
 export function trimmed({ series, ends }, fromMs, toMs, areRates = true) {

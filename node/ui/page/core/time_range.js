@@ -25,7 +25,7 @@ export function allowed(window, kind = 'metrics') {
 }
 
 /**
- * Says which part of the window `allowed` leaves; empty if all of it.
+ * A note on the part of the window that `allowed` keeps; empty if it keeps all.
  * @param {string} subject
  * @param {Window} window
  * @param {'search' | 'metrics'} [kind]

@@ -1,5 +1,5 @@
 /**
- * The bearer token. It lives in `sessionStorage`, never in an address or in lasting storage. A new tab starts with empty
+ * The bearer token. It lives in `sessionStorage`, never in a URL or in persistent storage. A new tab starts with empty
  * session storage, so it requests the token from the open tabs of the same page.
  */
 

@@ -5,7 +5,7 @@
 
 /**
  * The trace that a text names: 1 to 32 hexadecimal digits, a UUID, a `traceparent`, or a link that holds one; quotes and spaces
- * are dropped. A short word of letters only is a word.
+ * are dropped. A short word without digits is not treated as an id.
  * @param {string} text
  * @returns {{ trace: string, span?: string } | undefined}
  */
@@ -113,20 +113,20 @@ export function literal(text) {
   return `"${text.replace(/["\\]/g, '\\$&').replace(/\n/g, '\\n').replace(/\r/g, '\\r').replace(/\t/g, '\\t')}"`;
 }
 
-/** @param {string} service @param {string} [of] another name of the service */
+/** @param {string} service @param {string} [of] The field that holds the service name */
 export const serviceIs = (service, of = 'resource.service.name') => `${of} = ${literal(service)}`;
 
 /** Spans of traces that begin with this operation. @param {{ service: string, name: string }} root */
 export const rootIs = ({ service, name }) => `${serviceIs(service, 'rootServiceName')} && rootName = ${literal(name)}`;
 
-/** A duration in seconds as TraceQL has it, not above the value. @param {number} seconds */
+/** A TraceQL duration literal, rounded down. @param {number} seconds */
 export function durationLiteral(seconds) {
   const [size, unit] = seconds >= 1 ? [1, 's'] : seconds >= 1e-3 ? [1e-3, 'ms'] : [1e-6, 'us'];
   return `${Math.floor((seconds / size) * 100) / 100}${unit}`;
 }
 
 /**
- * The name of an attribute as a query has it, in quotes where it needs them: `span."a b"`.
+ * An attribute's name in TraceQL, quoted if necessary: `span."a b"`.
  * @param {string} scope
  * @param {string} name
  * @returns {string}

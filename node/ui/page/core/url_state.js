@@ -1,10 +1,10 @@
 /**
  * The page's state lives in the query string, so that a link restores the view. Reading
- * and writing a query string is pure; `read`, `href` and `go` use that of this page.
+ * and writing a query string is pure; `read`, `href` and `go` use the current URL.
  */
 
 /**
- * A field per parameter of the address; one that is not there is absent, and `map` and `status` may be empty.
+ * One optional field per URL parameter; `map` and `status` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
  * @property {string} [start] Window from, in Unix seconds; with `end`
@@ -14,11 +14,11 @@
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
  * @property {string} [span] Selected span
- * @property {string} [find] Text looked for in the trace
+ * @property {string} [find] Text to find in the trace
  * @property {string} [view] `flame`, `events` or `statistics`
  * @property {string} [from] Zoom, nanoseconds since the trace's start
  * @property {string} [to]
- * @property {string} [closed] Span ids of closed rows, with commas
+ * @property {string} [closed] Comma-separated span ids of collapsed rows
  * @property {string} [with] The other trace of a comparison
  * @property {string} [map] Filter of the map
  * @property {string} [status]
@@ -32,7 +32,7 @@
 
 /** @typedef {{ [K in keyof State]?: string | number | null }} Changes */
 
-/** In the order in which they are written. */
+/** The parameters, in their order in the URL. */
 /** @type {(keyof State)[]} */
 const FIELDS = [
   'trace',
@@ -71,7 +71,7 @@ export function parse(search) {
   return state;
 }
 
-/** The query string of a state, with its `?`; as short as it may be, since people read and send it. @param {Changes} state */
+/** The query string of a state, with its `?`; minimally escaped, because users read and share it. @param {Changes} state */
 export function written(state) {
   const parts = FIELDS.flatMap((field) => {
     const text = encodeURIComponent(state[field] ?? '')
@@ -97,8 +97,8 @@ export function next({ since, start, end, tenant }, changes) {
 export const read = () => parse(location.search);
 
 /**
- * A relative address. Only window and tenant are kept: `href({ trace: id })` is that trace and nothing else,
- * `href({ ...read(), span: id })` this very screen with another span. `null` takes a parameter away.
+ * A relative URL. Only window and tenant are kept: `href({ trace: id })` is that trace and nothing else,
+ * `href({ ...read(), span: id })` the current screen with another span. `null` removes a parameter.
  * @param {Changes} changes
  */
 export const href = (changes) => written(next(read(), changes));
@@ -111,7 +111,7 @@ export const href = (changes) => written(next(read(), changes));
 export const between = (fromMs, toMs) => ({ since: null, start: Math.floor(fromMs / 1000), end: Math.ceil(toMs / 1000) });
 
 /**
- * Changes the address as `href` does and redraws. `push: false` adds no history entry: for a change that is no screen of
+ * Changes the URL as `href` does and redraws. `push: false` adds no history entry: for a change that is no screen of
  * its own, such as folds and zoom.
  * @param {Changes} changes
  * @param {{ push?: boolean }} [options]
@@ -126,7 +126,7 @@ export function go(changes, { push = true } = {}) {
 const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
 
 /**
- * A window of time as the API takes it.
+ * A time range in the form of the API's parameters.
  * @typedef {object} Window
  * @property {Record<string, string | number>} params `since`, or `start` and `end`
  * @property {number} seconds How long it is
@@ -134,9 +134,9 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
  */
 
 /**
- * The window of a state. One until now is asked with `since` alone: an `end` in whole seconds would hide the newest spans.
+ * The window of a state. A window that ends now is requested with `since` alone: an `end` in whole seconds would hide the newest spans.
  * @param {State} state
- * @param {string} [otherwise] The window where the address has none
+ * @param {string} [otherwise] The default if the URL has no window
  * @returns {Window}
  */
 export function windowOf(state, otherwise = '1h') {

@@ -25,7 +25,7 @@ const ADDRESS = 'span.server.address';
 const [DB, OLD_DB] = ['span.db.system.name', 'span.db.system'];
 
 /**
- * Each kind of call: its spans, the labels that identify it beside the service, and its two ends by their values.
+ * Each kind of call: its span filter, the labels that identify it besides the service, and a function from their values to both vertices.
  * @type {{ spans: string, by: string[], ends: (service: string, ...values: string[]) => string[] }[]}
  */
 const KINDS = [
@@ -75,7 +75,7 @@ export async function loadCalls(filter, { params }) {
       return { from, to, q, calls: total(group), errors: total(failedOf(group)) / total(group), p95: (p95.get(id) ?? NaN) * 1e9 };
     });
   });
-  // An address at which a traced service has answered is not outside.
+  // An address that a traced service serves is not an external dependency.
   const [answered, ...calls] = await Promise.all([seriesOf(`{ kind = server } | count_over_time() by (parent.${ADDRESS})`), ...loading]);
   const inside = new Set(answered.map(({ labels }) => `${Object.values(labels)[0]}\toutside`));
   const kept = calls.flat().filter(({ to }) => !inside.has(to));

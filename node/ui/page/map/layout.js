@@ -12,7 +12,7 @@ const LINE_ROWS = 0.4;
 /**
  * @param {Call[]} calls
  * @param {Set<string>} roots Services that begin traces.
- * @returns {{ places: Map<string, Place>, rows: number, ways: string[][] }} `ways`: the places that the line of each call joins
+ * @returns {{ places: Map<string, Place>, rows: number, ways: string[][] }} `ways`: for each call, the places that its line passes through
  */
 export function layout(calls, roots) {
   const names = [...new Set(calls.flatMap(({ from, to }) => [from, to]))];
@@ -35,7 +35,7 @@ export function layout(calls, roots) {
     if (!distance.has(name)) reach(name, 0);
   }
 
-  // A line passes each column between its ends; those to one service lie together.
+  // A line gets a dummy vertex in each column between its ends; lines to one service share them.
   const ways = calls.map(({ from, to }) => {
     const first = (distance.get(from) ?? 0) + 1;
     return [from, ...Array.from({ length: Math.max(0, (distance.get(to) ?? 0) - first) }, (_, at) => `${to}\n${first + at}`), to];

@@ -1,6 +1,6 @@
 /**
- * The service map with call counts, errors and latency: as a drawing, and as a table for keys and screen
- * readers. Of any filter: `?map=rootName = "POST /checkout"`.
+ * The service map with call counts, errors and latency: as a drawing, and as a table for keyboards and screen
+ * readers. It accepts any filter: `?map=rootName = "POST /checkout"`.
  */
 
 /** @import { Call } from './layout.js' */
@@ -17,7 +17,7 @@ import { attempt, partialNotice } from '../components/error_view.js';
 import { serviceIs, withFilter } from '../core/traceql.js';
 
 const WINDOW = '15m';
-/** The busiest are drawn; more lines cannot be told apart. */
+/** Only the busiest calls are drawn; more lines cannot be told apart. */
 const CALLS_MAX = 60;
 
 /** Pixels from column to column and from row to row, and of a service. */
@@ -74,7 +74,7 @@ export function open(root, state, context) {
     const text = `${counted([...services].filter((name) => !name.includes('\t')).length, 'service')}, ${counted(shown.length, 'call')}${hidden > 0 ? `; ${count(hidden)} less frequent ones are not shown` : ''}`;
     replace(said, text, near.length > 0 && el('a', { href: href({ map: state.map ?? '' }) }, ' Show all'));
     context.announce(text);
-    /** First to its neighbours, then to its traces. @param {string} service */
+    /** The first click on a service shows its neighbours, the second its traces. @param {string} service */
     const link = (service) => {
       if (service !== chosen) return { map: state.map ?? '', service };
       return { q: service.includes('\t') ? shown.map(({ q }) => q).join(' || ') : withFilter(filter, serviceIs(service)) };
@@ -115,7 +115,7 @@ function drawing(calls, services, roots, link) {
   const most = Math.max(...calls.map(({ calls }) => calls));
   const lines = calls.map((call, index) => {
     const [[from, top], ...others] = ways[index].map(at);
-    // Forwards from right to left edges, back from left to right ones, and within a column around its side.
+    // A forward call runs from a right edge to a left one, a back edge the other way; within a column, a line curves around the side.
     const side = Math.sign(others[0][0] - from);
     let [x, y] = [side < 0 ? from : from + WIDTH, top];
     let d = `M${x} ${y}`;

@@ -17,7 +17,7 @@ import { equals, escapeRegex, FAILED, literal, withFilter } from '../core/traceq
 import { edges, href } from '../core/url_state.js';
 
 const TYPE = 'span.error.type';
-/** Messages are compared by their beginning, which has to fit into an address. */
+/** Messages are compared by their beginning, which has to fit into a URL. */
 const MESSAGE_CHARS_MAX = 200;
 const MASK = '…';
 const EXAMPLES = 2;
@@ -88,7 +88,7 @@ export async function loadErrors(spans, window) {
   const step = stepOf(seconds, 60);
   const counting = `${failed} !<< ${failed} | count_over_time() by (${SERVICE}, name, ${TYPE}`;
   const detailed = await queryMetrics(`${counting}, statusMessage)`, params, step);
-  // With more messages than the node keeps series, whole groups would be missing.
+  // If the messages exceed the node's series limit, whole groups would be missing.
   const { series, ends, lack } = hasTooManySeries(detailed.lack) ? await queryMetrics(`${counting})`, params, step) : detailed;
   const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => async () => {
     /** @type {{ traces?: any[] }} */

@@ -28,7 +28,7 @@ import { listItems, searchTraces, slowestSpans } from './trace_lists.js';
 const REFRESH_MS = 10_000;
 /** Longer windows refresh this many times per length: they cost more and change less. */
 const REFRESHES_PER_WINDOW = 1440;
-/** Between polls while the window is empty. */
+/** Poll interval while the window is empty. */
 const WAIT_MS = 2000;
 /** Long ranges are answered in multiples of five minutes. */
 const SUMMARY_STEP = 300;
@@ -258,7 +258,7 @@ function pagedTable(name, heads, limit, empty) {
   /** @param {(() => Child[] | Promise<Child[]>)[]} rows */
   async function show(rows) {
     const cells = [];
-    // One more row takes no more room than the button.
+    // One more row takes no more space than the button.
     for (const row of rows.length > limit + 1 ? rows.slice(0, limit) : rows) cells.push(await row());
     const more = () => {
       limit *= 3;

@@ -33,7 +33,7 @@ export async function searchTraces(q, { params }) {
  * The longest spans of a filter. A search cannot give them, since it orders whole traces.
  * @param {string} filter
  * @param {Window} window
- * @param {number[]} thresholds Ascending seconds. The next one is tried while there are more spans than the node keeps series.
+ * @param {number[]} thresholds Ascending seconds. The next one is tried while the spans exceed the node's series limit.
  * @returns {Promise<Entries>}
  */
 export async function slowestSpans(filter, window, [least = 0, ...higher]) {

@@ -18,7 +18,7 @@ import { go, href, read } from '../core/url_state.js';
 /** Values taken from the selection, and as many from the population. */
 const VALUES_MAX = 10;
 const PROPOSALS_MAX = 6;
-/** A value is telling if this many affected spans have it, and its share of them exceeds its share of the others by `LEAD_MIN`. */
+/** A value is indicative if this many affected spans have it, and its share of them exceeds its share of the others by `LEAD_MIN`. */
 const SPANS_MIN = 5;
 const LEAD_MIN = 0.2;
 /** Proposed whenever they have several values. */
@@ -28,7 +28,7 @@ const CUSTOMER = /(customer|tenant|account|user)([._]?(id|name))?$/i;
 const NOT_PROPOSED = /status|error|exception|thread|telemetry|process\.|\.port$/;
 
 /**
- * Attribute names, the most telling first.
+ * Attribute names, the most indicative first.
  * @param {Series[]} series of `compare()`, which lists the `VALUES_MAX` most frequent values of each side
  */
 export function proposedAttributes(series) {
@@ -108,7 +108,7 @@ async function breakdownTable(query, by, window, ofAncestors = false) {
   const [selected, all] = [query, population].map((q) => (ofAncestors ? `(${q}) << { ${by} != nil }` : q));
   /** @param {string[]} queries */
   const run = (...queries) => Promise.all(queries.map((q) => queryMetrics(q, window.params)));
-  /** The node may spell the label otherwise than it was typed. @param {Series} series */
+  /** The node may normalise the label's spelling. @param {Series} series */
   const valueOf = ({ labels }) => labels[by] ?? labels[Object.keys(labels).find((key) => key !== 'status' && key !== 'p') ?? ''] ?? 'nil';
   const top = await run(...[...new Set([selected, all])].map((q) => `${q} | count_over_time() by (${by}) | topk(${VALUES_MAX})`));
   const values = [...new Set(top.flatMap(({ series }) => series.map(valueOf)))].filter((value) => !Number.isNaN(value));

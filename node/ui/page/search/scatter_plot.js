@@ -11,7 +11,7 @@ import { ordered, plot, trackPointer } from '../components/plot.js';
 
 /** @typedef {{ fromMs: number, toMs: number, low: number, high: number, count: number }} Cell Durations in seconds */
 
-/** Pixels from a dot. */
+/** Hit radius of a dot, in pixels. */
 const NEAR = 8;
 
 /**
@@ -93,7 +93,7 @@ export function scatterPlot(drag, click) {
           opacity: 0.1 + (0.3 * Math.log1p(cell.count)) / Math.log1p(most),
         }),
       );
-      // A line of no length is a dot, as wide as the line.
+      // A zero-length line is drawn as a dot, as wide as the line.
       const points = ['sampled', 'accent', 'failed'].map((name) => {
         const some = dots.filter(({ errors }) => name === (errors === undefined ? 'sampled' : errors > 0 ? 'failed' : 'accent'));
         return svg(`path.line.dot.${name}`, { d: some.map((dot) => `M${x(dot.startMs)} ${y(dot.seconds)}h0`).join('') });

@@ -39,10 +39,10 @@ const LIVE_MS = 2000;
 const LIVE_OVERLAP_SECONDS = 10;
 /** Dots when the list has only a part of the matches: this many of the slowest traces, and as many exemplars from the whole window. */
 const EXTRA_DOTS = 100;
-/** Conditions asked one by one when nothing is found. */
+/** Most conditions that are searched separately to explain an empty result. */
 const ASKED_MAX = 6;
 
-/** Side panels by their name in the address. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
+/** Side panels by their name in the URL. @type {Record<string, [title: string, show: typeof showBreakdown]>} */
 const PANELS = { differences: ['What is different here?', showDifferences], breakdown: ['For whom?', showBreakdown] };
 
 /** The last selected trace, which is selected again after navigating back. */
@@ -140,7 +140,7 @@ export function open(root, state, context) {
 
   /** @param {string} condition */
   const filter = (condition) => go({ ...read(), q: withFilter(query, condition) });
-  // A query of more than one filter cannot be asked of one trace: the span that it named is selected.
+  // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
   const addressOf = ({ id, span }) => ({ trace: id, q: query === '{ }' ? null : query, span: conditions ? null : span });
 
@@ -215,7 +215,7 @@ export function open(root, state, context) {
   /** @param {string} key */
   const sortBy = (key) => change({ sort: key === order && isDown ? `${key}.asc` : key });
 
-  /** Applies the sort order and the panel that the address names. */
+  /** Applies the sort order and the panel that the URL names. */
   function update() {
     const { sort: by = defaultSort, panel: name = '' } = read();
     const [key, direction] = by.split('.');
@@ -360,7 +360,7 @@ export function open(root, state, context) {
     let polledMs = Date.now();
     attempt(problems, async () => {
       for (; isLive && mine === liveRuns; await pause(LIVE_MS)) {
-        // Rows must not move under the pointer or the keyboard focus. After a failure the poll goes out anyway, to clear it.
+        // Rows must not move under the pointer or the keyboard focus. After a failure the poll is sent anyway, to clear the error.
         if (!problems.querySelector('.problem') && (document.hidden || list.element.matches(':hover, :focus-within'))) continue;
         const now = Date.now();
         const seconds = Math.min(window.seconds, Math.ceil((now - polledMs) / 1000) + LIVE_OVERLAP_SECONDS);

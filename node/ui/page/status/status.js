@@ -1,4 +1,4 @@
-/** Whether spans arrive at this node, for this tenant, and what to do about those that do not. */
+/** The ingest status screen: this tenant's accepted spans at this node, and its refusals with their remedies. */
 
 import { fetchJson, pause } from '../core/api_client.js';
 import { sparkline } from '../components/line_chart.js';
@@ -8,12 +8,12 @@ import { commands } from '../components/empty_state.js';
 import { attempt } from '../components/error_view.js';
 
 const REFRESH_MS = 2000;
-/** Rates remembered: two minutes. */
+/** Number of rates kept: two minutes. */
 const POINTS_MAX = 60;
 /** After this long without a span, ingest counts as stopped. */
 const SILENCE_MS = 60_000;
 
-/** The setting or the change that helps, where the reason alone does not say it. @type {Record<string, string>} */
+/** Remedies for the refusal reasons that are not self-explanatory. @type {Record<string, string>} */
 const ADVICE = {
   trace_too_large: 'Raise limits.defaults.trace_bytes_max, or end such traces earlier',
   invalid_trace_id: 'Fix the sender: each span needs the id of its trace',

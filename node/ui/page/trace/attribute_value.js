@@ -5,7 +5,7 @@
 /** @import { AnyValue, KeyValue } from './spans.js' */
 import { attribute, literal } from '../core/traceql.js';
 
-/** Conditions with longer values would not fit into an address. */
+/** Conditions with longer values would not fit into a URL. */
 const CONDITION_CHARS_MAX = 1000;
 const JSON_CHARS_MAX = 100_000;
 /** Shorter values are read on one line. */

@@ -2,7 +2,7 @@
  * Queries around one trace: baseline durations and the spans that exceed them, a usual trace, incoming links, and the spans that
  * a search had matched.
  *
- * Unusual is more than the 95th percentile and twice the median. A slow span makes all above it slow as well, so one is
+ * A span is unusual above both the 95th percentile and twice the median. A slow span makes its ancestors slow too, so a span is
  * marked only if less than half of its excess time is explained by marked spans below it.
  */
 

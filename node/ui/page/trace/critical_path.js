@@ -14,7 +14,7 @@ const TOLERANCE = 0.001;
 /**
  * @typedef {object} CriticalPath
  * @property {Map<Row, number[]>} own From, to, from, to… in nanoseconds, latest first: the span's own time.
- * @property {Map<Row, number[]>} whole From and to: its time on the path with all that is below it.
+ * @property {Map<Row, number[]>} whole From and to: the span's time on the path, including its descendants.
  * @property {string} reason Why there is no path; "" if there is one.
  */
 

@@ -1,8 +1,8 @@
 /**
  * The details of one span: its ancestors, attributes, events, links in both directions, and ids.
  *
- * Copy, filter and exclude are seen in the attribute that has the pointer or the focus. Up and down go from one to the next, Tab into
- * its buttons and out of the list, so that 30 attributes are one stop.
+ * The buttons copy, filter and exclude appear on the hovered or focused attribute. Up and down move between attributes; Tab moves
+ * into the buttons and out of the list, so that 30 attributes are one tab stop.
  */
 
 /** @import { Child } from '../core/dom.js' */

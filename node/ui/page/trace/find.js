@@ -1,5 +1,5 @@
 /**
- * Finds rows in a trace: those with a text, and the one to look at first. Pure.
+ * Finds rows in a trace: those that contain a text, and the first failure. Pure.
  */
 
 /** @import { Row } from './tree.js' */
@@ -8,7 +8,7 @@ import { SPAN } from './tree.js';
 import { attributesContain } from './attribute_value.js';
 
 /**
- * Rows of spans whose service, name, id, keys or values contain the text, in whatever case.
+ * Rows of spans whose service, name, id, keys or values contain the text, ignoring case.
  * @param {Row[]} rows
  * @param {string} text
  * @returns {Row[]}

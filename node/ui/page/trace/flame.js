@@ -22,16 +22,16 @@ const LANES_MAX = 250;
 const NARROW = 4;
 
 /**
- * Gives each span a lane: below its parent, and below those of its siblings that run at the same time. All that is below a span stays
+ * Gives each span a lane: below its parent, and below those of its siblings that run at the same time. Each subtree stays
  * together, so the boxes under a box are its descendants.
- * @param {Row[]} rows Of spans only.
+ * @param {Row[]} rows Plain rows, without groups or missing parents.
  * @returns {{ lane: number[], count: number }} The lane of each row, from the top, and how many there are.
  */
 export function toLanes(rows) {
   // Height in lanes and end time of each subtree.
   const height = rows.map(() => 1);
   const end = rows.map(({ span }) => span.end);
-  // First relative to the parent's children, in the end from the top.
+  // Lanes are first relative to the parent, and made absolute at the end.
   const lane = rows.map(() => 0);
 
   /** Gives siblings their lanes, in the order of their starts. @param {Row[]} siblings */
@@ -61,7 +61,7 @@ export function toLanes(rows) {
 
 /** @param {View} view @param {ViewEvents} on */
 export function flame(view, on) {
-  // Groups of alike spans have no place here: each span is drawn when it ran.
+  // Similar spans are not grouped here, because each span is drawn at its own time.
   const rows = toRows(view.trace.spans, { isPlain: true });
   const { lane, count } = toLanes(rows);
   const [own, shown] = [rows, view.rows.filter(({ kind }) => kind === SPAN)].map((all) => new Map(all.map((row) => [row.span, row])));

@@ -1,6 +1,6 @@
 /**
- * The spans of an answer, with the fields needed for drawing decoded once. All else stays as the node sent it and is read when
- * one is looked at. Pure.
+ * The spans of an answer, with the fields needed for drawing decoded once. Other fields stay as the node sent them and are
+ * decoded on demand. Pure.
  *
  * Times are nanoseconds since `base`, the first start of the trace: a double holds 104 days of them exactly, but not
  * the 19 digits of a Unix time.
@@ -49,7 +49,7 @@
  * @property {boolean} isFailed
  * @property {number} start Nanoseconds since `base`; -1 if the span has no start.
  * @property {number} duration Nanoseconds; NaN if the span ends before it starts or lacks a time.
- * @property {number} end That of the start where there is no duration.
+ * @property {number} end Equal to the start if there is no duration.
  */
 
 /** @typedef {{ spans: Span[], base: string, end: number }} Trace `base`: nanoseconds since 1970, in digits; `end`: the last one, since `base`. */
@@ -82,8 +82,8 @@ export function toTrace({ resourceSpans = [] }) {
 }
 
 /**
- * A function that gives the nanoseconds between `base` and another Unix time, both in digits. Seconds and the rest are
- * subtracted apart, so that no digit is lost.
+ * A function that gives the nanoseconds between `base` and another Unix time, both in digits. Seconds and nanoseconds are
+ * subtracted separately, so that no digit is lost.
  * @param {string} base
  */
 export function nanosSince(base) {

@@ -1,7 +1,7 @@
 /**
  * The timeline: a row per span with its place in the tree, how long it took and a bar over the time axis.
  *
- * All that is drawn over the axis, the bar, the critical path and the events, is one path of SVG each, however many parts it
+ * The bar, the critical path and the events of a row are one SVG path each, however many parts it
  * has, in a box of 1000 by 24.
  */
 
@@ -48,7 +48,7 @@ export function timeline(view, on) {
   });
 
   /**
-   * Right opens a row or goes into it, left closes it or goes to its parent, as in every tree.
+   * As in any tree view, right expands a row or moves to its child, and left collapses it or moves to its parent.
    * @param {string} key
    * @param {Row} row
    */
@@ -144,7 +144,7 @@ export function timeline(view, on) {
     ];
   }
 
-  /** The row itself, or the closed one in which it is hidden. */
+  /** The row itself, or the collapsed ancestor that hides it. */
   const indexOf = () => shown.findLastIndex(({ at }) => at <= view.selected.at);
 
   return {

@@ -1,6 +1,6 @@
 /**
  * The screen of one trace: fetches it, assembles its views, and keeps selection, folds and
- * zoom in the address.
+ * zoom in the URL.
  */
 
 /** @import { Changes } from '../core/url_state.js' */
@@ -34,11 +34,11 @@ import { isClosed, rowId, rowsOf } from './view_state.js';
 /** Attempts to fetch a trace that may still be arriving. */
 const TRIES_MAX = 15;
 const TRY_AGAIN_MS = 2000;
-/** More folds would not fit into an address. */
+/** More folds would not fit into a URL. */
 const FOLDS_MAX = 100;
-/** Browsers refuse an address that changes with every repeat of a key. */
+/** Debounce of URL updates, because browsers rate-limit history changes. */
 const WRITE_AFTER_MS = 200;
-/** By their name in the address. */
+/** The views by their name in the URL. */
 /** @type {[string, string, typeof timeline | typeof flame | typeof events][]} */
 const VIEWS = [
   ['', 'Timeline', timeline],
@@ -113,7 +113,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   const length = Math.max(1, trace.end);
   const spans = rows.filter(({ kind }) => kind === SPAN);
   const begin = rootOf(rows);
-  // Without a root, the first span that is here.
+  // Without a root span, the first received span is used.
   const top = begin ?? spans[0];
   /** @type {View} */
   const view = {
@@ -136,7 +136,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   let current;
   /** The state that was last drawn. @type {Record<string, any>} */
   let drawn = { view: 'none' };
-  /** Changes not yet written to the address. @type {Changes} */
+  /** Changes not yet written to the URL. @type {Changes} */
   let pending = {};
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;
@@ -172,7 +172,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   const pane = details(view, { select, filter, close: endReading });
   const body = el('div.trace-body', place, pane.element);
 
-  /** Draws changes now and writes them to the address soon. @param {Changes} changes */
+  /** Draws changes now and writes them to the URL after a delay. @param {Changes} changes */
   function change(changes) {
     pending = { ...pending, ...changes };
     clearTimeout(timer);
@@ -273,11 +273,11 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   function showFound() {
     const [at, { length }] = [view.found.indexOf(view.selected) + 1, view.found];
     const text = !drawn.find ? '' : length === 0 ? 'Nothing found' : at > 0 ? `${count(at)} of ${count(length)}` : `${count(length)} found`;
-    // Screen readers are told of each change.
+    // Screen readers announce every write, so unchanged text is not written.
     if (found.textContent !== text) found.textContent = text;
   }
 
-  /** Where the window is narrow the details lie over the view while they are read. */
+  /** In a narrow window, the details overlay the view while they are open. */
   function startReading() {
     body.classList.add('reading');
     /** @type {HTMLElement} */ (pane.element.querySelector('.attribute') ?? pane.element).focus();

@@ -2,7 +2,7 @@
  * The rows of a trace: its spans in the order of their tree, siblings by start, name and span id, as the node numbers
  * them when it compares two traces. Pure.
  *
- * Two kinds of rows stand for no span: a parent that is not here, above its children, and five or more alike leaves of
+ * Two kinds of rows stand for no span: a missing parent, above its children, and five or more similar leaves of
  * one parent, which are one row until it is opened. Rows are in preorder, so a row's descendants are the `size - 1` rows
  * after it, and a closed subtree is skipped in one step. Ids that occur twice and spans that are their own ancestors
  * occur only in malformed traces; each span still has exactly one row.
@@ -13,10 +13,10 @@
 /**
  * @typedef {object} Row
  * @property {number} kind SPAN, MISSING or ALIKE.
- * @property {Span} span Of MISSING and ALIKE the first one below.
+ * @property {Span} span For MISSING and ALIKE, the first child's span.
  * @property {Row[]} children
  * @property {Row} [parent] None at the top.
- * @property {number} at Its place among the rows.
+ * @property {number} at The row's index.
  * @property {number} size Rows of the subtree, the row included.
  * @property {number} depth 0 at the top.
  */
@@ -25,11 +25,11 @@ export const [SPAN, MISSING, ALIKE] = [0, 1, 2];
 const ALIKE_MIN = 5;
 /** A leaf keeps its own row if it took this many times the median of its group, and this part of the group's total. */
 const [OUTLIER_FACTOR, OUTLIER_PART] = [5, 0.1];
-/** Clocks of two hosts are said to differ when more than this part of the trace shows it. */
+/** Clock skew is reported if it exceeds this fraction of the trace's duration. */
 const SKEW_MIN = 0.001;
 
 /**
- * `isPlain`: only rows of spans; one whose parent is not here is at the top.
+ * `isPlain`: only rows of spans; a span with a missing parent is at the top.
  * @param {Span[]} spans
  * @param {{isPlain?: boolean}} [options]
  * @returns {Row[]}
@@ -54,7 +54,7 @@ export function toRows(spans, { isPlain = false } = {}) {
     (parent && parent !== each ? parent.children : top).push(each);
   }
 
-  /** Puts alike leaves below a row of their own, in the place of the first. @param {Row[]} children */
+  /** Moves similar leaves below a group row, at the position of the first. @param {Row[]} children */
   function grouped(children) {
     if (isPlain || children.length < ALIKE_MIN) return children;
     const alike = Map.groupBy(children, ({ span, children: { length } }) =>
@@ -128,7 +128,7 @@ export const rootOf = (rows) => topOf(rows).find(({ kind, span }) => kind === SP
 export const topOf = (rows) => rows.filter(({ parent }) => !parent);
 
 /**
- * The row of the parent span, seen through groups, if there is one.
+ * The row of the parent span, skipping group rows, if there is one.
  * @param {Row} row
  * @returns {Row | undefined}
  */
@@ -138,7 +138,7 @@ export function parentOf({ parent }) {
 }
 
 /**
- * When a row took place. A group begins with its first span and ends with its last; a missing parent covers its children.
+ * The time range of a row. A group begins with its first span and ends with its last; a missing parent covers its children.
  * `took` is the time in which at least one of the spans was running.
  * @param {Row} row
  * @returns {{ from: number, to: number, took: number }} `took` is NaN where a span has no duration.
@@ -157,7 +157,7 @@ export function extentOf({ kind, span, children }) {
 }
 
 /**
- * How much earlier than its parent a span began, which only clocks can explain; 0 if it did not.
+ * How much earlier than its parent a span began, which only clock skew can explain; 0 if it did not.
  * @param {Row} row
  * @param {number} length of the trace
  */
@@ -170,7 +170,7 @@ export function skewOf(row, length) {
 
 /**
  * The row at the end of a path of numbers among siblings, as the node's comparison writes it.
- * @param {Row[]} rows Of spans only.
+ * @param {Row[]} rows Plain rows, without groups or missing parents.
  * @param {number[]} path
  * @returns {Row | undefined}
  */

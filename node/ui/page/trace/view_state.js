@@ -19,9 +19,9 @@ import { ALIKE, MISSING, SPAN } from './tree.js';
  * @property {Map<string, Usual>} usual By operation.
  * @property {Map<Row, number>} unusual How many times its usual duration.
  * @property {Row[]} failed
- * @property {Row[]} found With the text that is looked for.
- * @property {Row[]} matched By the search.
- * @property {Set<Row>} toggled Rows that are closed, and groups of alike spans that are open.
+ * @property {Row[]} found Rows that contain the text to find.
+ * @property {Row[]} matched Rows that the search matched.
+ * @property {Set<Row>} toggled Rows that are closed, and groups of similar spans that are open.
  * @property {Row} selected
  * @property {number} from Zoom, in nanoseconds since the start of the trace.
  * @property {number} to
@@ -31,9 +31,9 @@ import { ALIKE, MISSING, SPAN } from './tree.js';
  * Callbacks from a view to the trace screen.
  * @typedef {object} ViewEvents
  * @property {(row: Row) => void} select
- * @property {(row: Row) => void} fold Closes it, or opens it
+ * @property {(row: Row) => void} fold Collapses or expands the row
  * @property {(from: number, to: number) => void} zoom
- * @property {() => void} enter The selected row is to be read.
+ * @property {() => void} enter Opens the details of the selected row.
  */
 
 /** @param {Pick<View, 'toggled'>} view @param {Row} row */
@@ -42,11 +42,11 @@ export const isClosed = ({ toggled }, row) => toggled.has(row) !== (row.kind ===
 /** @param {Row} row */
 const encodedId = ({ kind, span: { sent } }) => (kind === MISSING ? sent.parentSpanId : sent.spanId);
 
-/** The id by which an address names a row. A group has that of its first span, which as a leaf has no fold of its own. @param {Row} row */
+/** The id by which the URL names a row. A group has that of its first span, which as a leaf has no fold of its own. @param {Row} row */
 export const rowId = (row) => idOf(encodedId(row));
 
 /**
- * Rows by the ids of an address with commas, those of folds or those of spans.
+ * The rows for comma-separated ids from the URL, which name either folds or spans.
  * @param {Row[]} rows
  * @param {string | null | undefined} ids
  * @param {{ ofFolds?: boolean }} [options]

@@ -1,12 +1,12 @@
-//! Addresses as a source of chance: some hash maps take theirs from where the process lies in memory.
+//! Disables address space layout randomisation (ASLR), because some hash maps derive their seeds from addresses.
 //!
-//! So the process starts itself again where addresses are not randomised. Some sandboxes forbid that; then runs may
-//! differ in the order of things that happen at once, and a message says so.
+//! The process re-executes itself with ASLR off. Some sandboxes forbid that; runs may then differ in the order of
+//! concurrent events, and a message says so.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
-/// Tells the process that it has been through here.
+/// Set in the re-executed process.
 const DONE: &str = "VIVACE_SIM_PLACED";
 
 /// From Linux' `personality.h`.
@@ -18,13 +18,13 @@ const ADDR_NO_RANDOMIZE: u64 = 0x004_0000;
 )]
 mod libc {
     unsafe extern "C" {
-        /// Takes a number, gives one, touches no memory of ours.
+        /// Safe because it takes and returns an integer and accesses no memory of the process.
         pub(super) safe fn personality(persona: std::ffi::c_ulong) -> std::ffi::c_int;
     }
 }
 
-/// Comes back in a process whose addresses are the same every time.
-pub(crate) fn without_random_addresses() -> anyhow::Result<()> {
+/// Returns only in the re-executed process, or if ASLR cannot be disabled.
+pub(crate) fn restart_without_aslr() -> anyhow::Result<()> {
     if std::env::var_os(DONE).is_some() {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! After the scenario a trace is erased, and then all blocks are thinned, while twenty leaders of the ring are killed.
 //!
-//! I15: once every node says that erasure is done, no object and no log holds the trace. Before `thin_after` everything else is
+//! I15: once every node reports erasure as done, no object and no log holds the trace. Before `thin_after` everything else is
 //! there; afterwards the kept traces are whole, and summaries still count every span.
 
 use anyhow::Context as _;
@@ -15,9 +15,9 @@ use crate::machine::Machine;
 use crate::spans::{Spans, Trace};
 
 const KILLS_PER_PHASE: u64 = 10;
-/// Steps of the clocks until the upload of a killed leader is collected, and some to spare.
+/// Clock steps until a killed leader's upload is garbage collected, plus a margin.
 const STEPS_MAX: i64 = 24;
-/// Traces with a span of one of the first so many batches are kept.
+/// Traces with a span of a batch below this number are kept.
 const KEPT_BATCHES: u64 = 13;
 
 impl Run {
@@ -38,17 +38,17 @@ impl Run {
         let secret = spans.span(batch, 1).span_id;
         anyhow::ensure!(
             self.is_over() || self.holds(&secret)?,
-            "the secret cannot be seen where it is"
+            "the search for the secret does not find it before the erasure"
         );
 
-        self.world.note("story", "a trace is erased");
+        self.world.note("scenario", "a trace is erased");
         let (tenant, trace) = (spans.tenant_of(batch), spans.trace_id(leak));
         let keep = format!("keep: ['{{ span.sim.batch < {KEPT_BATCHES} }}']");
         self.restart_with(&format!(
             "{{tenants: {{{tenant}: {{thin_after: 10d, {keep}, erase: ['{{ trace:id = \"{trace}\" }}']}}}}}}"
         ))?;
         self.clients.erased.insert(leak);
-        self.clients.may_be_gone.insert(leak);
+        self.clients.may_be_removed.insert(leak);
         self.kill_leaders()?;
         let mut steps = 0;
         while !self.is_erased() && !self.is_over() {
@@ -56,16 +56,16 @@ impl Run {
             steps += 1;
             self.step_clocks(steps)?;
             if steps == STEPS_MAX {
-                self.world.broken("I7 erasure does not end".to_owned());
+                self.world.record_violation("I7 erasure does not end".to_owned());
             }
         }
         if self.holds(&secret)? {
             self.world
-                .broken("I15 erasure is reported as done, and the span is still stored".to_owned());
+                .record_violation("I15 erasure is reported as done, and the span is still stored".to_owned());
         }
-        self.ask_all(false)?;
+        self.query_all(false)?;
 
-        self.world.note("story", "blocks are thinned");
+        self.world.note("scenario", "blocks are thinned");
         for more in 1..=2 {
             self.step_clocks(steps + more)?;
         }
@@ -75,7 +75,7 @@ impl Run {
             .traces()
             .into_iter()
             .filter(|trace| Spans::batches_of(*trace).start >= KEPT_BATCHES);
-        self.clients.may_be_gone.extend(others);
+        self.clients.may_be_removed.extend(others);
         self.kill_leaders()?;
         self.until("all blocks are thinned", SETTLE_MILLIS, |run| {
             run.machines.iter().filter_map(Machine::observer).all(|observer| {
@@ -90,12 +90,16 @@ impl Run {
             })
         })?;
         self.check_objects()?;
-        self.ask_all(false)
+        self.query_all(false)
     }
 
     fn restart_with(&mut self, limits: &str) -> anyhow::Result<()> {
         let limits = settings::parse(&format!("limits: {limits}"))?.limits;
-        for settings in self.machines.iter_mut().map(|machine| &mut machine.around.settings) {
+        for settings in self
+            .machines
+            .iter_mut()
+            .map(|machine| &mut machine.environment.settings)
+        {
             settings.limits = limits.clone();
             (settings.compaction.enabled, settings.compaction.interval) = (false, Period::secs(1));
             let retention = &mut settings.retention;
@@ -104,7 +108,11 @@ impl Run {
             (retention.delete_grace, retention.clock_jump_max) = (Period::hours(1), Period::days(2));
         }
         self.restart_all()?;
-        self.until("the cluster goes on with other rules", SETTLE_MILLIS, Self::is_settled)
+        self.until(
+            "the cluster settles with the new rules",
+            SETTLE_MILLIS,
+            Self::is_settled,
+        )
     }
 
     /// Each leader lives a little longer than the one before, so that they die in different steps of their work.
@@ -123,7 +131,7 @@ impl Run {
                 leader.crash(Crash::Torn);
             }
         }
-        self.until("the cluster goes on", SETTLE_MILLIS, |run| {
+        self.until("the cluster settles", SETTLE_MILLIS, |run| {
             run.is_settled() && run.machines.iter().any(leads)
         })?;
         self.wait(15_000)
@@ -134,11 +142,11 @@ impl Run {
         self.until("time passes", millis + 1, |run| run.world.now_millis() >= end)
     }
 
-    /// As the operator judges it.
+    /// The operator's rule for the condition `Erased`.
     fn is_erased(&self) -> bool {
-        let said: Option<Vec<_>> = self.machines.iter().map(Machine::erased).collect();
-        said.is_some_and(|said| {
-            said.iter().all(|(is_done, _)| *is_done) && said.iter().any(|(_, of_bucket)| *of_bucket)
+        let output: Option<Vec<_>> = self.machines.iter().map(Machine::erased).collect();
+        output.is_some_and(|output| {
+            output.iter().all(|(is_done, _)| *is_done) && output.iter().any(|(_, of_bucket)| *of_bucket)
         })
     }
 
@@ -149,7 +157,10 @@ impl Run {
         let read = objects
             .list(None)
             .and_then(|meta| async move { Ok(objects.get(&meta.location).await?.bytes().await?.to_vec()) });
-        let mut files: Vec<Vec<u8>> = read.try_collect().now_or_never().context("memory does not wait")??;
+        let mut files: Vec<Vec<u8>> = read
+            .try_collect()
+            .now_or_never()
+            .context("the in-memory store never blocks")??;
         for machine in &self.machines {
             files.extend(machine.log_files()?);
         }

@@ -40,16 +40,16 @@ impl<S: Subscriber> Layer<S> for Log {
             false => self.0.note(meta.target(), &text.0),
         }
         if text.0.contains(MISSING) {
-            self.0.broken(format!("I10 {}", text.0));
+            self.0.record_violation(format!("I10 {}", text.0));
         }
     }
 }
 
 /// Starts recording log lines.
-pub(crate) fn watch(world: &Arc<World>) -> anyhow::Result<()> {
+pub(crate) fn install(world: &Arc<World>) -> anyhow::Result<()> {
     let registry = tracing_subscriber::registry().with(Log(Arc::clone(world)));
     tracing::subscriber::set_global_default(registry)?;
     let world = Arc::clone(world);
-    std::panic::set_hook(Box::new(move |panic| world.broken(format!("panic: {panic}"))));
+    std::panic::set_hook(Box::new(move |panic| world.record_violation(format!("panic: {panic}"))));
     Ok(())
 }

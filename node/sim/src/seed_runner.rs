@@ -1,4 +1,4 @@
-//! Many runs, each in a process of its own: nothing of one can reach another.
+//! Runs a range of seeds, each in its own process, so that runs share no state.
 
 use std::process::Command;
 use std::str::FromStr;
@@ -30,7 +30,7 @@ impl FromStr for Seeds {
         if from < to {
             Ok(Self { from, to })
         } else {
-            Err("it is empty".to_owned())
+            Err("the range is empty".to_owned())
         }
     }
 }
@@ -41,30 +41,30 @@ pub(crate) fn one(seed: u64, more: &[&str]) -> std::io::Result<(String, bool)> {
         .args(["--seed", &seed.to_string()])
         .args(more)
         .output()?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    Ok((said.trim_end().to_owned(), output.status.success()))
+    let output = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    Ok((output.trim_end().to_owned(), output.status.success()))
 }
 
 /// Runs all seeds; returns whether all passed.
 pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<bool> {
-    let (next, is_good) = (AtomicU64::new(seeds.from), AtomicBool::new(true));
+    let (next, all_passed) = (AtomicU64::new(seeds.from), AtomicBool::new(true));
     let work = || -> std::io::Result<()> {
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= seeds.to {
                 return Ok(());
             }
-            let (said, mut well) = one(seed, &[])?;
-            println!("{said}");
+            let (output, mut passed) = one(seed, &[])?;
+            println!("{output}");
             if twice {
                 let (again, _) = one(seed, &[])?;
-                if again != said {
-                    println!("seed {seed} was not the same twice: {again}");
-                    well = false;
+                if again != output {
+                    println!("seed {seed} is not deterministic: {again}");
+                    passed = false;
                 }
             }
-            if !well {
-                is_good.store(false, Ordering::Relaxed);
+            if !passed {
+                all_passed.store(false, Ordering::Relaxed);
             }
         }
     };
@@ -75,5 +75,5 @@ pub(crate) fn run(seeds: Seeds, jobs: usize, twice: bool) -> std::io::Result<boo
         }
         Ok::<_, std::io::Error>(())
     })?;
-    Ok(is_good.into_inner())
+    Ok(all_passed.into_inner())
 }

@@ -1,5 +1,5 @@
-//! A night after the scenario: the clocks of all machines go on by more than half a day. Objects that hold no block are
-//! old then and must go from the store (I9); everything else must stay.
+//! Checks garbage collection after the scenario. All clocks advance by more than half a day; orphaned objects must then be
+//! deleted from the store (I9), and all other objects must stay.
 
 use catalog::{NAME_AGE_MAX_NANOS, ObjectId};
 use futures::{FutureExt as _, StreamExt as _};
@@ -12,43 +12,43 @@ use super::{RECOVER_MILLIS, Run, SETTLE_MILLIS};
 use crate::bucket::FaultRates;
 use crate::machine::Machine;
 
-/// The size of each clock step: not enough for the ring to call it a jump, after which it would trust no age for an
+/// The size of each clock step: too small for the ring to treat it as a jump, after which it would trust no age for an
 /// hour.
 const STEP_MILLIS: i64 = 55 * 60 * 1000;
 /// Time until the ring learns of a step through the voters' clock reports.
-const HEARD_MILLIS: u64 = 90_000;
-/// For the store to be looked through, twice.
+const CLOCK_REPORT_MILLIS: u64 = 90_000;
+/// Timeout for two garbage collection passes.
 const COLLECT_MILLIS: u64 = 60_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
 impl Run {
-    pub(super) fn pass_a_night(&mut self) -> anyhow::Result<()> {
+    pub(super) fn check_orphan_collection(&mut self) -> anyhow::Result<()> {
         self.leave_an_orphan()?;
-        self.world.note("story", "a night passes");
+        self.world.note("scenario", "clocks advance beyond the orphan age");
         let orphan_age_millis = (NAME_AGE_MAX_NANOS + NAME_MARGIN_NANOS) / NANOS_PER_MILLI;
-        let night_millis = i64::try_from(orphan_age_millis)?;
+        let advance_millis = i64::try_from(orphan_age_millis)?;
         // One extra step, so that the last upload is old too.
-        for step in 1..=night_millis / STEP_MILLIS + 2 {
+        for step in 1..=advance_millis / STEP_MILLIS + 2 {
             self.step_clocks(step)?;
         }
-        // A node whose clock has moved against the time that has passed deletes nothing until it is started again.
+        // A node whose wall clock has jumped against its monotonic clock deletes nothing until it restarts.
         self.restart_all()?;
-        self.until("the cluster goes on in the morning", SETTLE_MILLIS, Self::is_settled)?;
-        let dusk_millis = self.world.unix_nanos() / NANOS_PER_MILLI;
-        self.until("what no block is in goes from the store (I9)", COLLECT_MILLIS, |run| {
-            run.orphans(dusk_millis).is_empty()
+        self.until("the cluster settles after the restart", SETTLE_MILLIS, Self::is_settled)?;
+        let cutoff_millis = self.world.unix_nanos() / NANOS_PER_MILLI;
+        self.until("orphaned objects are deleted (I9)", COLLECT_MILLIS, |run| {
+            run.orphans(cutoff_millis).is_empty()
         })?;
         self.check_objects()?;
-        self.ask_all(false)
+        self.query_all(false)
     }
 
-    /// Sets all clocks so many steps ahead, and waits until the ring has heard of it.
+    /// Sets all clocks `step` steps ahead, and waits until the ring's time has followed.
     pub(super) fn step_clocks(&mut self, step: i64) -> anyhow::Result<()> {
         for machine in &self.machines {
-            machine.clock.set_wrong_by(step * STEP_MILLIS);
+            machine.clock.set_skew(step * STEP_MILLIS);
         }
         let reached = self.world.unix_nanos() + u64::try_from(step * STEP_MILLIS)? * NANOS_PER_MILLI;
-        self.until("the ring's time goes on", HEARD_MILLIS, |run| {
+        self.until("the ring's time advances", CLOCK_REPORT_MILLIS, |run| {
             let views = run.machines.iter().filter_map(Machine::observer);
             views
                 .map(|observer| observer.ring())
@@ -70,8 +70,8 @@ impl Run {
         self.restart_all()?;
         self.clients.rate_per_mille = 0;
         self.bucket.set_fault_rates(FaultRates::default());
-        self.until("every batch of the evening is taken", RECOVER_MILLIS, |run| {
-            run.clients.all_stored() && run.clients.is_quiet() && run.is_settled()
+        self.until("every batch is accepted after the restart", RECOVER_MILLIS, |run| {
+            run.clients.all_stored() && run.clients.has_no_queries() && run.is_settled()
         })
     }
 
@@ -83,7 +83,7 @@ impl Run {
         Ok(())
     }
 
-    /// Objects of before `until_unix_millis` that the catalog does not know.
+    /// Objects created before `until_unix_millis` that the catalog does not know.
     fn orphans(&self, until_unix_millis: u64) -> Vec<ObjectId> {
         let Some(observer) = self.machines.iter().find_map(Machine::observer) else {
             return Vec::new();

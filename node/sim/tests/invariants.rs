@@ -1,0 +1,36 @@
+//! Tests of the simulation itself: a seed passes and is deterministic, and each seeded bug is found.
+
+use std::process::Command;
+
+fn sim(args: &[&str]) -> (bool, String) {
+    let output = Command::new(env!("CARGO_BIN_EXE_vivace-sim"))
+        .args(args)
+        .output()
+        .expect("the program is built beside its tests");
+    let output = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8_lossy(&output).into_owned())
+}
+
+/// Runs one seed that was examined in full. More: `vivace-sim --seeds 0..1000 --twice`.
+#[test]
+fn a_seed_passes_and_is_deterministic() {
+    let (passed, output) = sim(&["--seed", "2", "--twice"]);
+    let is_random = output.contains("addresses are random") && !output.contains("BROKEN");
+    // Determinism is not required in a sandbox that forbids disabling ASLR.
+    assert!(passed || is_random, "{output}");
+}
+
+#[cfg(feature = "seeded-bugs")]
+#[test]
+#[ignore = "takes minutes; `cargo run --release -p vivace-sim --features seeded-bugs -- --seeded-bugs`"]
+fn every_seeded_bug_is_found() {
+    let (passed, output) = sim(&["--seeded-bugs", "200"]);
+    assert!(passed, "{output}");
+}
+
+#[cfg(not(feature = "seeded-bugs"))]
+#[test]
+fn seeded_bugs_are_not_compiled_in() {
+    let (passed, output) = sim(&["--seeded-bug", "ack-before-sync"]);
+    assert!(!passed && output.contains("not compiled in"), "{output}");
+}
