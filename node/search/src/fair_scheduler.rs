@@ -1,17 +1,17 @@
 //! Fair CPU scheduling between tenants: one computing thread per CPU, the tenant with the least CPU time first.
 //!
 //! Owns [`FairScheduler`]. A thread that scans a chunk holds a [`CpuSlot`]. It gives its CPU slot up while it waits for
-//! the object store ([`CpuSlot::outside`]), and lets others go first when it has had one for [`QUANTUM`] and a tenant
+//! the object store ([`CpuSlot::outside`]), and yields when it has held the slot for [`QUANTUM`] and a tenant
 //! with less CPU time is waiting ([`CpuSlot::yield_if_due`]). So a storm of queries of one tenant leaves another
-//! tenant's query half of the CPUs, however many threads the storm brings.
+//! tenant's query half of the CPUs, however many threads the storm uses.
 //!
-//! Some work cannot pause for tens of milliseconds: a column is decoded, sums are merged. A tenant none of whose
-//! threads computes does not wait for that: it is given a CPU slot beyond the CPUs at once, and the kernel shares them
+//! Decoding a column or merging aggregates cannot be preempted for tens of milliseconds. A tenant without a running
+//! thread does not wait for such work: it gets an extra CPU slot at once, and the kernel shares the CPUs
 //! until a thread of a tenant with several CPU slots yields.
 //!
 //! Invariants: no CPU slot is free while a thread waits; among waiters, the tenant that has computed least goes next,
-//! and within a tenant the earliest waiter; at most twice as many threads compute as there are CPUs, and those beyond
-//! are the only ones of their tenants or were when they began. A tenant that was idle starts with the least CPU
+//! and within a tenant the earliest waiter; at most twice as many threads compute as there are CPUs, and an extra slot
+//! is granted only to a tenant that holds none. A tenant that was idle starts with the least CPU
 //! time of the active tenants, so its past neither helps nor harms it.
 
 use std::collections::VecDeque;
@@ -24,19 +24,18 @@ use hashbrown::HashMap;
 use model::{Clock, TenantId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-/// How long a thread computes before it lets others go first. Far above the cost of a handover (some 10 µs), far below
+/// How long a thread runs before it yields. Far above the cost of a handover (some 10 µs), far below
 /// a noticeable delay.
 pub const QUANTUM: Duration = Duration::from_millis(2);
 
 /// Grants the node's CPU slots to the threads of queries.
 pub struct FairScheduler {
-    /// The runtime for threads beyond `foreground`; `None`: the caller's runtime.
+    /// The runtime of lower priority; `None`: all threads run on the caller's runtime.
     threads: Option<Handle>,
-    /// One permit for each CPU: threads that run on the caller's runtime, at its priority.
-    foreground: Arc<Semaphore>,
+    /// Every spawned thread holds a clone, so the reference count is one more than their number.
+    spawned: Arc<()>,
     clock: Arc<dyn Clock>,
     at_once: usize,
     state: Mutex<State>,
@@ -50,17 +49,17 @@ impl std::fmt::Debug for FairScheduler {
 
 #[derive(Default)]
 struct State {
-    /// Threads that compute.
+    /// Threads that hold a CPU slot.
     computing: usize,
-    /// Tenants that compute or wait. Small: only tenants with running queries.
-    present: HashMap<TenantId, Present>,
+    /// Only tenants that hold or wait for a CPU slot, so the map stays small.
+    tenants: HashMap<TenantId, TenantState>,
     /// CPU time of the most recently served tenant at the moment it was served.
-    level: u64,
+    virtual_time: u64,
 }
 
 #[derive(Default)]
-struct Present {
-    /// Nanoseconds computed, on the scale of [`State::level`].
+struct TenantState {
+    /// Nanoseconds computed, on the scale of [`State::virtual_time`].
     cpu_nanos: u64,
     computing: usize,
     waiting: VecDeque<Arc<Waiter>>,
@@ -92,59 +91,59 @@ impl Waiter {
 }
 
 impl State {
-    fn present(&mut self, tenant: &TenantId) -> &mut Present {
-        if !self.present.contains_key(tenant) {
-            let least = self.present.values().map(|present| present.cpu_nanos).min();
-            let new = Present {
-                cpu_nanos: self.level.max(least.unwrap_or(0)),
-                ..Present::default()
+    fn tenant_mut(&mut self, tenant: &TenantId) -> &mut TenantState {
+        if !self.tenants.contains_key(tenant) {
+            let least = self.tenants.values().map(|entry| entry.cpu_nanos).min();
+            let new = TenantState {
+                cpu_nanos: self.virtual_time.max(least.unwrap_or(0)),
+                ..TenantState::default()
             };
-            self.present.insert(tenant.clone(), new);
+            self.tenants.insert(tenant.clone(), new);
         }
-        self.present.entry(tenant.clone()).or_default()
+        self.tenants.entry(tenant.clone()).or_default()
     }
 
     /// Whether a tenant that holds `computing` CPU slots may get one more.
-    fn has_room_for(&self, computing: usize, at_once: usize) -> bool {
+    fn can_grant(&self, computing: usize, at_once: usize) -> bool {
         self.computing < at_once || (computing == 0 && self.computing < 2 * at_once)
     }
 
     /// The tenant that gets the next CPU slot, if one can be granted.
     fn next(&self, at_once: usize) -> Option<TenantId> {
-        let waiting = self.present.iter().filter(|(_, tenant)| !tenant.waiting.is_empty());
-        let may = waiting.filter(|(_, tenant)| self.has_room_for(tenant.computing, at_once));
+        let waiting = self.tenants.iter().filter(|(_, tenant)| !tenant.waiting.is_empty());
+        let may = waiting.filter(|(_, tenant)| self.can_grant(tenant.computing, at_once));
         may.min_by_key(|(id, tenant)| (tenant.cpu_nanos, *id))
             .map(|(id, _)| id.clone())
     }
 
     /// Whether another tenant has had less CPU time than `mine` and is held up while `tenant` continues.
-    fn should_yield(&self, tenant: &TenantId, mine: &Present, at_once: usize) -> bool {
+    fn should_yield(&self, tenant: &TenantId, mine: &TenantState, at_once: usize) -> bool {
         // A tenant that yielded its only CPU slot would at once be granted one beyond the CPUs.
-        let is_crowded = self.computing > at_once && mine.computing > 1;
-        let mut others = self.present.iter().filter(|(id, _)| *id != tenant);
-        others.any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_crowded || !other.waiting.is_empty()))
+        let is_oversubscribed = self.computing > at_once && mine.computing > 1;
+        let mut others = self.tenants.iter().filter(|(id, _)| *id != tenant);
+        others.any(|(_, other)| other.cpu_nanos < mine.cpu_nanos && (is_oversubscribed || !other.waiting.is_empty()))
     }
 
     /// Releases a CPU slot and wakes the next waiter.
     fn hand_over(&mut self, tenant: &TenantId, nanos: u64, at_once: usize) {
         self.computing -= 1;
-        if let Some(present) = self.present.get_mut(tenant) {
-            present.cpu_nanos = present.cpu_nanos.saturating_add(nanos);
-            present.computing -= 1;
-            if present.computing == 0 && present.waiting.is_empty() {
-                self.present.remove(tenant);
+        if let Some(entry) = self.tenants.get_mut(tenant) {
+            entry.cpu_nanos = entry.cpu_nanos.saturating_add(nanos);
+            entry.computing -= 1;
+            if entry.computing == 0 && entry.waiting.is_empty() {
+                self.tenants.remove(tenant);
             }
         }
         while let Some(next) = self.next(at_once) {
-            let Some(present) = self.present.get_mut(&next) else {
+            let Some(entry) = self.tenants.get_mut(&next) else {
                 break;
             };
-            let Some(waiter) = present.waiting.pop_front() else {
+            let Some(waiter) = entry.waiting.pop_front() else {
                 break;
             };
-            present.computing += 1;
+            entry.computing += 1;
             self.computing += 1;
-            self.level = self.level.max(present.cpu_nanos);
+            self.virtual_time = self.virtual_time.max(entry.cpu_nanos);
             waiter.grant();
         }
     }
@@ -161,25 +160,29 @@ impl FairScheduler {
     pub fn on(threads: Option<Handle>, at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self {
             threads,
-            foreground: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
+            spawned: Arc::new(()),
             clock,
             at_once: at_once.max(1),
             state: Mutex::default(),
         })
     }
 
-    /// Runs on a thread that will take CPU slots.
+    /// Runs `work`, which takes CPU slots itself, on a blocking thread.
     pub fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
-        match (&self.threads, Arc::clone(&self.foreground).try_acquire_owned()) {
-            (Some(threads), Err(_)) => threads.spawn_blocking(work),
-            (_, permit) => tokio::task::spawn_blocking(move || {
-                let _permit = permit;
-                work()
-            }),
+        // Threads of both priorities count. Otherwise a storm would always keep a thread of normal priority on every CPU.
+        let is_busy = Arc::strong_count(&self.spawned) > self.at_once;
+        let spawned = Arc::clone(&self.spawned);
+        let work = move || {
+            let _spawned = spawned;
+            work()
+        };
+        match &self.threads {
+            Some(threads) if is_busy => threads.spawn_blocking(work),
+            _ => tokio::task::spawn_blocking(work),
         }
     }
 
-    /// Threads that compute at once.
+    /// The number of regular CPU slots.
     pub fn at_once(&self) -> usize {
         self.at_once
     }
@@ -208,7 +211,7 @@ impl FairScheduler {
     pub fn waiting(&self) -> usize {
         self.state
             .lock()
-            .present
+            .tenants
             .values()
             .map(|tenant| tenant.waiting.len())
             .sum()
@@ -221,7 +224,7 @@ type WaitHook = Box<dyn Fn() + Send + Sync>;
 pub struct CpuSlot {
     scheduler: Arc<FairScheduler>,
     tenant: TenantId,
-    /// When it was last taken or confirmed.
+    /// Start of the current quantum, in monotonic nanoseconds.
     since: AtomicU64,
     is_held: AtomicBool,
     before_wait: Option<WaitHook>,
@@ -243,14 +246,14 @@ impl CpuSlot {
         }
         let waiter = {
             let mut state = self.scheduler.state.lock();
-            let computing = state.present(&self.tenant).computing;
-            if state.has_room_for(computing, self.scheduler.at_once) {
+            let computing = state.tenant_mut(&self.tenant).computing;
+            if state.can_grant(computing, self.scheduler.at_once) {
                 state.computing += 1;
-                state.present(&self.tenant).computing += 1;
+                state.tenant_mut(&self.tenant).computing += 1;
                 None
             } else {
                 let waiter = Waiter::new();
-                state.present(&self.tenant).waiting.push_back(Arc::clone(&waiter));
+                state.tenant_mut(&self.tenant).waiting.push_back(Arc::clone(&waiter));
                 Some(waiter)
             }
         };
@@ -294,10 +297,10 @@ impl CpuSlot {
         }
         let waiter = {
             let mut state = self.scheduler.state.lock();
-            let mine = state.present(&self.tenant);
+            let mine = state.tenant_mut(&self.tenant);
             mine.cpu_nanos = mine.cpu_nanos.saturating_add(used);
             let should_yield = state
-                .present
+                .tenants
                 .get(&self.tenant)
                 .is_some_and(|mine| state.should_yield(&self.tenant, mine, self.scheduler.at_once));
             if !should_yield {
@@ -307,7 +310,7 @@ impl CpuSlot {
             }
             let waiter = Waiter::new();
             // Ahead of the tenant's other threads, because this one is in the middle of a job.
-            state.present(&self.tenant).waiting.push_front(Arc::clone(&waiter));
+            state.tenant_mut(&self.tenant).waiting.push_front(Arc::clone(&waiter));
             state.hand_over(&self.tenant, 0, self.scheduler.at_once);
             waiter
         };

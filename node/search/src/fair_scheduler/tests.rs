@@ -1,6 +1,6 @@
 //! Tests CPU slots under a manual clock. Threads are awaited by their effects, never by time.
 
-use std::sync::mpsc;
+use std::sync::{Barrier, mpsc};
 
 use model::ManualClock;
 
@@ -10,29 +10,28 @@ fn tenant(name: &str) -> TenantId {
     TenantId::new(name).unwrap()
 }
 
-fn world(at_once: usize) -> (Arc<FairScheduler>, Arc<ManualClock>) {
+fn scheduler_and_clock(at_once: usize) -> (Arc<FairScheduler>, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::at(0));
     (FairScheduler::new(at_once, Arc::clone(&clock) as _), clock)
 }
 
-/// A CPU slot that is held.
-fn taken(scheduler: &Arc<FairScheduler>, name: &str) -> Arc<CpuSlot> {
+fn held_slot(scheduler: &Arc<FairScheduler>, name: &str) -> Arc<CpuSlot> {
     let slot = scheduler.of(&tenant(name));
     slot.take();
     slot
 }
 
-/// A thread that waits for a CPU slot of `name`, says so, and gives it back.
+/// Starts a thread that waits for a CPU slot of tenant `name`, reports the grant, and releases the slot.
 fn contender(
     scheduler: &Arc<FairScheduler>,
     name: &'static str,
-    said: &mpsc::Sender<&'static str>,
+    grants: &mpsc::Sender<&'static str>,
 ) -> std::thread::JoinHandle<()> {
     let before = scheduler.waiting();
-    let (slot, said) = (scheduler.of(&tenant(name)), said.clone());
+    let (slot, grants) = (scheduler.of(&tenant(name)), grants.clone());
     let thread = std::thread::spawn(move || {
         slot.take();
-        said.send(name).unwrap();
+        grants.send(name).unwrap();
     });
     while scheduler.waiting() == before {
         std::thread::yield_now();
@@ -41,13 +40,13 @@ fn contender(
 }
 
 #[test]
-fn the_tenant_that_has_had_least_goes_next_whoever_came_first() {
-    let (scheduler, clock) = world(1);
-    let (said, order) = mpsc::channel();
-    let (busy, _beyond) = (taken(&scheduler, "a"), taken(&scheduler, "x"));
-    let mut threads: Vec<_> = (0..3).map(|_| contender(&scheduler, "a", &said)).collect();
+fn the_tenant_with_the_least_cpu_time_goes_next() {
+    let (scheduler, clock) = scheduler_and_clock(1);
+    let (grants, order) = mpsc::channel();
+    let (busy, _beyond) = (held_slot(&scheduler, "a"), held_slot(&scheduler, "x"));
+    let mut threads: Vec<_> = (0..3).map(|_| contender(&scheduler, "a", &grants)).collect();
     clock.advance(Duration::from_millis(30));
-    threads.push(contender(&scheduler, "b", &said));
+    threads.push(contender(&scheduler, "b", &grants));
     busy.give_back();
     let order: Vec<_> = order.iter().take(4).collect();
     assert_eq!(order, ["b", "a", "a", "a"]);
@@ -56,16 +55,16 @@ fn the_tenant_that_has_had_least_goes_next_whoever_came_first() {
 
 #[test]
 fn a_thread_yields_to_a_tenant_with_less_cpu_time_and_resumes() {
-    let (scheduler, clock) = world(1);
-    let (said, order) = mpsc::channel();
-    let (busy, _beyond) = (taken(&scheduler, "a"), taken(&scheduler, "x"));
-    let same = contender(&scheduler, "a", &said);
-    let other = contender(&scheduler, "b", &said);
+    let (scheduler, clock) = scheduler_and_clock(1);
+    let (grants, order) = mpsc::channel();
+    let (busy, _beyond) = (held_slot(&scheduler, "a"), held_slot(&scheduler, "x"));
+    let same = contender(&scheduler, "a", &grants);
+    let other = contender(&scheduler, "b", &grants);
     clock.advance(QUANTUM - Duration::from_nanos(1));
     busy.yield_if_due();
     assert!(
         order.try_recv().is_err(),
-        "before its quantum is over nobody goes first"
+        "a thread does not yield before its quantum is used up"
     );
     clock.advance(Duration::from_nanos(1));
     busy.yield_if_due();
@@ -80,7 +79,7 @@ fn a_thread_yields_to_a_tenant_with_less_cpu_time_and_resumes() {
 
 #[test]
 fn waiting_for_the_store_frees_the_cpu_slot() {
-    let (scheduler, _) = world(1);
+    let (scheduler, _) = scheduler_and_clock(1);
     let mine = scheduler.of(&tenant("a"));
     mine.take();
     let theirs = scheduler.of(&tenant("b"));
@@ -91,26 +90,23 @@ fn waiting_for_the_store_frees_the_cpu_slot() {
     assert_eq!(scheduler.state.lock().computing, 1);
     drop(mine);
     assert_eq!(scheduler.state.lock().computing, 0);
-    assert!(
-        scheduler.state.lock().present.is_empty(),
-        "tenants that are done are forgotten"
-    );
+    assert!(scheduler.state.lock().tenants.is_empty(), "idle tenants are removed");
 }
 
 #[test]
 fn an_idle_tenant_earns_no_credit() {
-    let (scheduler, clock) = world(1);
-    let (said, order) = mpsc::channel();
+    let (scheduler, clock) = scheduler_and_clock(1);
+    let (grants, order) = mpsc::channel();
     // Tenant a computes alone for long, then leaves.
     let early = scheduler.of(&tenant("a"));
     early.take();
     clock.advance(Duration::from_secs(5));
     early.give_back();
     // Both tenants start fresh: the earlier one is not preferred, and neither owes the five seconds.
-    let (busy, _beyond) = (taken(&scheduler, "b"), taken(&scheduler, "x"));
-    let a = contender(&scheduler, "a", &said);
+    let (busy, _beyond) = (held_slot(&scheduler, "b"), held_slot(&scheduler, "x"));
+    let a = contender(&scheduler, "a", &grants);
     clock.advance(Duration::from_millis(1));
-    let b = contender(&scheduler, "b", &said);
+    let b = contender(&scheduler, "b", &grants);
     busy.give_back();
     assert_eq!(order.iter().take(2).collect::<Vec<_>>(), ["a", "b"]);
     a.join().unwrap();
@@ -119,7 +115,7 @@ fn an_idle_tenant_earns_no_credit() {
 
 #[test]
 fn a_cpu_slot_is_taken_and_released_once() {
-    let (scheduler, _) = world(2);
+    let (scheduler, _) = scheduler_and_clock(2);
     let slot = scheduler.of(&tenant("a"));
     slot.take();
     slot.take();
@@ -133,16 +129,16 @@ fn a_cpu_slot_is_taken_and_released_once() {
 
 #[test]
 fn a_tenant_without_a_slot_gets_one_at_once_up_to_twice_the_cpus() {
-    let (scheduler, _) = world(2);
-    let (said, order) = mpsc::channel();
-    let storm = [taken(&scheduler, "storm"), taken(&scheduler, "storm")];
+    let (scheduler, _) = scheduler_and_clock(2);
+    let (grants, order) = mpsc::channel();
+    let storm = [held_slot(&scheduler, "storm"), held_slot(&scheduler, "storm")];
     // The storm's third thread waits. Another tenant's first thread does not, but its second does.
-    let third = contender(&scheduler, "storm", &said);
-    let calm = taken(&scheduler, "calm");
-    let second = contender(&scheduler, "calm", &said);
-    let other = taken(&scheduler, "other");
+    let third = contender(&scheduler, "storm", &grants);
+    let calm = held_slot(&scheduler, "calm");
+    let second = contender(&scheduler, "calm", &grants);
+    let other = held_slot(&scheduler, "other");
     assert_eq!(scheduler.state.lock().computing, 4);
-    let late = contender(&scheduler, "late", &said);
+    let late = contender(&scheduler, "late", &grants);
     assert!(order.try_recv().is_err());
     calm.give_back();
     // The CPU slot beyond the CPUs went to a tenant that had none, and then to the next one.
@@ -158,20 +154,20 @@ fn a_tenant_without_a_slot_gets_one_at_once_up_to_twice_the_cpus() {
 
 #[test]
 fn a_tenant_with_several_slots_yields_when_slots_exceed_cpus() {
-    let (scheduler, clock) = world(2);
-    let (said, order) = mpsc::channel();
-    let storm = [taken(&scheduler, "storm"), taken(&scheduler, "storm")];
-    let calm = taken(&scheduler, "calm");
+    let (scheduler, clock) = scheduler_and_clock(2);
+    let (grants, order) = mpsc::channel();
+    let storm = [held_slot(&scheduler, "storm"), held_slot(&scheduler, "storm")];
+    let calm = held_slot(&scheduler, "calm");
     clock.advance(QUANTUM);
     let [stays, steps_back] = storm;
     let thread = std::thread::spawn(move || {
         steps_back.yield_if_due();
-        said.send("back").unwrap();
+        grants.send("back").unwrap();
     });
     while scheduler.waiting() == 0 {
         std::thread::yield_now();
     }
-    // One is left to it, which goes on: two compute on two CPUs.
+    // The storm keeps its last slot, so two threads run on two CPUs.
     clock.advance(QUANTUM);
     stays.yield_if_due();
     assert_eq!(scheduler.waiting(), 1);
@@ -194,7 +190,7 @@ fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
     let (usual, lower) = (runtime("usual"), runtime("lower"));
     let scheduler = FairScheduler::on(Some(lower.handle().clone()), 2, Arc::new(ManualClock::at(0)));
     let names_of = |count| {
-        let barrier = Arc::new(std::sync::Barrier::new(count));
+        let barrier = Arc::new(Barrier::new(count));
         let start = |_| {
             let barrier = Arc::clone(&barrier);
             scheduler.spawn(move || {
@@ -206,4 +202,17 @@ fn threads_beyond_one_per_cpu_start_on_the_runtime_of_lower_priority() {
     };
     assert_eq!(names_of(4), ["usual", "usual", "lower", "lower"]);
     assert_eq!(names_of(2), ["usual", "usual"]);
+
+    // The threads of normal priority end while two of lower priority still run.
+    let _entered = usual.enter();
+    let (first, second) = (Arc::new(Barrier::new(3)), Arc::new(Barrier::new(3)));
+    let threads = [&first, &first, &second, &second].map(|barrier| {
+        let barrier = Arc::clone(barrier);
+        scheduler.spawn(move || barrier.wait())
+    });
+    first.wait();
+    usual.block_on(futures::future::join_all(threads.into_iter().take(2)));
+    let names = names_of(1);
+    second.wait();
+    assert_eq!(names, ["lower"]);
 }

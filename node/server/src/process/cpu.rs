@@ -1,7 +1,7 @@
 //! A thread pool for CPU-bound work that would hold up the IO threads for more than about half a millisecond.
 //!
-//! Owns [`CpuPool`]: a bound on how much of it runs at once, on the runtime's blocking threads. Those sleep when there
-//! is nothing to do; a work-stealing pool spins between two pieces of work, which cost a thirtieth of the CPU of a node
+//! Owns [`CpuPool`]: a bound on the number of concurrent jobs on the runtime's blocking threads. These threads sleep when
+//! idle, whereas a work-stealing pool spins between two jobs, which cost a thirtieth of the CPU of a node
 //! that is busy receiving. The queue is bounded by the in-flight budget of receivers and the concurrency limit of
 //! queries.
 
@@ -20,12 +20,12 @@ pub struct CpuPool {
     threads: Option<Handle>,
 }
 
-/// The niceness of the query pool, above that of the process. 2 weighs two thirds, which is enough for a waking receiver thread
-/// to go first most of the time. A scan uses this pool only when queries have a thread for every CPU already
+/// The niceness of the query pool, above that of the process. A value of 2 gives two thirds of the weight, so a waking receiver
+/// thread usually runs first. A scan uses this pool only when queries have a thread for every CPU already
 /// ([`search::fair_scheduler::FairScheduler::on`]).
 ///
-/// Niceness counts against other programs too. With 5, a third, queries took twice as long there; and since they lock live spans
-/// while they scan them, writes waited for them: 2 s instead of 60 ms for one in ten, with four busy programs on two CPUs.
+/// Niceness counts against other programs too. With 5 (a third of the weight) and four busy programs on two CPUs, queries took
+/// twice as long. Queries lock the live spans that they scan, so the p90 of writes rose from 60 ms to 2 s.
 const NICENESS: i32 = 2;
 const NICENESS_MAX: i32 = 19;
 
@@ -68,7 +68,7 @@ impl CpuPool {
 
     /// Runs `work` and waits for it.
     ///
-    /// Cancel: work that has begun ends and its result is dropped.
+    /// Cancel safety: a job that has started runs to its end, and its result is dropped.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
         let lost = || ApiError::new(Kind::Internal, "work was lost");
         let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| lost())?;
