@@ -41,8 +41,8 @@ pub(crate) fn one(seed: u64, more: &[&str]) -> std::io::Result<(String, bool)> {
         .args(["--seed", &seed.to_string()])
         .args(more)
         .output()?;
-    let output = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    Ok((output.trim_end().to_owned(), output.status.success()))
+    let text = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    Ok((text.trim_end().to_owned(), output.status.success()))
 }
 
 /// Runs all seeds; returns whether all passed.

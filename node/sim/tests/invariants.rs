@@ -7,8 +7,8 @@ fn sim(args: &[&str]) -> (bool, String) {
         .args(args)
         .output()
         .expect("the program is built beside its tests");
-    let output = [output.stdout, output.stderr].concat();
-    (output.status.success(), String::from_utf8_lossy(&output).into_owned())
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.success(), String::from_utf8_lossy(&text).into_owned())
 }
 
 /// Runs one seed that was examined in full. More: `vivace-sim --seeds 0..1000 --twice`.
