@@ -339,7 +339,7 @@ impl<M: Machine> Group<M> {
 
     /// Transfers leadership if another voter can take it, and never campaigns again. The member still votes and keeps
     /// the log.
-    pub async fn step_aside(&self, within: Duration) {
+    pub async fn step_down(&self, within: Duration) {
         self.core.resign(within).await;
     }
 }

@@ -53,7 +53,7 @@ pub struct GroupsOptions {
     pub node_in_flight_bytes_max: usize,
     /// While this is true, this node's shards apply no committed entries, as on an overloaded machine. For simulations;
     /// `None` in production.
-    pub applying_waits: Option<watch::Receiver<bool>>,
+    pub apply_paused: Option<watch::Receiver<bool>>,
 }
 
 impl GroupsOptions {
@@ -66,7 +66,7 @@ impl GroupsOptions {
             timing: Timing::default(),
             group_in_flight_bytes_max: GROUP_IN_FLIGHT_BYTES_MAX,
             node_in_flight_bytes_max: NODE_IN_FLIGHT_BYTES_MAX,
-            applying_waits: None,
+            apply_paused: None,
         }
     }
 }
@@ -173,7 +173,7 @@ impl Groups {
             });
         }
         let tasks = TaskTracker::new();
-        let paused = inner.options.applying_waits.clone().filter(|_| id != GroupId::Ring);
+        let paused = inner.options.apply_paused.clone().filter(|_| id != GroupId::Ring);
         let machine = StateMachine::new(id, machine, file.clone(), cache)
             .tracked_by(&tasks, paused)
             .with_own_entries(log.own_entries(inner.options.node));

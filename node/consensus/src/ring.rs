@@ -62,11 +62,11 @@ const RESULTS_MAX: usize = 4_096;
 /// Results are deterministic, so a node that forwarded a command learns the result by applying it; by then its own view
 /// shows the change too.
 #[derive(Debug, Clone, Default)]
-pub struct RingAnswers {
+pub struct RingResults {
     latest: Arc<Mutex<VecDeque<(LogIndex, RingResponse)>>>,
 }
 
-impl RingAnswers {
+impl RingResults {
     /// The result of the command at `index`. `None` if the command is not applied here yet, was covered by a snapshot,
     /// or its result was evicted.
     pub fn at(&self, index: LogIndex) -> Option<RingResponse> {
@@ -89,7 +89,7 @@ impl RingAnswers {
 pub struct RingMachine {
     state: RingState,
     readers: watch::Sender<Arc<RingView>>,
-    answers: RingAnswers,
+    answers: RingResults,
 }
 
 impl RingMachine {
@@ -100,14 +100,14 @@ impl RingMachine {
             Self {
                 state: RingState::default(),
                 readers,
-                answers: RingAnswers::default(),
+                answers: RingResults::default(),
             },
             view,
         )
     }
 
     /// A handle to the results of the latest commands.
-    pub fn answers(&self) -> RingAnswers {
+    pub fn answers(&self) -> RingResults {
         self.answers.clone()
     }
 }

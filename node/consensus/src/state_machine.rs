@@ -185,7 +185,7 @@ pub(crate) struct StateMachine {
     cache: Arc<EntryCache>,
     /// Makes the group's shutdown wait for this state machine and its snapshots.
     alive: Option<TaskTrackerToken>,
-    /// See [`crate::GroupsOptions::applying_waits`].
+    /// See [`crate::GroupsOptions::apply_paused`].
     paused: Option<watch::Receiver<bool>>,
     own: Option<OwnEntries>,
 }

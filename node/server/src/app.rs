@@ -186,7 +186,10 @@ impl App {
                 stop.clone(),
             ));
         }
-        tasks.spawn(crate::access::keys::keep(Arc::clone(&context.access), stop.clone()));
+        tasks.spawn(crate::access::keys::refresh_keys(
+            Arc::clone(&context.access),
+            stop.clone(),
+        ));
         tasks.spawn(housekeeping(
             Arc::clone(&context.metrics),
             receiver,

@@ -175,7 +175,7 @@ impl Node {
         let stored_tenants = view.tenants().map(|(tenant, _)| tenant.clone());
         context
             .tenancy
-            .know(stored_tenants.chain(storage.shards.live_tenants()));
+            .register(stored_tenants.chain(storage.shards.live_tenants()));
         Ok(Self {
             context,
             membership,

@@ -139,7 +139,7 @@ pub struct Blocks {
     indexes: Cache<ObjectId, Arc<OpenIndex>, IndexByBytes>,
     /// Trace-id filters of blocks that are not open.
     trace_filters: Cache<BlockId, Arc<TraceFilter>, FilterByBytes>,
-    unlistable: AtomicU64,
+    damaged_filters: AtomicU64,
 }
 
 impl Blocks {
@@ -155,7 +155,7 @@ impl Blocks {
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
             // In addition to `cache_bytes`; 4 bytes per trace.
             trace_filters: Cache::with_weighter(4096, (cache_bytes / 4).max(1 << 20), FilterByBytes),
-            unlistable: AtomicU64::new(0),
+            damaged_filters: AtomicU64::new(0),
         }
     }
 
@@ -291,12 +291,12 @@ impl Blocks {
     }
 
     /// How often a damaged block had to be assumed to hold any trace.
-    pub fn unlistable(&self) -> u64 {
-        self.unlistable.load(Ordering::Relaxed)
+    pub fn damaged_filters(&self) -> u64 {
+        self.damaged_filters.load(Ordering::Relaxed)
     }
 
     pub(crate) fn count_damaged_filter(&self) {
-        self.unlistable.fetch_add(1, Ordering::Relaxed);
+        self.damaged_filters.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Bytes of indexes and filters in memory.

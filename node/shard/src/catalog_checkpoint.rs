@@ -87,7 +87,7 @@ pub struct Checkpoint {
 }
 
 /// Splits a catalog into a root and manifests. Equal catalogs at equal times give equal bytes.
-pub fn fold(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
+pub fn build_checkpoint(cluster: u128, view: &CatalogView, now_unix_nanos: u64) -> Checkpoint {
     let day_of = |record: &BlockRecord| record.id.unix_millis() / MILLIS_PER_DAY;
     let recent_from = (now_unix_nanos / 1_000_000 / MILLIS_PER_DAY).saturating_sub(RECENT_DAYS - 1);
     let mut older: BTreeMap<(&TenantId, u64), Vec<&Arc<BlockRecord>>> = BTreeMap::new();
@@ -339,13 +339,13 @@ impl CatalogCheckpointer {
     pub async fn run(&self) -> Result<Outcome> {
         let outcome = self.run_counted().await;
         match &outcome {
-            Ok(Outcome::Written { .. }) => count(&self.metrics.catalogs_folded, 1),
+            Ok(Outcome::Written { .. }) => count(&self.metrics.checkpoints_written, 1),
             Ok(_) => {}
             Err(_) => count(&self.metrics.runs_failed, 1),
         }
         if let Ok(Outcome::Written { .. } | Outcome::Unchanged) = &outcome {
             let now = self.catalog.now().unix_nanos / 1_000_000_000;
-            set_gauge(&self.metrics.catalog_copied_unix, now);
+            set_gauge(&self.metrics.checkpoint_current_unix, now);
         }
         outcome
     }
@@ -375,7 +375,7 @@ impl CatalogCheckpointer {
         let cluster = self.cluster;
         let checkpointed_view = Arc::clone(&view);
         let checkpoint = tokio::task::spawn_blocking(move || {
-            let checkpoint = fold(cluster, &checkpointed_view, now);
+            let checkpoint = build_checkpoint(cluster, &checkpointed_view, now);
             (checkpoint.root.encode(), checkpoint)
         });
         let (root, checkpoint) = checkpoint.await.expect("encoding a checkpoint does not panic");

@@ -6,7 +6,7 @@
 //! are let through as probes: several, because opening a block takes two concurrent reads and fails if one is refused.
 //! Meanwhile queries return live spans and report the blocks as missing.
 //!
-//! Other users of the store report their successes ([`WatchedReader::record_response`]), which closes the breaker. A
+//! Other users of the store report their successes ([`CircuitBreakerReader::record_response`]), which closes the breaker. A
 //! caller that issues many concurrent reads and aborts at the first refusal, such as a flush, would otherwise cancel
 //! its own probes.
 //!
@@ -35,7 +35,7 @@ pub const PROBES_MAX: u32 = 8;
 /// The longest backoff.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-pub struct WatchedReader {
+pub struct CircuitBreakerReader {
     inner: Arc<dyn RangeReader>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -64,9 +64,9 @@ struct Outage {
     probes: u32,
 }
 
-impl std::fmt::Debug for WatchedReader {
+impl std::fmt::Debug for CircuitBreakerReader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("WatchedReader")
+        f.debug_struct("CircuitBreakerReader")
             .field("inner", &self.inner)
             .field("state", &self.state)
             .finish_non_exhaustive()
@@ -75,7 +75,7 @@ impl std::fmt::Debug for WatchedReader {
 
 /// Admits one read. Dropping it without an outcome leaves the breaker's state unchanged.
 struct Permit<'a> {
-    breaker: &'a WatchedReader,
+    breaker: &'a CircuitBreakerReader,
     is_probe: bool,
     /// The count of responses when the read began.
     responses: u64,
@@ -91,7 +91,7 @@ impl Drop for Permit<'_> {
     }
 }
 
-impl WatchedReader {
+impl CircuitBreakerReader {
     pub fn new(inner: Arc<dyn RangeReader>, clock: Arc<dyn Clock>) -> Self {
         Self {
             inner,
@@ -131,7 +131,7 @@ impl WatchedReader {
     }
 
     /// Whether the breaker is open.
-    pub fn is_away(&self) -> bool {
+    pub fn is_open(&self) -> bool {
         self.state.lock().outage.is_some()
     }
 
@@ -228,7 +228,7 @@ impl WatchedReader {
     }
 }
 
-impl RangeReader for WatchedReader {
+impl RangeReader for CircuitBreakerReader {
     fn read<'a>(&'a self, object: &'a Arc<str>, ranges: &'a [Range<u64>]) -> BoxFuture<'a, Result<Vec<Bytes>, Error>> {
         Box::pin(self.watched(object, ranges, self.inner.read(object, ranges)))
     }

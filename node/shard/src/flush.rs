@@ -21,7 +21,7 @@ use seeded_bugs::SeededBug;
 use crate::blocks::Blocks;
 use crate::blocks::shared_traces::neighbours;
 use crate::catalog_client::CatalogClient;
-use crate::circuit_breaker::WatchedReader;
+use crate::circuit_breaker::CircuitBreakerReader;
 use crate::error::{Error, Result};
 use crate::shard_state::{CutOutcome, Shard};
 use crate::spool::{SectionTraces, SpooledBlock};
@@ -37,7 +37,7 @@ pub struct Flusher {
     /// For finding traces that the new block shares with existing ones.
     pub blocks: Arc<Blocks>,
     /// The reader whose circuit breaker is notified of each successful upload.
-    pub reads: Arc<WatchedReader>,
+    pub reads: Arc<CircuitBreakerReader>,
     /// Generates block ids.
     pub new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
 }

@@ -64,7 +64,7 @@ pub struct CollectorRun {
     /// Objects with keys in our format that this catalog neither named nor announced.
     pub unknown: u64,
     /// The key of one unknown object.
-    pub an_unknown: Option<Arc<str>>,
+    pub first_unknown_key: Option<Arc<str>>,
     /// Objects that the catalog names and the store lacks.
     pub lost: u64,
     /// Incomplete multipart uploads that were aborted.
@@ -173,7 +173,7 @@ impl Collector {
         for (key, upload) in self.store.unfinished().await? {
             let age = now.unix_nanos.saturating_sub(upload.begun_unix_nanos);
             if object_of(&key).is_some() && age > self.age_min() {
-                self.store.give_up(&upload).await?;
+                self.store.abort_upload(&upload).await?;
                 tracing::info!(%key, "aborted an incomplete multipart upload");
                 aborted += 1;
             }
@@ -257,12 +257,12 @@ impl Listed {
     fn recheck(&self, view: &CatalogView) -> CollectorRun {
         let is_unknown = |object: ObjectId| !view.knows_object(object) && !view.is_announced(object);
         let mut unknown = self.unknown.iter().filter(|(_, object)| is_unknown(*object));
-        let an_unknown = unknown.next();
+        let first_unknown_key = unknown.next();
         CollectorRun {
             objects: self.objects,
             foreign: self.foreign,
-            unknown: an_unknown.iter().count() as u64 + unknown.count() as u64 + self.more_unknown,
-            an_unknown: an_unknown.map(|(key, _)| Arc::from(key.as_str())),
+            unknown: first_unknown_key.iter().count() as u64 + unknown.count() as u64 + self.more_unknown,
+            first_unknown_key: first_unknown_key.map(|(key, _)| Arc::from(key.as_str())),
             lost: self
                 .lost
                 .iter()

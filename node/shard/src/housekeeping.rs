@@ -49,10 +49,10 @@ pub struct HousekeepingMetrics {
     /// Runs of retention, collection, indexing or checkpointing that stopped at an error.
     pub runs_failed: AtomicU64,
     /// Catalog checkpoints written.
-    pub catalogs_folded: AtomicU64,
+    pub checkpoints_written: AtomicU64,
     /// Gauge: when the newest root was last known to equal this catalog, in Unix seconds of ring time; 0 if this node
     /// has never written a checkpoint.
-    pub catalog_copied_unix: AtomicU64,
+    pub checkpoint_current_unix: AtomicU64,
     /// Merged trace-id indexes committed to the catalog.
     pub trace_indexes_written: AtomicU64,
 }

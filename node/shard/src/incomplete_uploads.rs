@@ -26,7 +26,7 @@ pub trait Uploads: fmt::Debug + Send + Sync + 'static {
     fn unfinished<'a>(&'a self, below: &'a Path) -> BoxFuture<'a, object_store::Result<Vec<IncompleteUpload>>>;
 
     /// Aborts an upload; succeeds if it no longer exists.
-    fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>>;
+    fn abort_upload<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>>;
 }
 
 /// Maximum number of uploads per listing. The next run finds the others.

@@ -396,7 +396,7 @@ impl Shard {
 
     /// Appends one committed entry of a log that another node leads, above the watermark this shard started from.
     /// `repeats` are the positions of its duplicate sub-batches. An entry that was appended already is ignored.
-    pub fn read_in(&self, index: LogIndex, command: &Bytes, repeats: &[u32]) -> Result<()> {
+    pub fn append_mirrored(&self, index: LogIndex, command: &Bytes, repeats: &[u32]) -> Result<()> {
         let mut state = self.state.lock();
         if index <= state.applied || index <= self.head.dropped_to() {
             return Ok(());
@@ -408,7 +408,7 @@ impl Shard {
     }
 
     /// The positions of duplicate sub-batches in entry `index`; empty for entries at or below the flushed mark.
-    pub fn repeats_of(&self, index: LogIndex) -> Vec<u32> {
+    pub fn duplicate_positions(&self, index: LogIndex) -> Vec<u32> {
         let state = self.state.lock();
         let in_entry = state.repeats.range((index, 0)..=(index, u32::MAX));
         in_entry.map(|(_, position)| *position).collect()
@@ -449,7 +449,7 @@ impl Shard {
 
     /// The head's epoch, which changes whenever the head is cleared; `None` while the shard is not live. If two calls
     /// return the same epoch, reads between them are complete, because the head was not cleared.
-    pub fn life(&self) -> Option<u64> {
+    pub fn head_epoch(&self) -> Option<u64> {
         let state = self.state.lock();
         state.is_live.then_some(state.head_epoch)
     }

@@ -155,9 +155,9 @@ impl Store {
     }
 
     /// Aborts an incomplete upload.
-    pub async fn give_up(&self, upload: &IncompleteUpload) -> Result<()> {
+    pub async fn abort_upload(&self, upload: &IncompleteUpload) -> Result<()> {
         let Some(uploads) = &self.uploads else { return Ok(()) };
-        let aborted = uploads.give_up(upload).await;
+        let aborted = uploads.abort_upload(upload).await;
         aborted.map_err(Error::store("abort the upload of", &upload.path))
     }
 

@@ -127,7 +127,7 @@ pub(crate) struct Machine {
     /// How long a write and sync of the log takes.
     pub(crate) sync_millis: (u64, u64),
     /// Whether the machine's shards have paused applying committed entries.
-    pub(crate) applying_waits: watch::Sender<bool>,
+    pub(crate) apply_paused: watch::Sender<bool>,
     /// Overrides `shards.count` from the next start on.
     pub(crate) shards: Option<u32>,
     /// The addresses that a node with an empty disk joins through.
@@ -158,7 +158,7 @@ impl Machine {
             paused_since: None,
             next_write: 0,
             sync_millis: (1, 4),
-            applying_waits: watch::Sender::new(false),
+            apply_paused: watch::Sender::new(false),
             shards: None,
             join: Vec::new(),
             is_damaged: false,
@@ -226,7 +226,7 @@ impl Machine {
             vfs: Arc::new(self.disk.clone()),
             network: Arc::new(nic),
             wal_driver: Some(Arc::clone(&wal_driver) as _),
-            applying_waits: Some(self.applying_waits.subscribe()),
+            apply_paused: Some(self.apply_paused.subscribe()),
         };
         let mut settings = self.environment.settings.clone();
         settings.listen.peer = Some(self.address);

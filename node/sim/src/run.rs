@@ -306,7 +306,7 @@ impl Run {
             Event::FailSync(place) => self.machines[place].fail_sync(),
             Event::SlowDisk(place, millis) => self.machines[place].sync_millis = millis,
             Event::PauseApply(place, yes) => {
-                self.machines[place].applying_waits.send_replace(yes);
+                self.machines[place].apply_paused.send_replace(yes);
             }
             Event::Partition(some) => {
                 for one in some {
@@ -344,7 +344,7 @@ impl Run {
             machine.resume();
             machine.start()?;
             machine.sync_millis = (1, 4);
-            machine.applying_waits.send_replace(false);
+            machine.apply_paused.send_replace(false);
             machine.clock.set_skew(0);
         }
         self.until("every batch is accepted", RECOVER_MILLIS, |run| {

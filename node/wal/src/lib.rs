@@ -57,7 +57,7 @@ pub use options::{WalOptions, WriterMode};
 pub use real_vfs::RealVfs;
 pub use record::{Completion, EntryRecord, GroupKey, GroupState, PurgeMark, Salvaged, Space};
 pub use recovery::{Damage, LostPromise, Recovery, TornTail};
-pub use scrub::{DamagedPlace, Scrub, ScrubStep};
+pub use scrub::{DamagedPosition, Scrub, ScrubStep};
 pub use sim_vfs::SimVfs;
 pub use space::{Level, Usage};
 pub use vfs::{Vfs, VfsFile, VfsLock};

@@ -33,14 +33,14 @@ pub struct ScrubStep {
     /// Bytes that were read.
     pub bytes: u64,
     /// Corrupt or unreadable locations.
-    pub damage: Vec<DamagedPlace>,
+    pub damage: Vec<DamagedPosition>,
     /// All sealed segments were checked; the next step begins with the oldest again.
     pub is_over: bool,
 }
 
 /// The position of corrupt or unreadable bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct DamagedPlace {
+pub struct DamagedPosition {
     pub segment: u64,
     pub offset: u32,
 }
@@ -81,7 +81,7 @@ impl Log {
                 (next, is_good) = self.check(&sealed, at, &mut step.bytes);
             }
             if !is_good && self.sealed_from(sealed.sequence).map(|now| now.sequence) == Some(sealed.sequence) {
-                step.damage.push(DamagedPlace {
+                step.damage.push(DamagedPosition {
                     segment: sealed.sequence,
                     offset: at,
                 });

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use support::*;
-use vivace_wal::{DamagedPlace, GroupKey, Scrub, ScrubStep, SimVfs, Vfs, VfsFile, VfsLock, Wal};
+use vivace_wal::{DamagedPosition, GroupKey, Scrub, ScrubStep, SimVfs, Vfs, VfsFile, VfsLock, Wal};
 
 /// A log with some sealed segments.
 fn sample() -> (SimVfs, Wal) {
@@ -84,7 +84,7 @@ fn every_flipped_bit_of_a_sealed_segment_is_found() {
         vfs.flip_bit(&path, bit);
         let damage = pass(&wal, 1 << 20).damage;
         match damage[..] {
-            [DamagedPlace { segment, offset }] => {
+            [DamagedPosition { segment, offset }] => {
                 assert_eq!(segment, sequence);
                 let at = bit / 8;
                 assert!(

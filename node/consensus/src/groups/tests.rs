@@ -103,9 +103,9 @@ async fn groups_that_share_a_log_are_isolated() {
 /// If the log were dropped first, the state machine would find it empty and count every entry as applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_is_removed_only_after_its_committed_entries_are_applied() {
-    let (paused, applying_waits) = tokio::sync::watch::channel(false);
+    let (paused, apply_paused) = tokio::sync::watch::channel(false);
     let options = GroupsOptions {
-        applying_waits: Some(applying_waits),
+        apply_paused: Some(apply_paused),
         ..Node::options(NodeId(1))
     };
     let node = Node::start_with(options, SimVfs::new(1), &MemoryNetwork::new());

@@ -26,7 +26,7 @@ use search::snapshot::Snapshot;
 use search::trace::{TraceSources, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::LocalCatalog;
-use shard::circuit_breaker::WatchedReader;
+use shard::circuit_breaker::CircuitBreakerReader;
 use shard::column_cache::ColumnCache;
 use shard::command::ShardCommand;
 use shard::flush::Flusher;
@@ -166,7 +166,7 @@ impl Fixture {
         let reader = Arc::new(StoreReader::new(Arc::clone(store.inner())));
         let flusher = Flusher {
             shard,
-            reads: Arc::new(WatchedReader::new(reader, clock)),
+            reads: Arc::new(CircuitBreakerReader::new(reader, clock)),
             store,
             catalog,
             blocks,

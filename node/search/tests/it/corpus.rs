@@ -6,7 +6,7 @@ use catalog::{Command, DeleteReason};
 use model::{LogIndex, TenantId};
 use query::budget::Budget;
 use search::fuzzing;
-use shard::catalog_checkpoint::fold;
+use shard::catalog_checkpoint::build_checkpoint;
 use shard::catalog_client::CatalogClient;
 use shard::command::ShardCommand;
 
@@ -55,7 +55,7 @@ fn catalog_root() {
         let fixture = two_blocks();
         // All blocks are recent, or none is.
         [0, u64::MAX]
-            .map(|now| fold(7, &fixture.catalog.view(), now).root.encode_plain())
+            .map(|now| build_checkpoint(7, &fixture.catalog.view(), now).root.encode_plain())
             .to_vec()
     });
 }

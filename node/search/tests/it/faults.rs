@@ -13,7 +13,7 @@ use model::{LogIndex, ManualClock, TenantId};
 use object_store::memory::InMemory;
 use object_store::{ObjectStore, ObjectStoreExt};
 use shard::catalog_client::{CatalogClient, LocalCatalog};
-use shard::circuit_breaker::{FAILURES_MAX, PROBES_MAX, WatchedReader};
+use shard::circuit_breaker::{CircuitBreakerReader, FAILURES_MAX, PROBES_MAX};
 use shard::shard_state::{CutOutcome, Shard, ShardOptions};
 use tokio::sync::watch;
 
@@ -177,7 +177,10 @@ async fn a_successful_upload_closes_the_circuit_breaker() {
         is_down: AtomicBool::new(true),
     });
     let clock = Arc::new(ManualClock::at(NOW));
-    let reads = Arc::new(WatchedReader::new(Arc::clone(&remote) as _, Arc::clone(&clock) as _));
+    let reads = Arc::new(CircuitBreakerReader::new(
+        Arc::clone(&remote) as _,
+        Arc::clone(&clock) as _,
+    ));
     // A flush opens all blocks, which outnumber the circuit breaker's probes.
     let blocks = u8::try_from(PROBES_MAX).unwrap();
     for n in 0..blocks {
@@ -190,13 +193,13 @@ async fn a_successful_upload_closes_the_circuit_breaker() {
         let failed = reads.read(&"object".into(), std::slice::from_ref(&anything)).await;
         assert_eq!(failed.unwrap_err().kind(), block::Kind::Unavailable);
     }
-    assert!(reads.is_away());
+    assert!(reads.is_open());
     remote.is_down.store(false, Ordering::Relaxed);
     clock.advance(shard::circuit_breaker::BACKOFF_MAX);
     fixture.send(&[span(blocks, 0, 0, 0, 0)]);
     fixture.flush().await;
     assert_eq!(fixture.shard.head().spooled_blocks(), 0);
-    assert!(!reads.is_away());
+    assert!(!reads.is_open());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -287,7 +290,7 @@ async fn a_flush_does_not_wait_for_a_damaged_block_and_nothing_is_missing_once_i
         fixture.read_through(Arc::clone(&fixture.flusher.reads));
         fixture.send(&[span(0, 1, 0, 1, 1), span(2, 0, 0, 0, 0)]);
         fixture.flush().await;
-        assert_eq!(fixture.blocks.unlistable(), 1);
+        assert_eq!(fixture.blocks.damaged_filters(), 1);
         let view = fixture.catalog.view();
         assert_eq!(view.block_count(), 2);
         let newest = view.blocks_of(&fixture.tenant).last().unwrap();

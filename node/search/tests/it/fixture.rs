@@ -33,7 +33,7 @@ use search::summary::DaySums;
 use search::trace::{TraceSources, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::{CatalogClient, LocalCatalog};
-use shard::circuit_breaker::WatchedReader;
+use shard::circuit_breaker::CircuitBreakerReader;
 use shard::command::ShardCommand;
 use shard::compaction::{Compactor, CompactorOptions};
 use shard::flush::Flusher;
@@ -109,7 +109,7 @@ impl Fixture {
         let shard = Arc::new(Shard::starting_after(group(), LogIndex(0), options));
         let store = Store::new(store, Path::from("cluster"));
         let reads = Arc::new(StoreReader::new(Arc::clone(store.inner())));
-        let reads = Arc::new(WatchedReader::new(reads, Arc::new(ManualClock::at(NOW))));
+        let reads = Arc::new(CircuitBreakerReader::new(reads, Arc::new(ManualClock::at(NOW))));
         let blocks = open_blocks(&store, Arc::clone(&reads), &spool_dir);
         let flusher = Flusher {
             shard: Arc::clone(&shard),
@@ -142,7 +142,7 @@ impl Fixture {
     }
 
     /// Empties the caches, and reads blocks through `reads` from now on.
-    pub(crate) fn read_through(&mut self, reads: Arc<WatchedReader>) {
+    pub(crate) fn read_through(&mut self, reads: Arc<CircuitBreakerReader>) {
         self.flusher.reads = reads;
         self.close_blocks();
         self.flusher.blocks = Arc::clone(&self.blocks);
@@ -322,7 +322,7 @@ fn empty_caches() -> Arc<QueryCaches> {
     Arc::new(QueryCaches::new(64 << 20, 64 << 20))
 }
 
-fn open_blocks(store: &Store, reads: Arc<WatchedReader>, spool_dir: &FilePath) -> Arc<Blocks> {
+fn open_blocks(store: &Store, reads: Arc<CircuitBreakerReader>, spool_dir: &FilePath) -> Arc<Blocks> {
     let reader = Arc::new(JoiningReader::new(reads));
     Arc::new(Blocks::new(store.clone(), reader, spool_dir, 64 << 20))
 }

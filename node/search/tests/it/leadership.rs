@@ -91,8 +91,8 @@ fn a_member_restored_from_a_snapshot_detects_the_same_duplicates() {
     assert_eq!(at, LogIndex(2));
     restarted.install(at, snapshot).unwrap();
     apply(&restarted, &log, 2);
-    assert_eq!(member.repeats_of(LogIndex(3)), [0]);
-    assert_eq!(restarted.repeats_of(LogIndex(3)), [0]);
+    assert_eq!(member.duplicate_positions(LogIndex(3)), [0]);
+    assert_eq!(restarted.duplicate_positions(LogIndex(3)), [0]);
 }
 
 #[test]

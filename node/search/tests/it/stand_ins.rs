@@ -10,7 +10,7 @@ use catalog::{BlockExtent, BlockRecord, CatalogView, ObjectId};
 use futures::future::BoxFuture;
 use model::{ManualClock, TimeCoverage};
 use shard::catalog_client::CatalogClient as _;
-use shard::circuit_breaker::WatchedReader;
+use shard::circuit_breaker::CircuitBreakerReader;
 
 use super::fixture::{Fixture, NOW, SECOND};
 
@@ -50,7 +50,7 @@ pub(crate) fn count_reads(fixture: &mut Fixture) -> Arc<AtomicU64> {
         reads: Arc::clone(&reads),
     };
     let clock = Arc::new(ManualClock::at(NOW));
-    fixture.read_through(Arc::new(WatchedReader::new(Arc::new(counting), clock)));
+    fixture.read_through(Arc::new(CircuitBreakerReader::new(Arc::new(counting), clock)));
     reads
 }
 

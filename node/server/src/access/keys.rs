@@ -1,6 +1,6 @@
 //! Issuers' keys (OIDC discovery, JWKS): fetching, caching and key rotation.
 //!
-//! Owns [`IssuerKeys`], and [`keep`], the only task that fetches. Keys are read from a file, from a configured URL, or
+//! Owns [`IssuerKeys`], and [`refresh_keys`], the only task that fetches. Keys are read from a file, from a configured URL, or
 //! from the URL in the issuer's discovery document.
 //!
 //! Invariants:
@@ -61,7 +61,7 @@ pub(super) struct IssuerKeys {
     /// Notified when a fetch has ended.
     fetched: watch::Sender<()>,
     waiting: Semaphore,
-    /// Wakes [`keep`].
+    /// Wakes [`refresh_keys`].
     wake: Arc<Notify>,
     clock: Arc<dyn Clock>,
 }
@@ -267,7 +267,7 @@ impl IssuerKeys {
 }
 
 /// Fetches keys until stopped.
-pub async fn keep(access: Arc<Access>, stop: CancellationToken) {
+pub async fn refresh_keys(access: Arc<Access>, stop: CancellationToken) {
     let mut fetches = JoinSet::new();
     loop {
         for issuer in access.issuers() {

@@ -53,7 +53,7 @@ impl Tenancy {
 
     /// Registers the tenants that already have data, so that they count against the cap and stay admitted after a
     /// restart.
-    pub fn know(&self, tenants: impl IntoIterator<Item = TenantId>) {
+    pub fn register(&self, tenants: impl IntoIterator<Item = TenantId>) {
         self.created.write().extend(tenants);
     }
 

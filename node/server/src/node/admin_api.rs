@@ -30,7 +30,7 @@ use std::sync::atomic::AtomicBool;
 use anyhow::Context as _;
 use model::NodeId;
 use parking_lot::Mutex;
-use shard::circuit_breaker::WatchedReader;
+use shard::circuit_breaker::CircuitBreakerReader;
 use wal::Wal;
 
 pub use self::command::AdminCommand;
@@ -53,7 +53,7 @@ pub(super) struct Admin {
     pub(super) shards: Arc<Shards>,
     pub(super) tails: Arc<LiveTails>,
     pub(super) reader: Arc<Reader>,
-    pub(super) reads: Arc<WatchedReader>,
+    pub(super) reads: Arc<CircuitBreakerReader>,
     pub(super) wal: Wal,
     /// Whether this node is transferring its leaderships before a restart.
     pub(super) is_restarting: AtomicBool,

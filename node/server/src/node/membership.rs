@@ -139,6 +139,6 @@ fn open_groups(
     let budget = |size: ByteSize| size.as_usize().max(consensus::ENTRY_BYTES_MAX + (64 << 10));
     options.group_in_flight_bytes_max = budget(budgets.in_flight_per_shard);
     options.node_in_flight_bytes_max = budget(budgets.in_flight);
-    options.applying_waits = platform.applying_waits.clone();
+    options.apply_paused = platform.apply_paused.clone();
     Ok(Groups::new(options, wal.clone(), Arc::clone(&platform.vfs), network)?)
 }

@@ -18,8 +18,8 @@ pub struct Platform {
     pub network: Arc<dyn StreamNetwork>,
     /// Drives the log's writes. With `None` the log runs its own threads, and a write failure aborts the process.
     pub wal_driver: Option<Arc<dyn WalDriver>>,
-    /// See [`consensus::GroupsOptions::applying_waits`].
-    pub applying_waits: Option<watch::Receiver<bool>>,
+    /// See [`consensus::GroupsOptions::apply_paused`].
+    pub apply_paused: Option<watch::Receiver<bool>>,
 }
 
 /// Drives the writes of a log that runs no threads of its own.
@@ -37,7 +37,7 @@ impl Platform {
             vfs: Arc::new(RealVfs),
             network: Arc::new(Tcp),
             wal_driver: None,
-            applying_waits: None,
+            apply_paused: None,
         }
     }
 }

@@ -126,7 +126,7 @@ impl Uploads for Bucket {
         })
     }
 
-    fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, Result<()>> {
+    fn abort_upload<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             match self.bucket.abort_multipart(&upload.path, &upload.id).await {
                 Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
@@ -155,7 +155,7 @@ impl Uploads for Folder {
         })
     }
 
-    fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, Result<()>> {
+    fn abort_upload<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, Result<()>> {
         let file = self.0.join(&upload.id);
         Box::pin(async move {
             match tokio::fs::remove_file(file).await {
@@ -235,8 +235,8 @@ mod tests {
         let found = uploads.unfinished(&prefix).await.unwrap();
         assert_eq!(found.iter().map(|found| &found.path).collect::<Vec<_>>(), [&path]);
         assert!(found[0].begun_unix_nanos > 1_700_000_000_000_000_000);
-        uploads.give_up(&found[0]).await.unwrap();
-        uploads.give_up(&found[0]).await.unwrap();
+        uploads.abort_upload(&found[0]).await.unwrap();
+        uploads.abort_upload(&found[0]).await.unwrap();
         assert!(uploads.unfinished(&prefix).await.unwrap().is_empty());
         assert!(store.get(&key).await.is_ok());
     }

@@ -228,7 +228,7 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
     let limits = ConnectionLimits::new(&settings.listen, metrics.refused_connections.clone());
     let stop = CancellationToken::new();
     let tasks = TaskTracker::new();
-    tokio::spawn(server::access::keys::keep(access.clone(), stop.clone()));
+    tokio::spawn(server::access::keys::refresh_keys(access.clone(), stop.clone()));
     let shared = receiver.clone();
     let grpc_service = move |request| server::receiver::otlp_grpc::serve(shared.clone(), request);
     let shared = receiver.clone();

@@ -50,7 +50,7 @@ impl RangeReader for ScriptedReader {
 struct Fixture {
     inner: Arc<ScriptedReader>,
     clock: Arc<ManualClock>,
-    reader: WatchedReader,
+    reader: CircuitBreakerReader,
 }
 
 impl Fixture {
@@ -60,7 +60,7 @@ impl Fixture {
             reads: AtomicU64::new(0),
         });
         let clock = Arc::new(ManualClock::at(0));
-        let reader = WatchedReader::new(Arc::clone(&inner) as _, Arc::clone(&clock) as _);
+        let reader = CircuitBreakerReader::new(Arc::clone(&inner) as _, Arc::clone(&clock) as _);
         Self { inner, clock, reader }
     }
 
@@ -89,10 +89,10 @@ fn failed_reads_open_the_breaker_until_a_probe_succeeds() {
     // Any response resets the count of failures.
     assert_eq!(fixture.read(Response::NotFound), (Err(Kind::Missing), true));
     for _ in 0..FAILURES_MAX {
-        assert!(!fixture.reader.is_away());
+        assert!(!fixture.reader.is_open());
         assert_eq!(fixture.read(Response::Unreachable), (UNAVAILABLE, true));
     }
-    assert!(fixture.reader.is_away());
+    assert!(fixture.reader.is_open());
     // Each failed probe doubles the backoff, up to a bound.
     let mut backoff = BACKOFF_MIN;
     for _ in 0..6 {
@@ -110,7 +110,7 @@ fn failed_reads_open_the_breaker_until_a_probe_succeeds() {
     // Reads refused by the breaker do not count as requests.
     assert_eq!(fixture.reader.ranges(), fixture.inner.reads.load(Ordering::Relaxed));
     assert_eq!(fixture.reader.bytes(), 2);
-    assert!(!fixture.reader.is_away());
+    assert!(!fixture.reader.is_open());
 }
 
 /// A fixture whose breaker is open and due for a probe.
@@ -148,7 +148,7 @@ fn two_concurrent_reads_can_probe_a_recovered_store() {
         fixture.reader.read(&object, &range),
     );
     assert!(both.now_or_never().unwrap().is_ok());
-    assert!(!fixture.reader.is_away());
+    assert!(!fixture.reader.is_open());
 }
 
 #[test]
@@ -208,6 +208,6 @@ fn a_failed_read_that_began_before_a_success_is_ignored() {
         permits
             .into_iter()
             .for_each(|permit| reader.record_outcome(permit, &unreachable_error()));
-        assert_eq!(reader.is_away(), is_open);
+        assert_eq!(reader.is_open(), is_open);
     }
 }

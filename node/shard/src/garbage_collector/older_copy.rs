@@ -235,7 +235,7 @@ async fn an_unknown_object_blocks_all_deletions_until_it_is_removed() {
     };
     let run = collector.run().await.unwrap();
     assert_eq!(
-        (run.unknown, run.an_unknown.as_deref()),
+        (run.unknown, run.first_unknown_key.as_deref()),
         (1, Some(unknown.as_str())),
         "an unknown object is reported at any age"
     );

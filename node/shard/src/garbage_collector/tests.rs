@@ -115,7 +115,7 @@ impl Uploads for FakeUploads {
         futures::future::ready(result).boxed()
     }
 
-    fn give_up<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>> {
+    fn abort_upload<'a>(&'a self, upload: &'a IncompleteUpload) -> BoxFuture<'a, object_store::Result<()>> {
         self.uploads.lock().retain(|incomplete| incomplete != upload);
         futures::future::ready(Ok(())).boxed()
     }

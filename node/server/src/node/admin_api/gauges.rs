@@ -63,7 +63,7 @@ impl Collector for Gauges {
             (
                 "object_store_away",
                 "1 while the object store does not answer and reads fail at once",
-                stored.reads.is_away().into(),
+                stored.reads.is_open().into(),
             ),
             (
                 "tenants_with_blocks",
@@ -132,7 +132,7 @@ impl Collector for Gauges {
                 "catalog_copied_timestamp_seconds",
                 "When the catalog checkpoint in the object store was last known to be complete; 0 on nodes that write \
                  none",
-                load(&housekeeping.catalog_copied_unix),
+                load(&housekeeping.checkpoint_current_unix),
             ),
             (
                 "foreign_objects",
@@ -215,7 +215,7 @@ impl Collector for Gauges {
             (
                 "catalog_folds",
                 "Catalog checkpoints written to the object store",
-                load(&housekeeping.catalogs_folded),
+                load(&housekeeping.checkpoints_written),
             ),
             (
                 "housekeeping_runs_failed",
@@ -230,7 +230,7 @@ impl Collector for Gauges {
             (
                 "blocks_unlistable",
                 "Times a flush had to assume that a damaged block may hold any trace",
-                stored.blocks.unlistable(),
+                stored.blocks.damaged_filters(),
             ),
             (
                 "column_cache_hits",

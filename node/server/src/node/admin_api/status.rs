@@ -38,7 +38,7 @@ impl Admin {
         let cluster = view.state.is_founded().then(|| format!("{:032x}", view.state.cluster));
         let storage = match crate::object_store_client::watch::current_problem(&self.context.notices) {
             Some((problem, message)) => json!({"state": "Unusable", "problem": problem, "message": message}),
-            None if self.reads.is_away() => {
+            None if self.reads.is_open() => {
                 let message = "object store: it does not answer reads of blocks";
                 json!({"state": "Unusable", "problem": "Unreachable", "message": message})
             }

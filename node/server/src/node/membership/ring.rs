@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::{CatalogView, Change, Command, GroupKey, RingTime};
-use consensus::ring::{Body, RingAnswers, RingChange, RingCommand, RingCommandError, RingMachine, RingResponse};
+use consensus::ring::{Body, RingChange, RingCommand, RingCommandError, RingMachine, RingResponse, RingResults};
 use consensus::{ConsensusError, Group, Payload};
 use futures::future::BoxFuture;
 use model::{Clock, LogIndex, NodeId};
@@ -45,7 +45,7 @@ const DAMAGE_CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(crate) struct RingClient {
     group: Group<RingMachine>,
     view: watch::Receiver<View>,
-    answers: RingAnswers,
+    answers: RingResults,
     catalog: watch::Sender<Arc<CatalogView>>,
     clocks: Clocks,
     /// `None` on a standalone node.
@@ -69,7 +69,7 @@ impl RingClient {
     pub(crate) fn new(
         group: Group<RingMachine>,
         view: watch::Receiver<View>,
-        answers: RingAnswers,
+        answers: RingResults,
         clock: Arc<dyn Clock>,
         peers: Option<PeerTransport>,
     ) -> Self {
@@ -305,7 +305,7 @@ pub(crate) async fn exit_if_damaged(ring: Arc<RingClient>, abort: impl Fn(&WalEr
                 error = &source as &dyn std::error::Error,
                 "the ring's log is damaged on this node; giving up its leadership"
             );
-            ring.group.step_aside(REQUEST_TIMEOUT).await;
+            ring.group.step_down(REQUEST_TIMEOUT).await;
             has_stepped_aside = true;
         }
     }

@@ -104,7 +104,7 @@ pub(crate) struct ReadableShards {
 impl ReadableShards {
     /// Whether reads since the confirmation are complete: no shard has dropped its spans meanwhile.
     pub(crate) fn is_complete(&self) -> bool {
-        let lives = self.shards.iter().map(|shard| shard.life());
+        let lives = self.shards.iter().map(|shard| shard.head_epoch());
         lives.zip(&self.lives).all(|(now, then)| now == Some(*then))
     }
 }
@@ -226,7 +226,7 @@ impl LiveTails {
         let me = self.ring.node();
         // A current or very recent leader already has the spans in memory.
         if let Some(replica) = self.shards.get(key)
-            && let Some(life) = replica.shard.life()
+            && let Some(life) = replica.shard.head_epoch()
         {
             return Some((Arc::clone(&replica.shard), life, me));
         }
@@ -355,7 +355,7 @@ impl LiveTails {
             let replaying = tokio::task::spawn_blocking(move || {
                 entries
                     .iter()
-                    .try_for_each(|entry| shard.read_in(entry.index, &entry.command, &entry.repeats))
+                    .try_for_each(|entry| shard.append_mirrored(entry.index, &entry.command, &entry.repeats))
             });
             match replaying.await {
                 Ok(Ok(())) => {}
@@ -376,7 +376,7 @@ impl LiveTails {
             }
             if mirror.reached >= applied {
                 // A mirror never drops and reloads its spans, so its `life` is constant.
-                return Ok((Arc::clone(&mirror.shard), mirror.shard.life().unwrap_or_default()));
+                return Ok((Arc::clone(&mirror.shard), mirror.shard.head_epoch().unwrap_or_default()));
             }
         }
     }
@@ -459,7 +459,7 @@ impl LiveTails {
                 .into_iter()
                 .map(|(at, payload)| TailEntry {
                     index: at.index,
-                    repeats: replica.shard.repeats_of(at.index),
+                    repeats: replica.shard.duplicate_positions(at.index),
                     command: Bytes::clone(payload.data()),
                 })
                 .collect();
@@ -483,7 +483,7 @@ fn incompatible(node: NodeId) -> TailError {
 }
 
 async fn read_local(replica: &Replica, members: usize) -> Result<(Arc<Shard>, u64), TailError> {
-    let Some(life) = replica.shard.life() else {
+    let Some(life) = replica.shard.head_epoch() else {
         return Err(TailError::Transient("they are being replayed from the log".to_owned()));
     };
     // A single-member group needs no confirmation of its leader.

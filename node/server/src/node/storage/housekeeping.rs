@@ -423,7 +423,7 @@ fn large_drop_notice(waiting: &[LargeDrop], wait: Period) -> Option<String> {
 
 /// Advice for an operator; `None` if the store matches the catalog.
 fn advice(run: &CollectorRun) -> Option<String> {
-    if let Some(key) = run.an_unknown.as_ref() {
+    if let Some(key) = run.first_unknown_key.as_ref() {
         return Some(format!(
             "the object store holds {} objects of this cluster that were never announced in its catalog, for instance \
              {key}: the data directory seems to have been restored from an older copy, and they may hold the only \

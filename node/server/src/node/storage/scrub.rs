@@ -17,7 +17,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-use wal::{DamagedPlace, Scrub, Wal};
+use wal::{DamagedPosition, Scrub, Wal};
 
 use crate::context::NodeContext;
 use crate::process::sleep_unless_stopped;
@@ -31,7 +31,7 @@ const NOTICE: &str = "log";
 /// The known corruption in the log.
 #[derive(Debug, Default)]
 pub(crate) struct DamagedLog {
-    places: Mutex<BTreeSet<DamagedPlace>>,
+    places: Mutex<BTreeSet<DamagedPosition>>,
     /// Monotonic time of the last discovery, in nanoseconds; 0: there was none.
     found_at: AtomicU64,
 }
@@ -48,7 +48,7 @@ impl DamagedLog {
         found_at > 0 && since <= Duration::from_nanos(found_at)
     }
 
-    fn found(&self, place: DamagedPlace, now: Duration) {
+    fn found(&self, place: DamagedPosition, now: Duration) {
         {
             let mut places = self.places.lock();
             if places.len() >= PLACES_MAX || !places.insert(place) {
@@ -65,7 +65,7 @@ impl DamagedLog {
     }
 
     /// Ends a pass: drops the recorded locations that are not in `found`.
-    fn finish_pass(&self, found: &BTreeSet<DamagedPlace>) {
+    fn finish_pass(&self, found: &BTreeSet<DamagedPosition>) {
         self.places.lock().retain(|place| found.contains(place));
     }
 
@@ -123,7 +123,7 @@ mod tests {
         let log = DamagedLog::default();
         assert_eq!(log.notice(), None);
         assert!(!log.wants_cut(Duration::ZERO));
-        let at = |offset| DamagedPlace { segment: 7, offset };
+        let at = |offset| DamagedPosition { segment: 7, offset };
         log.found(at(64), Duration::from_secs(5));
         log.found(at(32), Duration::from_secs(9));
         // Finding a known location again does not update the time of discovery.
@@ -147,7 +147,7 @@ mod tests {
         let log = DamagedLog::default();
         for offset in 0..PLACES_MAX as u32 + 1 {
             assert_eq!(log.places(), offset as usize);
-            log.found(DamagedPlace { segment: 1, offset }, Duration::from_secs(1));
+            log.found(DamagedPosition { segment: 1, offset }, Duration::from_secs(1));
         }
         assert_eq!(log.places(), PLACES_MAX);
     }

@@ -14,7 +14,7 @@ use search::caches::QueryCaches;
 use settings::storage::StorageType;
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
-use shard::circuit_breaker::WatchedReader;
+use shard::circuit_breaker::CircuitBreakerReader;
 use shard::column_cache::ColumnCache;
 use shard::disk_cache::DiskCache;
 use shard::range_cache::Objects;
@@ -28,7 +28,7 @@ use crate::node::membership::ring::RingClient;
 #[derive(Clone)]
 pub(crate) struct StoredBlocks {
     pub(crate) store: Store,
-    pub(crate) reads: Arc<WatchedReader>,
+    pub(crate) reads: Arc<CircuitBreakerReader>,
     pub(crate) columns: Arc<ColumnCache>,
     /// `None` if the disk cache is disabled, as it is by default for a file system store.
     pub(crate) on_disk: Option<Arc<DiskCache>>,
@@ -46,7 +46,7 @@ impl StoredBlocks {
     ) -> anyhow::Result<Self> {
         let settings = &context.settings;
         let store = open_store(context, ring, &objects).await?;
-        let reads = Arc::new(WatchedReader::new(
+        let reads = Arc::new(CircuitBreakerReader::new(
             crate::object_store_client::for_reads(settings, objects)?,
             Arc::clone(&context.clock),
         ));

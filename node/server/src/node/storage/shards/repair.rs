@@ -77,7 +77,7 @@ impl Shards {
             if status.voters.len() > 1 && status.is_running {
                 // The replica still counts toward the majority that flushes the rest.
                 if is_new {
-                    replica.group.step_aside(STEP_ASIDE_TIMEOUT).await;
+                    replica.group.step_down(STEP_ASIDE_TIMEOUT).await;
                 }
                 continue;
             }
