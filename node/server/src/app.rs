@@ -73,7 +73,8 @@ impl App {
     /// Errors: an address cannot be bound; the message names it and the cause.
     pub async fn bind(mut context: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
         let listen = &context.settings.listen;
-        if let Some(exposure) = Exposure::of(&context.settings, context.settings.access.as_ref()) {
+        let of_clients = Exposure::of(&context.settings, context.settings.access.as_ref());
+        for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&context.settings)) {
             exposure.log();
         }
         let tls = match &listen.tls {
@@ -159,7 +160,7 @@ impl App {
         } = backend;
         let grace = context.settings.listen.shutdown_grace.duration();
         let receiver = Arc::new(Receiver::new(&context, ingest));
-        let query_pool = CpuPool::on(context.computing.clone(), cores());
+        let query_pool = CpuPool::on(context.query_runtime.clone(), cores());
         let api = Arc::new(Api::new(&context, querier, Arc::clone(&readiness), query_pool));
         let tasks = TaskTracker::new();
         optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);

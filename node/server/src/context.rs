@@ -35,7 +35,7 @@ pub struct NodeContext {
     pub notices: Arc<Notices>,
     pub cpu: CpuPool,
     /// The runtime of the query threads, which have a lower priority than ingest; `None` in tests.
-    pub computing: Option<tokio::runtime::Handle>,
+    pub query_runtime: Option<tokio::runtime::Handle>,
 }
 
 impl std::fmt::Debug for NodeContext {
@@ -76,7 +76,7 @@ impl NodeContext {
             metrics,
             notices,
             cpu: CpuPool::new(cores()),
-            computing: None,
+            query_runtime: None,
             budgets,
             settings: Arc::new(settings),
         }

@@ -60,15 +60,16 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
             };
             if args.check_config {
-                if let Some(exposure) = Exposure::of(&settings, settings.access.as_ref()) {
+                let of_clients = Exposure::of(&settings, settings.access.as_ref());
+                for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&settings)) {
                     eprintln!("{exposure}");
                 }
                 return Ok(writeln!(out, "settings are valid")?);
             }
-            let (runtime, computing) = (runtime()?, server::process::cpu::computing()?);
-            let outcome = runtime.block_on(standalone(settings, &args, computing.handle().clone(), out));
+            let (runtime, query_runtime) = (runtime()?, server::process::cpu::query_runtime()?);
+            let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone(), out));
             // Threads of cancelled queries are not waited for.
-            computing.shutdown_background();
+            query_runtime.shutdown_background();
             runtime.shutdown_timeout(std::time::Duration::from_secs(1));
             outcome
         }
@@ -78,7 +79,7 @@ fn run(command: Command) -> anyhow::Result<()> {
 async fn standalone(
     settings: settings::NodeSettings,
     args: &StandaloneArgs,
-    computing: tokio::runtime::Handle,
+    query_runtime: tokio::runtime::Handle,
     out: &mut Output<Stdout>,
 ) -> anyhow::Result<()> {
     let repeats = server::telemetry::logging::install(&settings.log)?;
@@ -86,7 +87,7 @@ async fn standalone(
     server::context::reload::warn_without_effect(&settings.span_metrics);
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    context.computing = Some(computing);
+    context.query_runtime = Some(query_runtime);
     let objects = server::object_store_client::open(&context.settings)?;
     if context.settings.storage.probe {
         let (objects, prefix) = (

@@ -51,6 +51,21 @@ impl Exposure {
         })
     }
 
+    /// `None` unless other machines reach the admin port without a certificate. Tokens do not apply to that port, and
+    /// it has TLS only together with the peer port.
+    pub fn of_admin_port(settings: &NodeSettings) -> Option<Self> {
+        let has_tls = settings.listen.peer.is_some() && settings.cluster.tls.is_some();
+        let address = settings
+            .listen
+            .admin
+            .filter(|address| !has_tls && !address.ip().is_loopback())?;
+        Some(Self {
+            addresses: address.to_string(),
+            warning: "the admin port listens beyond this machine without authentication: any client that can connect \
+                      may remove nodes and change limits. Set `listen.peer` and `cluster.tls`, or use a loopback address",
+        })
+    }
+
     pub(crate) fn log(&self) {
         tracing::warn!(addresses = self.addresses, "{}", self.warning);
     }
@@ -67,6 +82,22 @@ mod tests {
     //! Tests the warnings for given settings.
 
     use super::*;
+
+    #[test]
+    fn an_exposed_admin_port_without_peer_tls_is_warned_of() {
+        let tls = "tls: {certificate_file: a, key_file: b, ca_file: c}";
+        for (listen, cluster, is_warned_of) in [
+            ("admin: '127.0.0.1:3300'", "", false),
+            ("admin: '0.0.0.0:3300'", "", true),
+            ("admin: '0.0.0.0:3300'", tls, true),
+            ("admin: '0.0.0.0:3300', peer: '127.0.0.1:7946'", "plaintext: true", true),
+            ("admin: '0.0.0.0:3300', peer: '10.0.0.1:7946'", tls, false),
+        ] {
+            let settings = settings::parse(&format!("{{listen: {{{listen}}}, cluster: {{{cluster}}}}}")).unwrap();
+            let warning = Exposure::of_admin_port(&settings);
+            assert_eq!(warning.is_some(), is_warned_of, "{listen} {cluster}");
+        }
+    }
 
     #[test]
     fn exposed_ports_without_tokens_or_tls_are_warned_of() {

@@ -30,7 +30,7 @@ const NICENESS: i32 = 2;
 const NICENESS_MAX: i32 = 19;
 
 /// The runtime whose threads do query work at a lower priority.
-pub fn computing() -> std::io::Result<tokio::runtime::Runtime> {
+pub fn query_runtime() -> std::io::Result<tokio::runtime::Runtime> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     // Linux keeps a niceness for each thread, and a thread inherits that of its parent: so the value is computed once.
     #[cfg(target_os = "linux")]
@@ -53,7 +53,7 @@ impl CpuPool {
         Self::on(None, at_once)
     }
 
-    /// A pool on a separate runtime's threads, such as those of [`computing`] for query work.
+    /// A pool on a separate runtime's threads, such as those of [`query_runtime`] for query work.
     pub fn on(threads: Option<Handle>, at_once: usize) -> Self {
         Self {
             permits: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
@@ -62,7 +62,7 @@ impl CpuPool {
     }
 
     /// A pool with its own bound on the same threads.
-    pub fn apart(&self, at_once: usize) -> Self {
+    pub fn with_own_limit(&self, at_once: usize) -> Self {
         Self::on(self.threads.clone(), at_once)
     }
 
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn queries_have_more_than_half_the_weight_of_writes() {
         let niceness = || getpriority_process(Some(gettid())).unwrap();
-        let runtime = computing().unwrap();
+        let runtime = query_runtime().unwrap();
         // A scan thread that waits for the object store starts the next one.
         let nested = move || {
             Handle::current()

@@ -1,8 +1,8 @@
 //! The admin port's HTTP server.
 //!
 //! With `cluster.tls` a caller must present a node's certificate, signed by one of the cluster's authorities for the
-//! name `cluster.tls.peer_name`. Without TLS callers are not authenticated, so the port should be bound only to a
-//! loopback address.
+//! name `cluster.tls.peer_name`. Without TLS callers are not authenticated, and the node warns at startup unless
+//! the address is a loopback one.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -108,7 +108,7 @@ impl Reader {
             blocks: Arc::clone(&stored.blocks),
             caches: Arc::clone(&stored.query_caches),
             scheduler: FairScheduler::on(
-                node_context.computing.clone(),
+                node_context.query_runtime.clone(),
                 cpu_slots,
                 Arc::clone(&node_context.clock),
             ),
