@@ -45,7 +45,7 @@ bench:
 sim *ARGS:
     cargo run --release -p vivace-sim -- {{ARGS}}
 
-# each seeded bug and the seed that finds it, with at most so many seeds: just seeded-bugs 200
+# each seeded bug and the seed that finds it, within this many seeds: just seeded-bugs 200
 seeded-bugs SEEDS="200":
     cargo run --release -p vivace-sim --features seeded-bugs -- --seeded-bugs {{SEEDS}}
 

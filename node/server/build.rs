@@ -46,7 +46,7 @@ pub(crate) fn checked_out(root: &Path, git: &str) -> Option<Source> {
     if top.canonicalize().ok()? != root {
         return None;
     }
-    // A line is added to the log of HEAD whenever it comes to name another commit; HEAD itself may go on naming a branch.
+    // The reflog of HEAD grows with every change of the commit, even while HEAD itself keeps naming the same branch.
     let watched = ["HEAD", "logs/HEAD"]
         .into_iter()
         .filter_map(|name| Some(root.join(says(&["rev-parse", "--git-path", name])?)))

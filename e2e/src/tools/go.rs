@@ -150,7 +150,7 @@ pub(super) fn version(tool: Tool) -> &'static str {
 
 /// Builds programs and puts each into `bin` of its folder.
 ///
-/// Errors: the first build failure. The others are installed all the same.
+/// Errors: the first build failure. The other programs are still installed.
 pub(super) fn install(wanted: &[(Tool, PathBuf)]) -> anyhow::Result<()> {
     let dir = cache_root()?.join("go-programs");
     fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;

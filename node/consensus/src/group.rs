@@ -261,7 +261,7 @@ impl<M: Machine> Group<M> {
 
     /// Takes a snapshot and purges the whole log if more than `entries_max` entries were applied since the last
     /// snapshot; returns whether it did. Call it periodically for a group whose log is not read, such as the ring.
-    pub async fn shorten_log(&self, entries_max: u64, within: Duration) -> Result<bool, ConsensusError> {
+    pub async fn compact_log(&self, entries_max: u64, within: Duration) -> Result<bool, ConsensusError> {
         let status = self.status();
         if status.applied.0 - status.snapshot.0.min(status.applied.0) <= entries_max {
             return Ok(false);

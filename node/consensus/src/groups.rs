@@ -2,7 +2,7 @@
 //!
 //! After a restart [`Groups::on_disk`] lists the groups that this node was a member of; each is opened with a new state
 //! machine and recovers from its local state. A group whose log is damaged fails to open with [`crate::Kind::Corrupt`]:
-//! it may have lost a vote, so it must not participate again, see [`Groups::forget`].
+//! it may have lost a vote, so it must not participate again, see [`Groups::delete`].
 
 mod leadership_transfer;
 
@@ -210,17 +210,17 @@ impl Groups {
     }
 
     /// Handles one RPC from a peer.
-    pub async fn answer(&self, to: GroupId, message: PeerMessage) -> Result<PeerMessage, PeerError> {
-        self.open_core(to)?.answer(message).await
+    pub async fn handle_rpc(&self, to: GroupId, message: PeerMessage) -> Result<PeerMessage, PeerError> {
+        self.open_core(to)?.handle_rpc(message).await
     }
 
     /// Handles a stream of appends from a peer, in order; the responses end when the requests end.
-    pub fn answer_stream(
+    pub fn handle_append_stream(
         &self,
         to: GroupId,
         messages: BoxStream<'static, PeerMessage>,
     ) -> Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError> {
-        Ok(self.open_core(to)?.answer_stream(messages))
+        Ok(self.open_core(to)?.handle_append_stream(messages))
     }
 
     fn open_core(&self, to: GroupId) -> Result<Arc<Core>, PeerError> {
@@ -245,7 +245,7 @@ impl Groups {
 
     /// Closes a group and deletes its data from this node; for a generation that was retired or whose log is damaged.
     /// The group's committed entries are applied first, because its state machine must not find the log empty.
-    pub async fn forget(&self, id: GroupId) -> Result<(), ConsensusError> {
+    pub async fn delete(&self, id: GroupId) -> Result<(), ConsensusError> {
         self.close(id).await;
         let inner = &*self.inner;
         let key = group_key(id)?;

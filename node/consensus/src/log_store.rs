@@ -18,7 +18,7 @@
 //! request.
 //!
 //! An entry can be missing from that range only if the group was removed from this node while its worker still had
-//! entries to apply. [`crate::Groups::forget`] therefore waits for the worker first. Nothing else removes such entries:
+//! entries to apply. [`crate::Groups::delete`] therefore waits for the worker first. Nothing else removes such entries:
 //! a purge waits for a snapshot, which the same worker takes or installs after applying the entries below it; a
 //! truncation removes nothing committed; damage is a read error.
 

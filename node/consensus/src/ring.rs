@@ -107,7 +107,7 @@ impl RingMachine {
     }
 
     /// A handle to the results of the latest commands.
-    pub fn answers(&self) -> RingResults {
+    pub fn results(&self) -> RingResults {
         self.answers.clone()
     }
 }

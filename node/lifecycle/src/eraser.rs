@@ -75,7 +75,7 @@ impl Eraser {
     }
 
     /// Discards all state when this node loses the ring's leadership.
-    pub fn stand_down(&self) {
+    pub fn on_leadership_lost(&self) {
         self.tenants.lock().clear();
         self.queue.lock().clear();
         self.erasures.0.lock().bucket.clear();

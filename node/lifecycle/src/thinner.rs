@@ -55,7 +55,7 @@ impl Thinner {
     }
 
     /// Discards all state when this node loses the ring's leadership.
-    pub fn stand_down(&self) {
+    pub fn on_leadership_lost(&self) {
         *self.state.lock() = State::default();
     }
 

@@ -316,7 +316,7 @@ impl<W: ScanOperator> Shared<W> {
         slot.take();
         // No yielding here: the merge holds a lock for which other threads may be waiting.
         let merged = self.operator.merge_part(part, &self.context.budget);
-        slot.give_back();
+        slot.release();
         if let Err(error) = merged {
             self.fail(error);
         }
@@ -333,7 +333,7 @@ impl<W: ScanOperator> Shared<W> {
         };
         slot.take();
         let read = self.operator.read_deferred(&mut deferred);
-        slot.give_back();
+        slot.release();
         self.state.lock().stats.count(deferred.cost);
         read
     }
@@ -425,7 +425,7 @@ impl<W: ScanOperator> Shared<W> {
                 let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
                 let outcome = hidden::without(&self.snapshot.hidden, input, budget, visit);
                 drop(table);
-                slot.give_back();
+                slot.release();
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
@@ -446,7 +446,7 @@ impl<W: ScanOperator> Shared<W> {
                     }),
                     false => Ok(ChunkOutcome::Skipped),
                 });
-                slot.give_back();
+                slot.release();
                 chunk.count_reads(&mut cost);
                 match outcome? {
                     ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
@@ -462,7 +462,7 @@ impl<W: ScanOperator> Shared<W> {
                 let whole = self.runtime.block_on(std::future::poll_fn(|context| {
                     slot.take();
                     let polled = reading.as_mut().poll(context);
-                    slot.give_back();
+                    slot.release();
                     polled
                 }));
                 (cost.bytes, cost.reads, cost.joined) = (whole.inspected_bytes, whole.reads, 1);
@@ -474,7 +474,7 @@ impl<W: ScanOperator> Shared<W> {
                 let outcome = self
                     .operator
                     .scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
-                slot.give_back();
+                slot.release();
                 budget.release(held);
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
@@ -497,7 +497,7 @@ impl<W: ScanOperator> Shared<W> {
                     }
                     Ok(())
                 });
-                slot.give_back();
+                slot.release();
                 cost.count(joined?);
                 cost.missing.extend(missing);
                 cost.joined = traces.len() as u64;

@@ -1,7 +1,7 @@
 //! Fair CPU scheduling between tenants: one computing thread per CPU, the tenant with the least CPU time first.
 //!
 //! Owns [`FairScheduler`]. A thread that scans a chunk holds a [`CpuSlot`]. It gives its CPU slot up while it waits for
-//! the object store ([`CpuSlot::outside`]), and yields when it has held the slot for [`QUANTUM`] and a tenant
+//! the object store ([`CpuSlot::while_released`]), and yields when it has held the slot for [`QUANTUM`] and a tenant
 //! with less CPU time is waiting ([`CpuSlot::yield_if_due`]). So a storm of queries of one tenant leaves another
 //! tenant's query half of the CPUs, however many threads the storm uses.
 //!
@@ -263,8 +263,8 @@ impl CpuSlot {
         self.since.store(self.scheduler.now(), Ordering::Relaxed);
     }
 
-    /// Gives the CPU slot back. Without effect when it is not held.
-    pub fn give_back(&self) {
+    /// Releases the CPU slot. Without effect when it is not held.
+    pub fn release(&self) {
         if self.is_held.swap(false, Ordering::Relaxed) {
             let nanos = self.scheduler.now().saturating_sub(self.since.load(Ordering::Relaxed));
             self.scheduler
@@ -275,14 +275,14 @@ impl CpuSlot {
     }
 
     /// Does `work` without holding the CPU slot, and takes it again if it was held.
-    pub fn outside<T>(&self, work: impl FnOnce() -> T) -> T {
+    pub fn while_released<T>(&self, work: impl FnOnce() -> T) -> T {
         if let Some(call) = &self.before_wait {
             call();
         }
         if !self.is_held.load(Ordering::Relaxed) {
             return work();
         }
-        self.give_back();
+        self.release();
         let done = work();
         self.take();
         done
@@ -321,7 +321,7 @@ impl CpuSlot {
 
 impl Drop for CpuSlot {
     fn drop(&mut self) {
-        self.give_back();
+        self.release();
     }
 }
 

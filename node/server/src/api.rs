@@ -136,7 +136,7 @@ impl Api {
             metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
             readiness,
-            encoding_pool: cpu.apart(half),
+            encoding_pool: cpu.with_own_limit(half),
             cpu,
             queue: query_queue::QueryQueue::new(context.settings.query.concurrent_max),
             span_counters: Arc::clone(&context.span_counters),

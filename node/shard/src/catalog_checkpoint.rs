@@ -325,7 +325,7 @@ impl LatestCheckpoint {
     }
 
     /// Called when another node takes over checkpointing.
-    pub fn forget(&self) {
+    pub fn on_leadership_lost(&self) {
         *self.0.lock() = None;
     }
 }

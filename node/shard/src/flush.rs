@@ -125,7 +125,7 @@ impl Flusher {
 
     /// Advances the watermark of a sealed log to `last` when its remaining entries hold no spans. Does nothing while a
     /// block awaits upload, or once another node leads.
-    pub async fn cover_rest(&self, last: LogIndex) -> Result<()> {
+    pub async fn cover_remainder(&self, last: LogIndex) -> Result<()> {
         let group = self.shard.group();
         let from = self.catalog.view().watermark(group).unwrap_or(last);
         if from >= last || !self.shard.is_fully_flushed() {

@@ -563,7 +563,7 @@ mod tests {
             self.is_done.store(true, Ordering::SeqCst);
         }
 
-        fn let_go(&self) {}
+        fn on_leadership_lost(&self) {}
     }
 
     #[test]

@@ -415,12 +415,12 @@ impl Shard {
     }
 
     /// Called when another node leads: counts the pending spans and clears the head.
-    pub fn let_go(&self) {
+    pub fn on_leadership_lost(&self) {
         // Count most spans before taking the lock, which blocks applying.
         self.count_spans();
         self.follow();
         if let Some(counter) = self.head.counter() {
-            counter.let_go();
+            counter.on_leadership_lost();
         }
     }
 

@@ -21,7 +21,7 @@ pub trait SpanCounter: std::fmt::Debug + Send + Sync {
     fn count(&self, tenant: &TenantId, chunk: &HeadChunk, rows: &[Uncounted]);
 
     /// Called when another node leads the shard: the remaining spans of its traces will not arrive here.
-    fn let_go(&self);
+    fn on_leadership_lost(&self);
 }
 
 /// Rows that are to be counted.

@@ -187,7 +187,7 @@ impl Indexer {
         let Some(plan) = choose(&blocks, &indexes, entries_max) else {
             return Ok(Outcome::Nothing);
         };
-        let new = self.make(&view, tenant, &plan).await?;
+        let new = self.write_index(&view, tenant, &plan).await?;
         let PlannedIndex { old, .. } = plan;
         let replaced = old.len();
         let outcome = match &new {
@@ -242,7 +242,7 @@ impl Indexer {
     }
 
     /// Writes and uploads an index; `None` if no block is left to cover. Blocks that an old index covers are not read.
-    pub async fn make(
+    pub async fn write_index(
         &self,
         view: &CatalogView,
         tenant: &TenantId,

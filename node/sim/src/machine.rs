@@ -57,7 +57,7 @@ pub(crate) enum Request {
         done: oneshot::Sender<Result<MetricsAnswer, ApiError>>,
     },
     /// An operator declares this node permanently lost.
-    GiveUp(NodeId),
+    DeclareLost(NodeId),
     /// Shuts the node down gracefully.
     Stop,
 }
@@ -451,11 +451,11 @@ async fn run_node(
                     let _ = done.send(querier.metrics(query, None).await);
                 });
             }
-            Request::GiveUp(node) => {
+            Request::DeclareLost(node) => {
                 let observer = observer.clone();
                 tokio::spawn(async move {
                     // The caller retries until it takes effect.
-                    let _ = observer.give_up(node).await;
+                    let _ = observer.declare_lost(node).await;
                 });
             }
             Request::Stop => break,

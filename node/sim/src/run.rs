@@ -240,15 +240,15 @@ impl Run {
         for machine in &mut self.machines {
             machine.start()?;
         }
-        self.give_up_lost();
+        self.declare_lost_nodes();
         Ok(())
     }
 
     /// Declares the nodes with lost disks as lost, as an operator would.
-    fn give_up_lost(&self) {
+    fn declare_lost_nodes(&self) {
         for lost in &self.lost {
             for machine in &self.machines {
-                machine.submit(Request::GiveUp(*lost));
+                machine.submit(Request::DeclareLost(*lost));
             }
         }
     }
@@ -326,7 +326,7 @@ impl Run {
             }
             Event::HealNet => {
                 self.net.heal();
-                self.give_up_lost();
+                self.declare_lost_nodes();
             }
             Event::FaultRates(rates) => self.bucket.set_fault_rates(rates),
             Event::ClockSkew(place, millis) => self.machines[place].clock.set_skew(millis),

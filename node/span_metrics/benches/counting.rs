@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use model::SpanTable;
 use traffic::template::Templates;
-use vivace_span_metrics::{Memory, Now, Options, ShardKey, TableNotes, TenantCounters};
+use vivace_span_metrics::{Memory, Now, Options, ShardKey, TableCache, TenantCounters};
 
 /// The same allocator as in a node.
 #[global_allocator]
@@ -75,7 +75,7 @@ fn main() {
 }
 
 fn count(counters: &mut TenantCounters, table: &SpanTable, at: u64) {
-    let mut cache = TableNotes::default();
+    let mut cache = TableCache::default();
     let rows = table.len() as u32;
     for start in (0..rows).step_by(SLICE as usize) {
         let now = Now {

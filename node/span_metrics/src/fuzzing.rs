@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use model::SpanTable;
 
-use crate::{Memory, Now, Options, ShardKey, TableNotes, TenantCounters, Value};
+use crate::{Memory, Now, Options, ShardKey, TableCache, TenantCounters, Value};
 
 /// Enables every feature that reads a span's strings.
 const SETTINGS: &str = "
@@ -48,7 +48,7 @@ pub fn metrics_of_span(bytes: &[u8]) {
         monotonic: Duration::from_secs(60),
     };
     let mut counters = TenantCounters::new(OPTIONS.clone(), Memory::new(usize::MAX));
-    let mut cache = TableNotes::default();
+    let mut cache = TableCache::default();
     counters.count(ShardKey(0), &table, 0..1, &mut cache, now.monotonic, now);
     counters.end();
     let later = Now {

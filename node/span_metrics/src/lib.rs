@@ -44,4 +44,4 @@ pub use self::label_sets::Now;
 pub use self::memory::Memory;
 pub use self::options::Options;
 pub use self::series::{Exemplar, Histogram, Labels, NativeHistogram, Series, Value};
-pub use self::tenant::{ShardKey, TableNotes, TenantCounters};
+pub use self::tenant::{ShardKey, TableCache, TenantCounters};

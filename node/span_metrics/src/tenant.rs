@@ -58,7 +58,7 @@ pub struct TenantCounters {
 
 /// Results cached for one span table, reused across its slices.
 #[derive(Debug, Default)]
-pub struct TableNotes {
+pub struct TableCache {
     operations: Operations,
     spans: Option<LabelCache<Option<Target>>>,
     edges: Option<LabelCache<Option<SlottedEndpoint>>>,
@@ -135,7 +135,7 @@ impl TenantCounters {
         shard: ShardKey,
         table: &SpanTable,
         rows: Range<u32>,
-        cache: &mut TableNotes,
+        cache: &mut TableCache,
         arrived: Duration,
         now: Now,
     ) {
@@ -152,12 +152,12 @@ impl TenantCounters {
             self.hosts.as_ref().map_or(0, HostSets::version),
         );
         if cache.versions != versions {
-            *cache = TableNotes {
+            *cache = TableCache {
                 versions,
-                ..TableNotes::default()
+                ..TableCache::default()
             };
         }
-        let TableNotes {
+        let TableCache {
             operations, weights, ..
         } = cache;
         operations.begin_slice(&slice);
@@ -255,7 +255,7 @@ impl TenantCounters {
     }
 
     /// Called when this node loses the shard's leadership. Edges that still wait for a span are not counted.
-    pub fn let_go(&mut self, shard: ShardKey, now: Now) {
+    pub fn on_leadership_lost(&mut self, shard: ShardKey, now: Now) {
         if let Some(mut spans) = self.recent.remove(&shard) {
             self.dropped_spans += spans.dropped();
             if let Some(edges) = &mut self.edges {

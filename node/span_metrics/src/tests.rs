@@ -14,7 +14,7 @@ use settings::Period;
 use settings::span_metrics::processors::Processor;
 use settings::span_metrics::{GeneratorSettings, HistogramKind};
 
-use crate::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCounters, Value};
+use crate::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters, Value};
 
 const MS: u64 = 1_000_000;
 const START: u64 = 1_700_000_000_000 * MS;
@@ -146,7 +146,7 @@ impl Fixture {
     fn send(&mut self, spans: &[Span], now: Now) {
         let mut table = SpanTable::new();
         spans.iter().for_each(|span| append(&mut table, span));
-        let (mut cache, rows) = (TableNotes::default(), 0..table.len() as u32);
+        let (mut cache, rows) = (TableCache::default(), 0..table.len() as u32);
         self.counters.count(SHARD, &table, rows, &mut cache, now.monotonic, now);
     }
 
@@ -527,7 +527,7 @@ fn target_info_and_host_info_have_the_expected_labels() {
     write_span(&mut bytes, &parts, |_| {});
     table.append(resource, 0, &bytes).unwrap();
     let mut counters = TenantCounters::new(options, Memory::new(usize::MAX));
-    counters.count(SHARD, &table, 0..1, &mut TableNotes::default(), at(1).monotonic, at(1));
+    counters.count(SHARD, &table, 0..1, &mut TableCache::default(), at(1).monotonic, at(1));
     let mut actual: Vec<String> = counters
         .collect(at(1))
         .iter()
@@ -654,7 +654,7 @@ proptest! {
         for spans in spans.chunks(per_table) {
             let mut table = SpanTable::new();
             spans.iter().for_each(|span| append(&mut table, span));
-            let mut cache = TableNotes::default();
+            let mut cache = TableCache::default();
             for start in (0..spans.len() as u32).step_by(per_slice as usize) {
                 let rows = start..start.saturating_add(per_slice);
                 counters.count(SHARD, &table, rows, &mut cache, at(30).monotonic, at(30));

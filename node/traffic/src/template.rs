@@ -76,11 +76,11 @@ pub struct Templates {
 impl Templates {
     /// Generates the traffic of the default layout from a seed.
     pub fn new(seed: u64) -> Self {
-        Self::laid_out(seed, Layout::default())
+        Self::with_layout(seed, Layout::default())
     }
 
     /// Generates the traffic of a layout. For one seed, every layout has a prefix of the same sequence of traces.
-    pub fn laid_out(seed: u64, layout: Layout) -> Self {
+    pub fn with_layout(seed: u64, layout: Layout) -> Self {
         let mut rng = SeededRng::new(seed);
         let shop = Shop::new(&mut rng);
         let mut traces = record(&shop, &mut rng, layout.spans);

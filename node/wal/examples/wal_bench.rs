@@ -8,7 +8,7 @@
 //! but no blocks, so that every sync also commits the allocation. `file per group`: no shared log.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![allow(clippy::unwrap_used, reason = "a benchmark that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "benchmarks fail by panicking")]
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};

@@ -1,7 +1,7 @@
 //! Model-based tests: the log and a reference store must match the model under any sequence of calls, reopens and
 //! crashes.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

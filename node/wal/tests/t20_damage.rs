@@ -1,6 +1,6 @@
 //! Tests corruption: it is distinguished from a torn tail, never read as an entry, and always reported.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

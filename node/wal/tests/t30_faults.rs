@@ -1,6 +1,6 @@
 //! Tests disks that fail, fill up, or belong to another node.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -1,6 +1,6 @@
 //! Tests disk space: levels, pins, recycling, and idle groups that must not pin segments.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -1,6 +1,6 @@
 //! Load tests with real threads and many groups: acknowledged entries survive a power failure at any moment.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -1,6 +1,6 @@
 //! Format compatibility: logs written by released versions must always open. The files in `testdata` never change.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

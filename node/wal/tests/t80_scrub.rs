@@ -1,6 +1,6 @@
 //! Tests that scrubbing finds damage in sealed segments and reports no false positives.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on should panic")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod support;
 

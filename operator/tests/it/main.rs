@@ -14,7 +14,7 @@ mod grafana;
 mod grafana_api;
 mod imports;
 mod kubernetes;
-mod mistakes;
+mod misconfiguration;
 mod objects;
 mod ownership;
 mod platforms;

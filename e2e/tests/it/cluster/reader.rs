@@ -99,7 +99,7 @@ async fn read(
         let traces = ledger.traces_of(TENANT);
         let id = traces[(mix(7, iteration as u64) % traces.len() as u64) as usize];
         let response = async {
-            Tempo::new(&url.ok_or_else(|| anyhow::anyhow!("no node is running"))?, None)?
+            Tempo::new(url.as_ref().ok_or_else(|| anyhow::anyhow!("no node is running"))?, None)?
                 .trace(id)
                 .await
         };
@@ -113,7 +113,7 @@ async fn read(
                     spans: flatten(response.resource_spans),
                 });
                 if !verdict.is_clean() {
-                    violations.push(format!("node {}: {verdict}", iteration % 3));
+                    violations.push(format!("{}: {verdict}", url.unwrap_or_default()));
                 }
             }
             _ => tokio::time::sleep(Duration::from_millis(100)).await,

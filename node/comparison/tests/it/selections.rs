@@ -15,7 +15,7 @@ static HALF_AN_HOUR: LazyLock<SpanTable> = LazyLock::new(|| {
         window_nanos: 1800 * SECOND,
         ..Layout::default()
     };
-    table(Templates::laid_out(1, layout).batches(0, NOW))
+    table(Templates::with_layout(1, layout).batches(0, NOW))
 });
 
 fn explain(query: &str, seconds: u64) -> Answer {

@@ -31,7 +31,7 @@ fn refused(error: impl Into<Source>) -> PeerError {
 
 impl Core {
     /// Handles one RPC and returns its response.
-    pub(crate) async fn answer(&self, message: PeerMessage) -> Result<PeerMessage, PeerError> {
+    pub(crate) async fn handle_rpc(&self, message: PeerMessage) -> Result<PeerMessage, PeerError> {
         match Request::decode(&message).map_err(refused)? {
             Request::Vote(request) => {
                 let response = self.raft.vote(request).await.map_err(refused)?;
@@ -61,7 +61,7 @@ impl Core {
     }
 
     /// Handles a pipelined stream of appends in order. The responses end with the input, or after an error.
-    pub(crate) fn answer_stream(
+    pub(crate) fn handle_append_stream(
         self: &Arc<Self>,
         messages: BoxStream<'static, PeerMessage>,
     ) -> BoxStream<'static, Result<PeerMessage, PeerError>> {

@@ -168,7 +168,7 @@ async fn reading_the_log_of_a_removed_group_is_an_error() {
     let (node, group, _) = single().await;
     let first = propose(&group, "a").await.unwrap();
     let last = propose(&group, "b").await.unwrap();
-    node.groups.forget(group.id()).await.unwrap();
+    node.groups.delete(group.id()).await.unwrap();
     let read = group.committed_entries(first, last, usize::MAX);
     assert!(read.is_err(), "{read:?}");
     node.stop().await;
@@ -281,7 +281,7 @@ async fn shorten_log_bounds_the_length_of_the_log() {
     for n in 1..=30u64 {
         let index = propose(&group, &n.to_string()).await.unwrap();
         until("the metrics", || group.status().applied == index).await;
-        if group.shorten_log(10, TIMEOUT).await.unwrap() {
+        if group.compact_log(10, TIMEOUT).await.unwrap() {
             assert_eq!(group.status().snapshot, index);
             shortened.push(index.0);
         }

@@ -88,7 +88,7 @@ async fn groups_that_share_a_log_are_isolated() {
         .await
         .unwrap_err();
     assert!(matches!(refused, ConsensusError::AlreadyOpen { .. }));
-    node.groups.forget(ids[1]).await.unwrap();
+    node.groups.delete(ids[1]).await.unwrap();
     let node = Node::start(1, node.stop().await, &network);
     assert_eq!(node.groups.on_disk(), [ids[0], ids[2]]);
     for id in node.groups.on_disk() {
@@ -121,7 +121,7 @@ async fn a_group_is_removed_only_after_its_committed_entries_are_applied() {
     assert_eq!(journal.texts(), ["first"]);
     let removal = tokio::spawn({
         let groups = node.groups.clone();
-        async move { groups.forget(id).await }
+        async move { groups.delete(id).await }
     });
     until("group shutdown", || !group.status().is_running).await;
     assert_eq!(
@@ -143,7 +143,7 @@ async fn a_removed_group_leaves_no_snapshot() {
     group.snapshot_and_purge(index, TIMEOUT).await.unwrap();
     let snapshots = |vfs: &SimVfs| vfs.files().iter().filter(|path| path.starts_with(SNAPSHOT_DIR)).count();
     assert_eq!(snapshots(&node.vfs), 1);
-    node.groups.forget(GroupId::Ring).await.unwrap();
+    node.groups.delete(GroupId::Ring).await.unwrap();
     assert_eq!(snapshots(&node.vfs), 0);
     let (group, journal) = node.open().await;
     group.found(&BTreeSet::from([node.id])).await.unwrap();
@@ -174,7 +174,7 @@ async fn a_damaged_log_keeps_its_group_closed() {
         .await
         .unwrap_err();
     assert_eq!(error.kind(), Kind::Corrupt, "{error:?}");
-    node.groups.forget(GroupId::Ring).await.unwrap();
+    node.groups.delete(GroupId::Ring).await.unwrap();
     let (group, _) = node.open().await;
     assert_eq!(group.status().last, LogIndex(0));
     node.stop().await;

@@ -135,7 +135,7 @@ impl PeerNetwork for NodeNetwork {
         async move {
             network.topology.lock().attempts += 1;
             network.pass(from, to.node).await?;
-            let response = network.groups(to.node)?.answer(to.group, request).await?;
+            let response = network.groups(to.node)?.handle_rpc(to.group, request).await?;
             network.pass(to.node, from).await?;
             Ok(response)
         }
@@ -162,7 +162,7 @@ impl PeerNetwork for NodeNetwork {
                 .buffered(IN_FLIGHT_MAX)
                 .take_while(|request| future::ready(request.is_some()))
                 .filter_map(future::ready);
-            let responses = groups.answer_stream(to.group, requests.boxed())?;
+            let responses = groups.handle_append_stream(to.group, requests.boxed())?;
             let responses = responses
                 .map(move |response| {
                     let inbound = network.clone();

@@ -45,14 +45,14 @@ pub struct RingState {
 }
 
 impl RingState {
-    pub fn is_founded(&self) -> bool {
+    pub fn is_bootstrapped(&self) -> bool {
         self.cluster != 0
     }
 
     /// Applies a command or refuses it. Depends only on the state and the command.
     pub fn apply(&mut self, command: RingCommand) -> Result<RingChange, RingCommandError> {
         self.clock.advance(command.stamp_unix_nanos);
-        if !self.is_founded() && !matches!(command.body, Body::Bootstrap { .. } | Body::Restore(_) | Body::Tick) {
+        if !self.is_bootstrapped() && !matches!(command.body, Body::Bootstrap { .. } | Body::Restore(_) | Body::Tick) {
             return Err(RingCommandError::NotFounded);
         }
         match command.body {
@@ -101,7 +101,7 @@ impl RingState {
                 Ok(RingChange::Done)
             }
             Body::Catalog(command) => Ok(RingChange::Catalog(self.catalog.apply(command, self.clock.now())?)),
-            Body::Restore(_) if self.is_founded() => Err(RingCommandError::Founded),
+            Body::Restore(_) if self.is_bootstrapped() => Err(RingCommandError::Founded),
             Body::Restore(part) => {
                 self.catalog.absorb(part.view())?;
                 Ok(RingChange::Done)
@@ -115,10 +115,10 @@ impl RingState {
         nodes: Vec<NodeRecord>,
         shards: Vec<ShardRecord>,
     ) -> Result<RingChange, RingCommandError> {
-        if self.is_founded() && self.cluster == cluster {
+        if self.is_bootstrapped() && self.cluster == cluster {
             return Ok(RingChange::AlreadyDone);
         }
-        if self.is_founded() || cluster == 0 {
+        if self.is_bootstrapped() || cluster == 0 {
             return Err(RingCommandError::OtherCluster { cluster: self.cluster });
         }
         // All or nothing: a refused bootstrap leaves an empty ring.

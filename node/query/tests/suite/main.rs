@@ -4,7 +4,7 @@
 //! over random traces, random queries and random partitions into chunks.
 
 #![allow(clippy::disallowed_methods, reason = "measures time")]
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod bounds;
 mod chunk;

@@ -71,7 +71,7 @@ impl FetchContext {
         };
         match ready {
             Some(read) => read,
-            None => self.slot.outside(|| self.runtime.block_on(reading)),
+            None => self.slot.while_released(|| self.runtime.block_on(reading)),
         }
     }
 }

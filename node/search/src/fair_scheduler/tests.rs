@@ -47,7 +47,7 @@ fn the_tenant_with_the_least_cpu_time_goes_next() {
     let mut threads: Vec<_> = (0..3).map(|_| contender(&scheduler, "a", &grants)).collect();
     clock.advance(Duration::from_millis(30));
     threads.push(contender(&scheduler, "b", &grants));
-    busy.give_back();
+    busy.release();
     let order: Vec<_> = order.iter().take(4).collect();
     assert_eq!(order, ["b", "a", "a", "a"]);
     threads.into_iter().for_each(|thread| thread.join().unwrap());
@@ -71,7 +71,7 @@ fn a_thread_yields_to_a_tenant_with_less_cpu_time_and_resumes() {
     // The other tenant went first; within its own tenant, the yielding thread precedes those that have not begun.
     assert_eq!(order.try_recv(), Ok("b"));
     assert!(order.try_recv().is_err());
-    busy.give_back();
+    busy.release();
     assert_eq!(order.recv(), Ok("a"));
     same.join().unwrap();
     other.join().unwrap();
@@ -83,9 +83,9 @@ fn waiting_for_the_store_frees_the_cpu_slot() {
     let mine = scheduler.of(&tenant("a"));
     mine.take();
     let theirs = scheduler.of(&tenant("b"));
-    mine.outside(|| {
+    mine.while_released(|| {
         theirs.take();
-        theirs.give_back();
+        theirs.release();
     });
     assert_eq!(scheduler.state.lock().computing, 1);
     drop(mine);
@@ -101,13 +101,13 @@ fn an_idle_tenant_earns_no_credit() {
     let early = scheduler.of(&tenant("a"));
     early.take();
     clock.advance(Duration::from_secs(5));
-    early.give_back();
+    early.release();
     // Both tenants start fresh: the earlier one is not preferred, and neither owes the five seconds.
     let (busy, _beyond) = (held_slot(&scheduler, "b"), held_slot(&scheduler, "x"));
     let a = contender(&scheduler, "a", &grants);
     clock.advance(Duration::from_millis(1));
     let b = contender(&scheduler, "b", &grants);
-    busy.give_back();
+    busy.release();
     assert_eq!(order.iter().take(2).collect::<Vec<_>>(), ["a", "b"]);
     a.join().unwrap();
     b.join().unwrap();
@@ -120,8 +120,8 @@ fn a_cpu_slot_is_taken_and_released_once() {
     slot.take();
     slot.take();
     assert_eq!(scheduler.state.lock().computing, 1);
-    slot.give_back();
-    slot.give_back();
+    slot.release();
+    slot.release();
     slot.yield_if_due();
     assert_eq!(scheduler.state.lock().computing, 0);
     assert_eq!(FairScheduler::new(0, Arc::new(ManualClock::at(0))).at_once(), 1);
@@ -140,7 +140,7 @@ fn a_tenant_without_a_slot_gets_one_at_once_up_to_twice_the_cpus() {
     assert_eq!(scheduler.state.lock().computing, 4);
     let late = contender(&scheduler, "late", &grants);
     assert!(order.try_recv().is_err());
-    calm.give_back();
+    calm.release();
     // The CPU slot beyond the CPUs went to a tenant that had none, and then to the next one.
     let first: std::collections::BTreeSet<_> = order.iter().take(2).collect();
     assert_eq!(first, ["calm", "late"].into());
@@ -173,7 +173,7 @@ fn a_tenant_with_several_slots_yields_when_slots_exceed_cpus() {
     assert_eq!(scheduler.waiting(), 1);
     assert_eq!(scheduler.state.lock().computing, 2);
     assert!(order.try_recv().is_err());
-    calm.give_back();
+    calm.release();
     assert_eq!(order.recv(), Ok("back"));
     thread.join().unwrap();
     assert_eq!(scheduler.state.lock().computing, 1);

@@ -30,7 +30,7 @@ impl SpanCounter for TestCounter {
         }
     }
 
-    fn let_go(&self) {}
+    fn on_leadership_lost(&self) {}
 }
 
 /// A follower shard, its span counter, and the folder of its blocks.
@@ -87,7 +87,7 @@ fn only_locally_proposed_spans_are_counted_and_only_once() {
     assert_eq!(count(), 10, "spans are counted before they leave memory");
 
     own(6, 6);
-    shard.let_go();
+    shard.on_leadership_lost();
     assert_eq!(count(), 16);
     // Entry 7 was proposed while this node led, and committed by the next leader.
     own(7, 7);

@@ -190,7 +190,7 @@ async fn the_end_of_a_sealed_log_is_covered_although_it_holds_no_spans() {
     let seal = ShardCommand::Seal { epoch: 7 }.encode();
     fixture.shard.apply(LogIndex(2), &seal, None).unwrap();
     fixture.flush().await;
-    fixture.flusher.cover_rest(LogIndex(2)).await.unwrap();
+    fixture.flusher.cover_remainder(LogIndex(2)).await.unwrap();
     let covered = fixture
         .catalog
         .edit(|catalog| catalog.view().watermark(crate::fixture::group()));
@@ -206,7 +206,7 @@ async fn a_deposed_leader_does_not_advance_the_watermark() {
     let seal = ShardCommand::Seal { epoch: 7 }.encode();
     fixture.shard.apply(LogIndex(2), &seal, None).unwrap();
     fixture.shard.follow();
-    fixture.flusher.cover_rest(LogIndex(2)).await.unwrap();
+    fixture.flusher.cover_remainder(LogIndex(2)).await.unwrap();
     let covered = fixture
         .catalog
         .edit(|catalog| catalog.view().watermark(crate::fixture::group()));

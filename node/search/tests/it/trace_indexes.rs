@@ -392,7 +392,7 @@ async fn the_collector_keeps_a_listed_index_and_deletes_an_orphaned_one() {
         blocks: some,
         old: vec![],
     };
-    let orphan = indexer.make(&view, &a, &plan).await.unwrap().unwrap();
+    let orphan = indexer.write_index(&view, &a, &plan).await.unwrap().unwrap();
     let exists = |fixture: &Fixture, key: &str| fixture.objects().iter().any(|object| object.ends_with(key));
     let listed = fixture
         .view()

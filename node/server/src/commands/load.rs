@@ -209,7 +209,7 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
 
 async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
     let layout = plan.layout(args.history.duration());
-    let templates = Arc::new(Templates::laid_out(args.seed, layout));
+    let templates = Arc::new(Templates::with_layout(args.seed, layout));
     if let LoadEnd::Spans(spans) = &mut plan.until {
         *spans = layout.copies * templates.spans();
     }

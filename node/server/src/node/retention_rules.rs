@@ -149,8 +149,8 @@ impl RuleTasks {
                     Err(error) => Some(format!("nothing is thinned until all nodes are upgraded: {error:#}")),
                 };
             } else {
-                self.eraser.stand_down();
-                self.thinner.stand_down();
+                self.eraser.on_leadership_lost();
+                self.thinner.on_leadership_lost();
             }
             set_notice(&context.notices, THINNING_NOTICE, notice);
         }

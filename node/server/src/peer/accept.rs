@@ -186,7 +186,7 @@ impl PeerListener {
                     let (groups, envelope) = (groups.clone(), request.into_inner());
                     async move {
                         let message = groups
-                            .answer(envelope.group, envelope.message)
+                            .handle_rpc(envelope.group, envelope.message)
                             .await
                             .map_err(status_of)?;
                         Ok::<_, Status>(tonic::Response::new(Envelope {
@@ -256,7 +256,7 @@ async fn append(
         .take_while(|message| futures::future::ready(message.is_some()))
         .filter_map(futures::future::ready);
     let messages: BoxStream<'static, PeerMessage> = stream::iter([message]).chain(rest).boxed();
-    let responses = groups.answer_stream(group, messages).map_err(status_of)?;
+    let responses = groups.handle_append_stream(group, messages).map_err(status_of)?;
     let responses = responses.map(move |answer| match answer {
         Ok(message) => Ok(Envelope { group, message }),
         Err(error) => Err(status_of(error)),

@@ -19,7 +19,7 @@ use settings::SpanMetricsSettings;
 use shard::head::HeadChunk;
 use shard::shard_state::Shard;
 use shard::span_counter::{SpanCounter, Uncounted};
-use span_metrics::{Memory, Now, Options, Series, ShardKey, TableNotes, TenantCounters};
+use span_metrics::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters};
 
 use crate::telemetry::metrics::encode_values;
 
@@ -303,7 +303,7 @@ impl SpanCounter for ShardCounter {
         let Some(state) = self.counters.of(tenant) else {
             return;
         };
-        let mut notes = TableNotes::default();
+        let mut notes = TableCache::default();
         let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
             let starts = rows.clone().step_by(SLICE_ROWS as usize);
             starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE_ROWS)), *arrived))
@@ -320,10 +320,10 @@ impl SpanCounter for ShardCounter {
         }
     }
 
-    fn let_go(&self) {
+    fn on_leadership_lost(&self) {
         for (_, state) in self.counters.all() {
             let now = self.counters.now();
-            state.lock().counters.let_go(self.shard, now);
+            state.lock().counters.on_leadership_lost(self.shard, now);
         }
     }
 }

@@ -129,7 +129,7 @@ mod tests {
 
     use model::otlp::{SpanParts, write_span};
     use model::{SpanTable, TraceId};
-    use span_metrics::{Histogram, Memory, NativeHistogram, Now, Options, ShardKey, TableNotes, TenantCounters};
+    use span_metrics::{Histogram, Memory, NativeHistogram, Now, Options, ShardKey, TableCache, TenantCounters};
 
     use super::*;
 
@@ -172,7 +172,7 @@ mod tests {
             ShardKey(0),
             &table,
             0..3_000,
-            &mut TableNotes::default(),
+            &mut TableCache::default(),
             now.monotonic,
             now,
         );

@@ -9,7 +9,7 @@ use server::commands::admin::Action;
 use server::process::clock::SystemClock;
 
 use crate::cluster::{LIVE, Member, Shape, start_with_clock, until};
-use crate::damaged::send_one;
+use crate::damaged_log::send_one;
 
 const HOUR: i64 = 3_600 * 1_000_000_000;
 const YEAR: i64 = 365 * 24 * HOUR;

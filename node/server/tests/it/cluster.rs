@@ -25,9 +25,9 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::single_node::count_by_trace;
 use crate::strict;
 use crate::test_server::{framed, grpc_call};
-use crate::whole::count_by_trace;
 
 const TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -464,7 +464,7 @@ async fn a_generation_with_most_replicas_damaged_is_salvaged_and_abandoned() {
     };
     settled(&members).await;
     for trace in 1..=12 {
-        assert_eq!(crate::damaged::send_one(members[1].otlp_http, trace).await, "{}");
+        assert_eq!(crate::damaged_log::send_one(members[1].otlp_http, trace).await, "{}");
     }
     let expected: HashMap<_, _> = (1..=12_u128).map(|trace| (TraceId(trace.to_be_bytes()), 1)).collect();
 
@@ -481,8 +481,8 @@ async fn a_generation_with_most_replicas_damaged_is_salvaged_and_abandoned() {
     let stopped = futures::future::join_all(members.into_iter().map(Member::stop)).await;
     for (folder, _) in &stopped[1..] {
         // Damage the record's header, which hides the record.
-        let entries = crate::damaged::entries(folder.path());
-        crate::damaged::flip(&entries[entries.len() / 2], -60);
+        let entries = crate::damaged_log::entries(folder.path());
+        crate::damaged_log::flip(&entries[entries.len() / 2], -60);
     }
     let mut members = futures::future::join_all(stopped.into_iter().map(|place| start(place, &[]))).await;
     until("the status advises salvage", async || {
@@ -569,7 +569,7 @@ async fn a_ring_without_a_majority_stops_neither_writes_nor_queries() {
         let trace = TraceId(number.to_be_bytes());
         let shard = map.shard_of(TenantId::single().placement_hash(&trace)).unwrap();
         if shard.members.contains(&survivor.observer.node()) {
-            assert_eq!(crate::damaged::send_one(survivor.otlp_http, number).await, "{}");
+            assert_eq!(crate::damaged_log::send_one(survivor.otlp_http, number).await, "{}");
             let of_shard = survivor.lookup(trace, "recent").await;
             assert_eq!(of_shard, Some((1, true)), "a recent read does not need the ring");
             found += 1;

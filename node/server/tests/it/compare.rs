@@ -9,8 +9,8 @@ use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::template::{PREFIX_BYTES, Templates};
 
 use crate::live_limits::now_unix_nanos;
+use crate::single_node::{Running, start_with};
 use crate::strict;
-use crate::whole::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;
 const SETTINGS: &str = "limits: {defaults: {ingest_rate: 1GB, ingest_burst: 1GB}}\nquery: {mcp_enabled: true}\n";

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use crate::cluster::{LIVE, Shape, until};
+use crate::single_node::{Running, start_with};
 use crate::strict;
-use crate::whole::{Running, start_with};
 
 /// Sends spans given as (trace, span id, length of the name) to an OTLP/HTTP receiver. Returns the status, the number
 /// of rejected spans and the response body.

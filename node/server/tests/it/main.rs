@@ -12,7 +12,8 @@ mod cluster;
 mod compare;
 mod connections;
 mod corpus;
-mod damaged;
+mod damaged_log;
+mod distributed_queries;
 mod imports;
 mod issuer;
 mod jwt;
@@ -34,13 +35,12 @@ mod refused;
 mod replay;
 mod restore;
 mod revision;
-mod sharing;
+mod single_node;
 mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]
 #[allow(unreachable_pub, reason = "a public module of the end-to-end tools")]
 mod strict;
 mod test_server;
 mod tls;
-mod whole;
 mod xray;
 mod zipkin_jaeger;

@@ -12,7 +12,7 @@ use server::commands::load::template::Templates;
 use server::commands::load::{LoadEnd, Plan, Protocol, run};
 
 use crate::live_limits::now_unix_nanos;
-use crate::whole::{Running, start_with};
+use crate::single_node::{Running, start_with};
 use crate::{cluster, strict};
 
 /// The calls counter by service, scraped from a node.

@@ -10,8 +10,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::access::{READ, READ_SHA256};
 use crate::live_limits::now_unix_nanos;
+use crate::single_node::{Running, count_by_trace, start_with};
 use crate::strict;
-use crate::whole::{Running, count_by_trace, start_with};
 
 const SECOND: u128 = 1_000_000_000;
 const HOUR: u128 = 3_600 * SECOND;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use crate::whole::start_with;
+use crate::single_node::start_with;
 
 /// Settings that merge as early as possible. The retention interval is too long to trigger a catalog checkpoint.
 fn settings(store: &Path, more: &str) -> String {

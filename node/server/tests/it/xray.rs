@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use crate::access::{READ, READ_SHA256};
 use crate::live_limits::now_unix_nanos;
+use crate::single_node::{count_by_trace, start_with};
 use crate::strict;
-use crate::whole::{count_by_trace, start_with};
 
 const TRACE: &str = "1-6553f100-000102030405060708090a0b";
 

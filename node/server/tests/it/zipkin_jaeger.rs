@@ -13,8 +13,8 @@ use settings::receivers::SamplingSettings;
 use tokio::sync::Notify;
 
 use crate::access::{READ, READ_SHA256, WRITE, WRITE_SHA256, basic};
+use crate::single_node::{Running, start_with};
 use crate::test_server::{GrpcResponse, compressed, framed, grpc_call, open};
-use crate::whole::{Running, start_with};
 
 const JSON: &str = "application/json";
 const THRIFT: &str = "application/x-thrift";

@@ -116,7 +116,7 @@ async fn objects_needed_by_the_newest_root_are_not_deleted() {
     *fixture.inner.refuse.lock() = Refuse::Nothing;
     checkpointer.run().await.unwrap();
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 2);
-    checkpointer.copy.forget();
+    checkpointer.copy.on_leadership_lost();
     let deleted = fixture.view().blocks_of(&a).map(|record| record.id).collect();
     let reason = DeleteReason::Operator;
     fixture

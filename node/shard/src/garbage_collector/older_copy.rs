@@ -259,7 +259,7 @@ async fn an_unknown_object_blocks_all_deletions_until_it_is_removed() {
     assert_eq!(fixture.metrics.unknown_objects.load(Ordering::Relaxed), 0);
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 1);
     // Another node took over maintenance, so the survey is no longer valid.
-    collector.safeguards.stand_down();
+    collector.safeguards.on_leadership_lost();
     let run = retention.run(&|_| Duration::MAX).await.unwrap();
     assert_eq!(run.held, Some(Safeguard::NotSurveyed));
 }

@@ -89,7 +89,7 @@ impl Safeguards {
     }
 
     /// Called when another node takes over maintenance: discards the findings and timers, which would go stale.
-    pub fn stand_down(&self) {
+    pub fn on_leadership_lost(&self) {
         *self.unknown.lock() = None;
         self.delayed_since.lock().clear();
     }

@@ -276,7 +276,7 @@ fn a_large_drop_is_delayed_from_its_first_consecutive_detection() {
         waiting(600, &["b"]) == ["b"] && waiting(600, &["a", "b"]) == ["a", "b"],
         "the delay restarts after a run without the drop"
     );
-    safeguards.stand_down();
+    safeguards.on_leadership_lost();
     assert_eq!(
         safeguards.delay_large_drops(vec![of("b")], wait).len(),
         1,

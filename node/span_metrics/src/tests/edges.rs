@@ -124,7 +124,7 @@ fn spans_are_paired_within_the_wait_unless_the_leader_changes() {
             let mut fixture = Fixture::new(edge_options());
             fixture.send(std::slice::from_ref(first), at(1));
             if loses_leadership {
-                fixture.counters.let_go(SHARD, at(1));
+                fixture.counters.on_leadership_lost(SHARD, at(1));
             }
             fixture.send(std::slice::from_ref(second), at(1 + seconds));
             fixture.counters.collect(at(60));
@@ -208,7 +208,7 @@ fn a_database_is_named_by_its_service_if_it_sends_spans() {
         let mut fixture = Fixture::new(edge_options());
         fixture.send(&spans, at(1));
         if loses_leadership {
-            fixture.counters.let_go(SHARD, at(1));
+            fixture.counters.on_leadership_lost(SHARD, at(1));
         }
         fixture.counters.collect(at(12));
         assert_eq!(

@@ -266,7 +266,7 @@ fn a_live_layout_sends_spans_soon_after_they_end() {
             is_live: true,
             ..Layout::default()
         };
-        let templates = Templates::laid_out(1, layout);
+        let templates = Templates::with_layout(1, layout);
         let rate = rate / 1e9;
         let begins = templates.base_after_first_request(rate) - templates.nanos() as i64;
         let (mut before, mut waits) = (0, Vec::new());
@@ -284,7 +284,7 @@ fn a_live_layout_sends_spans_soon_after_they_end() {
 #[test]
 fn other_layouts_have_the_same_complete_traces() {
     let all = Templates::new(1);
-    let few = Templates::laid_out(
+    let few = Templates::with_layout(
         1,
         Layout {
             spans: 1_000,

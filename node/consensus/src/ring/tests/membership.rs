@@ -155,7 +155,7 @@ fn a_catalog_is_restored_before_its_cluster_is_founded() {
     for _ in 0..2 {
         assert_eq!(apply(&mut state, Body::Restore(restored())), Ok(RingChange::Done));
     }
-    assert!(!state.is_founded());
+    assert!(!state.is_bootstrapped());
     assert_eq!(apply(&mut state, bootstrap()), Ok(RingChange::Done));
     assert_eq!(state.catalog.view().announced().count(), 1);
     assert_eq!(

@@ -69,7 +69,7 @@ fn command() -> impl Strategy<Value = RingCommand> {
 }
 
 fn check_invariants(state: &RingState, fences: &BTreeMap<LeaseName, u64>) {
-    if !state.is_founded() {
+    if !state.is_bootstrapped() {
         return;
     }
     for hash in [0, 1, u64::MAX / 3, u64::MAX / 2, u64::MAX / 2 + 1, u64::MAX] {

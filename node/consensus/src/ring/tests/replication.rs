@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn the_latest_results_are_kept_by_log_index() {
     let (mut machine, _view) = RingMachine::new();
-    let results = machine.answers();
+    let results = machine.results();
     let tick = || Payload::new(RingCommand::new(START, Body::Tick).encode());
     let mut apply = |index: u64, payload| {
         let at = Applied {

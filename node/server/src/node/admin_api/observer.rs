@@ -88,7 +88,7 @@ impl Observer {
     /// Marks a node as lost, like the admin command but without its safety checks.
     ///
     /// Errors: the ring refused, or the outcome is unknown; retry.
-    pub async fn give_up(&self, node: NodeId) -> anyhow::Result<()> {
+    pub async fn declare_lost(&self, node: NodeId) -> anyhow::Result<()> {
         let known = self.ring().state.nodes.get(&node).cloned();
         match known.filter(|record| record.state != NodeState::Lost) {
             None => Ok(()),

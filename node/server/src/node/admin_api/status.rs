@@ -35,7 +35,10 @@ impl Admin {
     pub(super) async fn status(&self) -> Value {
         let view = self.ring.ring_view();
         let group = self.ring.group().status();
-        let cluster = view.state.is_founded().then(|| format!("{:032x}", view.state.cluster));
+        let cluster = view
+            .state
+            .is_bootstrapped()
+            .then(|| format!("{:032x}", view.state.cluster));
         let storage = match crate::object_store_client::watch::current_problem(&self.context.notices) {
             Some((problem, message)) => json!({"state": "Unusable", "problem": problem, "message": message}),
             None if self.reads.is_open() => {
@@ -50,7 +53,7 @@ impl Admin {
             "incarnation": incarnation(self.me()),
             "clusterId": cluster,
             "raftId": view.state.nodes.contains_key(&self.me()).then_some(self.me().0),
-            "ready": view.state.is_founded(),
+            "ready": view.state.is_bootstrapped(),
             "drain": self.drain_state(&view),
             "formats": FEATURE_LEVEL,
             "storage": storage,

@@ -46,7 +46,7 @@ pub(crate) async fn open_ring(
     let settings = &context.settings;
     let data_dir = settings.node.data_dir.as_path();
     let (machine, view) = RingMachine::new();
-    let answers = machine.answers();
+    let answers = machine.results();
     let group = match groups.open(GroupId::Ring, machine).await {
         Err(error) if error.kind() == Kind::Corrupt => return Err(error).context(RING_IS_DAMAGED),
         group => group?,
@@ -79,7 +79,7 @@ pub(crate) async fn open_ring(
         (_, Some(founding)) if is_new => {
             group.found(&BTreeSet::from([id])).await?;
             group.wait_recovered(RECOVERY_TIMEOUT).await?;
-            if !ring.ring_view().state.is_founded() {
+            if !ring.ring_view().state.is_bootstrapped() {
                 let address = match &transport {
                     Some(transport) => Arc::clone(&transport.identity().address),
                     None => STANDALONE_ADDRESS.into(),
@@ -109,7 +109,7 @@ pub(crate) async fn open_ring(
         background.spawn(|stop| members::discover(Arc::clone(&ring), transport.clone(), seeds, stop))
     });
     let mut views = ring.views();
-    let founded = tokio::time::timeout(RECOVERY_TIMEOUT, views.wait_for(|view| view.state.is_founded())).await;
+    let founded = tokio::time::timeout(RECOVERY_TIMEOUT, views.wait_for(|view| view.state.is_bootstrapped())).await;
     founded.context("cannot recover the ring: a majority of its voters is unreachable")??;
     drop(views);
     if let Some(discovery) = discovery {
@@ -148,13 +148,13 @@ pub(crate) async fn rebuild_from_store(
 ) -> anyhow::Result<()> {
     let settings = &context.settings;
     let (machine, view) = RingMachine::new();
-    let answers = machine.answers();
+    let answers = machine.results();
     let group = groups.open(GroupId::Ring, machine).await?;
     let clock = Arc::clone(&context.clock);
     let ring = RingClient::new(group.clone(), view, answers, clock, None);
     group.found(&BTreeSet::from([group.node()])).await?;
     group.wait_recovered(RECOVERY_TIMEOUT).await?;
-    if !ring.ring_view().state.is_founded() {
+    if !ring.ring_view().state.is_bootstrapped() {
         let info = NodeInfo::of(settings, group.node());
         found_cluster(context, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
     }

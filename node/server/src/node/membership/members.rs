@@ -149,7 +149,7 @@ pub(crate) async fn discover(
     addresses: Vec<Arc<str>>,
     stop: CancellationToken,
 ) {
-    while !ring.ring_view().state.is_founded() {
+    while !ring.ring_view().state.is_bootstrapped() {
         for address in &addresses {
             // `identify` records a node that responds; the other addresses are retried.
             let _ = peers.identify(address).await;
@@ -212,7 +212,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
         for node in view.state.nodes.values() {
             peers.address_book().record(node.id, &node.address);
         }
-        if view.state.is_founded() {
+        if view.state.is_bootstrapped() {
             peers.set_feature_level(view.state.feature_level);
         }
         if ring.group().is_leader()

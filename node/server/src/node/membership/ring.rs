@@ -280,7 +280,7 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
                 tracing::warn!(%error, "cannot advance the ring's clock");
             }
         }
-        if let Err(error) = ring.group.shorten_log(LOG_ENTRIES_MAX, COMPACT_TIMEOUT).await {
+        if let Err(error) = ring.group.compact_log(LOG_ENTRIES_MAX, COMPACT_TIMEOUT).await {
             tracing::warn!(%error, "cannot compact the ring's log");
         }
     }

@@ -223,7 +223,7 @@ impl FlushContext {
         let Some(last) = self.flusher.shard.sealed() else {
             return Ok(());
         };
-        self.flusher.cover_rest(last).await?;
+        self.flusher.cover_remainder(last).await?;
         if self.ring.watermark(key) == last {
             self.ring.propose(Body::Retire(key)).await?;
             tracing::info!(shard = %key, %last, "retired a generation: all its spans are in blocks");

@@ -273,8 +273,8 @@ impl Deleters {
             }
             if !is_leader() {
                 until_survey = 0;
-                self.retention.safeguards.stand_down();
-                self.checkpointer.copy.forget();
+                self.retention.safeguards.on_leadership_lost();
+                self.checkpointer.copy.on_leadership_lost();
                 self.context.notices.set(STORE_NOTICE, None);
                 self.context.notices.set(CATALOG_NOTICE, None);
                 self.context.notices.set(RETENTION_NOTICE, None);
@@ -290,7 +290,7 @@ impl Deleters {
     }
 
     /// Writes the first catalog checkpoint as soon as there is a block. Never returns.
-    /// Cancel: nothing is lost, the next call goes on.
+    /// Cancel: nothing is lost; the next call resumes.
     async fn write_first_checkpoint(&self, is_leader: &IsLeader) {
         let mut pause = FIRST_CHECKPOINT_POLL;
         while !self.has_checkpoint.load(Ordering::Relaxed) {

@@ -185,7 +185,7 @@ impl Shards {
             if let Some(replica) = replica {
                 replica.close().await;
             }
-            match self.shared.groups.forget(group).await {
+            match self.shared.groups.delete(group).await {
                 Ok(()) => {
                     self.damaged.lock().remove(&key);
                     tracing::info!(shard = %key, "deleted the replica of a retired generation");
@@ -409,8 +409,8 @@ async fn lead(shard: Arc<Shard>, group: Group<ShardMachine>, ring: Arc<RingClien
         }
         if !now.is_leader && shard.is_live() {
             let shard = Arc::clone(&shard);
-            let let_go = tokio::task::spawn_blocking(move || shard.let_go());
-            if let_go.await.is_err() {
+            let on_leadership_lost = tokio::task::spawn_blocking(move || shard.on_leadership_lost());
+            if on_leadership_lost.await.is_err() {
                 return;
             }
         }

@@ -154,7 +154,7 @@ impl Shards {
             ring.propose(Body::Seal { key, last }).await?;
         }
         let last = sealed.unwrap_or(last);
-        flusher.cover_rest(last).await?;
+        flusher.cover_remainder(last).await?;
         if lost > 0 {
             let notice = format!(
                 "shard {key}: {lost} entries were damaged on this disk, and no other node had them: their spans are \

@@ -8,7 +8,7 @@ use clap::Parser as _;
 use serde_json::json;
 use server::commands::cli::{Cli, Command};
 
-use crate::whole::{Running, start_with};
+use crate::single_node::{Running, start_with};
 
 const SETTINGS: &str = "flush: {tail_age: 1h}\nshards: {count: 1}\nwal: {segment_bytes: 8MiB, quota_bytes: 512MiB}\n";
 
