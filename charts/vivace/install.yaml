@@ -127,7 +127,7 @@ data:
         {
           "id": 1,
           "type": "table",
-          "title": "What is not as it should be",
+          "title": "Unhealthy conditions",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -176,7 +176,7 @@ data:
         {
           "id": 2,
           "type": "timeseries",
-          "title": "Pods that serve",
+          "title": "Ready pods",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -205,7 +205,7 @@ data:
         {
           "id": 3,
           "type": "timeseries",
-          "title": "Pods that do not serve",
+          "title": "Unready pods",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -234,7 +234,7 @@ data:
         {
           "id": 4,
           "type": "timeseries",
-          "title": "Shards without all their copies",
+          "title": "Unhealthy shards",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -263,7 +263,7 @@ data:
         {
           "id": 5,
           "type": "timeseries",
-          "title": "Operations under way",
+          "title": "Running operations",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -292,7 +292,7 @@ data:
         {
           "id": 6,
           "type": "timeseries",
-          "title": "Time until certificates end",
+          "title": "Time until certificates expire",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -350,7 +350,7 @@ data:
         {
           "id": 8,
           "type": "timeseries",
-          "title": "Runs of the operator",
+          "title": "Reconciliations",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -384,7 +384,7 @@ data:
         {
           "id": 9,
           "type": "timeseries",
-          "title": "Objects that it writes",
+          "title": "Objects written",
           "datasource": {
             "type": "prometheus",
             "uid": "${datasource}"
@@ -439,19 +439,19 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Pods that serve
+    - description: Ready pods
       jsonPath: .status.readyReplicas
       name: Ready
       type: integer
-    - description: Pods there are
+    - description: Existing pods
       jsonPath: .status.replicas
       name: Desired
       type: integer
-    - description: Whether spans are taken and queries answered
+    - description: Whether spans are accepted and queries answered
       jsonPath: .status.conditions[?(@.type=="Available")].status
       name: Available
       type: string
-    - description: For people; tools read conditions
+    - description: For display; tools should read the conditions
       jsonPath: .status.phase
       name: Status
       type: string
@@ -533,8 +533,9 @@ spec:
                                     maxLength: 256
                                     minLength: 1
                                     type: string
-                                  description: 'Other claims: each is this text, or
-                                    a list that has it. Default: any. Change: live.'
+                                  description: 'Other required claims; each must equal
+                                    the value or be a list that contains it. Default:
+                                    any. Change: live.'
                                   maxProperties: 8
                                   type: object
                                 issuer:
@@ -547,7 +548,7 @@ spec:
                                   type: string
                                 subject:
                                   description: 'The claim sub; a * at the end stands
-                                    for any characters. Default: anybody. Change:
+                                    for any characters. Default: any subject. Change:
                                     live.'
                                   maxLength: 256
                                   minLength: 1
@@ -577,8 +578,9 @@ spec:
                               minItems: 1
                               type: array
                             tenants:
-                              description: 'Tenants it is for, "*" for all. Required
-                                with auth.mode Header, and only then. Change: live.'
+                              description: 'Tenants that the grant covers, "*" for
+                                all. Required with auth.mode Header, and only then.
+                                Change: live.'
                               items:
                                 maxLength: 64
                                 minLength: 1
@@ -586,8 +588,8 @@ spec:
                               maxItems: 64
                               type: array
                             tenantsFrom:
-                              description: 'In the place of tenants: the claim of
-                                the JWT that names them, a text or a list, as in claim.teams.
+                              description: 'Instead of tenants: the JWT claim that
+                                names them as a string or a list, such as claim.teams.
                                 Default: none. Change: live.'
                               maxLength: 256
                               pattern: ^claim[.].+$
@@ -609,8 +611,8 @@ spec:
                             provider.
                           properties:
                             audiences:
-                              description: 'One of these has to be in the claim aud:
-                                tokens for others are refused. Required. Change: live.'
+                              description: 'Accepted audiences; the claim aud has
+                                to contain one of them. Required. Change: live.'
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -620,9 +622,8 @@ spec:
                               type: array
                             caConfigMapRef:
                               description: 'ConfigMap with the certificates of its
-                                CA. Default: the authorities in the image. Change:
-                                rolling restart; the ConfigMap''s content is reloaded
-                                live.'
+                                CA. Default: the root CAs in the image. Change: rolling
+                                restart; the ConfigMap''s content is reloaded live.'
                               properties:
                                 key:
                                   default: ca.crt
@@ -642,8 +643,8 @@ spec:
                               - name
                               type: object
                             issuer:
-                              description: 'Its URL, exactly as the claim iss has
-                                it. Required. Change: live.'
+                              description: 'The issuer''s URL, exactly as in the claim
+                                iss. Required. Change: live.'
                               maxLength: 512
                               pattern: ^https://[^ ]+$
                               type: string
@@ -661,8 +662,8 @@ spec:
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
                             tokenHeader:
-                              description: 'Header with the token where Authorization
-                                has something else, as X-ID-Token of Grafana. Default:
+                              description: 'Header that carries the token instead
+                                of Authorization, such as Grafana''s X-ID-Token. Default:
                                 none. Change: live.'
                               maxLength: 100
                               minLength: 1
@@ -680,9 +681,9 @@ spec:
                         x-kubernetes-list-type: map
                       mode:
                         description: 'The treatment of requests without a valid token.
-                          Exporters drop what is refused, so write Observe first,
-                          and Required when every client has its token. Required.
-                          Change: live.'
+                          Exporters drop refused spans, so set Observe first, and
+                          Required when every client has its token. Required. Change:
+                          live.'
                         enum:
                         - Open
                         - Observe
@@ -711,20 +712,20 @@ spec:
                       rule: '!has(self.grants) || self.grants.all(grant, !has(grant.certificate)
                         || (!has(grant.jwt) && has(grant.certificate.dns) != has(grant.certificate.uri)))'
                     - fieldPath: .grants
-                      message: tenantsFrom names a claim of jwt, in the place of tenants
+                      message: tenantsFrom names a claim of jwt, instead of tenants
                       reason: FieldValueInvalid
                       rule: '!has(self.grants) || self.grants.all(grant, !has(grant.tenantsFrom)
                         || (has(grant.jwt) && (!has(grant.tenants) || size(grant.tenants)
                         == 0)))'
                     - fieldPath: .issuers
                       message: 'kubernetes is the name of the API server, which is
-                        known without being written here: choose another'
+                        a built-in issuer: choose another'
                       reason: FieldValueInvalid
                       rule: '!has(self.issuers) || self.issuers.all(issuer, issuer.name
                         != ''kubernetes'')'
                     - fieldPath: .issuers
-                      message: 'an issuer is there twice: write all its audiences
-                        into one entry'
+                      message: 'an issuer is listed twice: put all its audiences into
+                        one entry'
                       reason: FieldValueInvalid
                       rule: '!has(self.issuers) || self.issuers.all(issuer, self.issuers.exists_one(other,
                         other.issuer == issuer.issuer))'
@@ -747,11 +748,10 @@ spec:
                     description: Admission of tenants.
                     properties:
                       adopt:
-                        description: 'TracingTenants of other namespaces that are
-                          given spans which their tenant had before them: NAMESPACE/NAME,
+                        description: 'TracingTenants of other namespaces that may
+                          adopt the existing spans of their tenant: NAMESPACE/NAME,
                           or NAMESPACE/* for all of a namespace. Others are refused
-                          where auth.access asks for tokens. Default: none. Change:
-                          live.'
+                          if auth.access uses tokens. Default: none. Change: live.'
                         items:
                           maxLength: 317
                           minLength: 3
@@ -839,8 +839,8 @@ spec:
                     : ''Open'') != ''Strict'' || (has(self.mode) ? self.mode : ''None'')
                     == ''Header'''
                 - fieldPath: .access.grants
-                  message: 'tenants go with auth.mode Header: each grant names some
-                    there, "*" for all, and none without it'
+                  message: 'tenants go with auth.mode Header: in that mode each grant
+                    names its tenants, or "*" for all; in other modes it names none'
                   reason: FieldValueInvalid
                   rule: '(has(self.access) && has(self.access.grants) ? self.access.grants
                     : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants)
@@ -851,17 +851,16 @@ spec:
                 properties:
                   maxReplicas:
                     default: 12
-                    description: 'Never more nodes than this. Default: 12. Change:
-                      live.'
+                    description: 'Maximum number of nodes. Default: 12. Change: live.'
                     format: int32
                     maximum: 200
                     minimum: 1
                     type: integer
                   minReplicas:
                     default: 3
-                    description: 'Never fewer nodes than this; never fewer than the
-                      replication factor, the voters and the zones either. Default:
-                      3. Change: live.'
+                    description: 'Minimum number of nodes; the replication factor,
+                      the voters and the zones are lower bounds too. Default: 3. Change:
+                      live.'
                     format: int32
                     maximum: 200
                     minimum: 1
@@ -887,8 +886,8 @@ spec:
                         type: string
                       enabled:
                         default: true
-                        description: 'Off: nodes are only added. Default: true. Change:
-                          live.'
+                        description: 'Whether nodes may be removed. Default: true.
+                          Change: live.'
                         type: boolean
                       maxStep:
                         default: 1
@@ -900,8 +899,8 @@ spec:
                         type: integer
                       stabilization:
                         default: 30m
-                        description: 'The load counts only where it has been below
-                          the target this long. Default: 30m. Change: live.'
+                        description: 'How long the load must stay below the target.
+                          Default: 30m. Change: live.'
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -926,9 +925,9 @@ spec:
                         type: integer
                       stabilization:
                         default: 60s
-                        description: 'The load counts only where it has been above
-                          the target this long; rejected spans count at once. Default:
-                          60s. Change: live.'
+                        description: 'How long the load must stay above the target;
+                          rejected spans trigger a scale-up at once. Default: 60s.
+                          Change: live.'
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -936,8 +935,8 @@ spec:
                   targets:
                     description: 'Target load per node; only with mode Operator. Default:
                       ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization
-                      75, diskUtilization 70, queryQueueDepth 20; where targets is
-                      written, only what it names counts. Change: live.'
+                      75, diskUtilization 70, queryQueueDepth 20; if targets is set,
+                      only the signals it names are used. Change: live.'
                     properties:
                       cpuUtilization:
                         description: 'Per cent of the CPU requested. Default: ignored.
@@ -967,8 +966,7 @@ spec:
                         minimum: 1
                         type: integer
                       queryQueueDepth:
-                        description: 'Queries that wait. Default: ignored. Change:
-                          live.'
+                        description: 'Queued queries. Default: ignored. Change: live.'
                         format: int32
                         maximum: 100000
                         minimum: 1
@@ -983,7 +981,7 @@ spec:
                     ? self.minReplicas : 3)'
                 - fieldPath: .targets
                   message: with mode Operator name at least one target, or leave targets
-                    out for the usual ones
+                    out for the defaults
                   reason: FieldValueRequired
                   rule: '!has(self.mode) || self.mode != ''Operator'' || !has(self.targets)
                     || has(self.targets.ingestBytesPerSecond) || has(self.targets.cpuUtilization)
@@ -993,9 +991,9 @@ spec:
                 description: TLS between clients and nodes.
                 properties:
                   clientCaRef:
-                    description: 'ConfigMap with the authorities of clients'' certificates,
-                      for auth.access.grants with certificate. Clients are asked for
-                      one, but need not have one. Default: none. Change: rolling restart;
+                    description: 'ConfigMap with the CAs of client certificates, for
+                      auth.access.grants with certificate. Clients are asked for one,
+                      but need not have one. Default: none. Change: rolling restart;
                       the ConfigMap''s content is reloaded live.'
                     properties:
                       key:
@@ -1048,7 +1046,7 @@ spec:
                     type: string
                   plaintext:
                     default: Allow
-                    description: 'Whether nodes accept plaintext connections. Write
+                    description: 'Whether nodes accept plaintext connections. Set
                       Refuse when every client uses https. Default: Allow. Change:
                       rolling restart.'
                     enum:
@@ -1080,22 +1078,22 @@ spec:
                   rule: 'has(self.secretRef) == ((has(self.mode) ? self.mode : ''Disabled'')
                     == ''Secret'')'
                 - fieldPath: .plaintext
-                  message: 'plain text can be refused only where there is TLS: write
+                  message: 'plain text can be refused only where there is TLS: set
                     clientTls.mode'
                   reason: FieldValueForbidden
                   rule: '(has(self.plaintext) ? self.plaintext : ''Allow'') != ''Refuse''
                     || (has(self.mode) ? self.mode : ''Disabled'') != ''Disabled'''
                 - fieldPath: .clientCaRef
-                  message: 'clients show certificates only where there is TLS: write
-                    clientTls.mode'
+                  message: 'clients present certificates only where there is TLS:
+                    set clientTls.mode'
                   reason: FieldValueForbidden
                   rule: '!has(self.clientCaRef) || (has(self.mode) ? self.mode : ''Disabled'')
                     != ''Disabled'''
               config:
-                description: 'Node settings that are merged over what the operator
-                  writes, in the form of the node''s own file. The last resort: it
-                  shows as condition ConfigOverridden. Default: nothing. Change: live
-                  for limits, else rolling restart.'
+                description: 'Node settings that are merged over the operator''s,
+                  in the form of the node''s settings file. A last resort: it shows
+                  as condition ConfigOverridden. Default: nothing. Change: live for
+                  limits, else rolling restart.'
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
@@ -1117,8 +1115,8 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: 'Whether there are routes. Default: false. Change:
-                          live.'
+                        description: 'Whether the routes are created. Default: false.
+                          Change: live.'
                         type: boolean
                       hostnames:
                         description: 'Host names. Default: those of the Gateway''s
@@ -1149,8 +1147,8 @@ spec:
                               minLength: 1
                               type: string
                             sectionName:
-                              description: 'One of its listeners. Default: all that
-                                fit. Change: live.'
+                              description: 'One of its listeners. Default: all compatible
+                                listeners. Change: live.'
                               maxLength: 253
                               minLength: 1
                               type: string
@@ -1174,8 +1172,8 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations. Default: those by which nginx takes
-                          requests as large as nodes do. Change: live.'
+                        description: 'Annotations. Default: those that raise nginx''s
+                          body size limit to that of the nodes. Change: live.'
                         maxProperties: 32
                         type: object
                       className:
@@ -1204,8 +1202,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .host
-                      message: 'an Ingress needs a host: without one it would take
-                        everybody''s requests'
+                      message: 'an Ingress needs a host: without one it would match
+                        the requests for all hosts'
                       reason: FieldValueRequired
                       rule: '!has(self.enabled) || !self.enabled || (has(self.host)
                         && self.host != '''')'
@@ -1219,9 +1217,9 @@ spec:
                         type: boolean
                       extraEgress:
                         description: 'Egress rules in addition to those for other
-                          nodes, DNS and the object store; of a store behind a Service
-                          of this Kubernetes the ports of its pods are allowed. Default:
-                          none. Change: live.'
+                          nodes, DNS and the object store. For a store behind an in-cluster
+                          Service, the ports of its pods are allowed. Default: none.
+                          Change: live.'
                         items:
                           description: NetworkPolicyEgressRule describes a particular
                             set of traffic that is allowed out of pods matched by
@@ -1761,8 +1759,8 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: 'Whether there are routes. Default: false. Change:
-                          live.'
+                        description: 'Whether the routes are created. Default: false.
+                          Change: live.'
                         type: boolean
                       otlpGrpcHost:
                         description: 'Host name for OTLP over gRPC. Default: none,
@@ -1791,8 +1789,8 @@ spec:
                       rule: '!has(self.enabled) || !self.enabled || has(self.queryHost)
                         || has(self.otlpHttpHost) || has(self.otlpGrpcHost)'
                     - fieldPath: .queryHost
-                      message: 'each port needs a host name of its own: by nothing
-                        else are they told apart'
+                      message: 'each port needs a host name of its own: passthrough
+                        routes are distinguished by host name only'
                       reason: FieldValueInvalid
                       rule: '!(has(self.queryHost) && has(self.otlpHttpHost) && self.queryHost
                         == self.otlpHttpHost) && !(has(self.queryHost) && has(self.otlpGrpcHost)
@@ -1805,7 +1803,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations, for the load balancer as a rule.
+                        description: 'Annotations, usually for the load balancer.
                           Default: none. Change: live.'
                         maxProperties: 32
                         type: object
@@ -1830,14 +1828,15 @@ spec:
                 description: Grafana data sources and dashboards.
                 properties:
                   api:
-                    description: 'By Grafana''s HTTP API. Default: none. Change: live.'
+                    description: 'Provisioning through Grafana''s HTTP API. Default:
+                      none. Change: live.'
                     items:
                       description: A Grafana that is provisioned through its HTTP
                         API.
                       properties:
                         caConfigMapRef:
                           description: 'ConfigMap with the certificates of Grafana''s
-                            CA. Default: the usual authorities. Change: live.'
+                            CA. Default: the system''s root CAs. Change: live.'
                           properties:
                             key:
                               default: ca.crt
@@ -1983,33 +1982,35 @@ spec:
                         type: boolean
                       uid:
                         description: 'Its uid. Default: trc- and a hash of namespace
-                          and name. Change: live; dashboards that name the old one
-                          lose it.'
+                          and name. Change: live; dashboards that name the old uid
+                          break.'
                         maxLength: 40
                         minLength: 1
                         pattern: ^[a-zA-Z0-9_-]+$
                         type: string
                     type: object
                   operator:
-                    description: By grafana-operator.
+                    description: Provisioning through grafana-operator.
                     properties:
                       allowCrossNamespaceImport:
                         default: true
-                        description: 'Whether Grafanas of other namespaces may take
-                          them. Default: true. Change: live, by recreating the object.'
+                        description: 'Whether Grafana instances in other namespaces
+                          may import them. Default: true. Change: live, by recreating
+                          the object.'
                         type: boolean
                       enabled:
                         default: Auto
-                        description: 'When they are made; Auto: where the kind is
-                          served. Default: Auto. Change: live.'
+                        description: 'When these objects are created; Auto: if the
+                          kind is served. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
                         - Never
                         type: string
                       instanceSelector:
-                        description: 'Which Grafanas take them. Default: the label
-                          dashboards: grafana. Change: live, by recreating the object.'
+                        description: 'Selects the Grafana instances that import them.
+                          Default: the label dashboards: grafana. Change: live, by
+                          recreating the object.'
                         properties:
                           matchExpressions:
                             description: matchExpressions is a list of label selector
@@ -2062,20 +2063,20 @@ spec:
                         type: object
                       resyncPeriod:
                         default: 10m
-                        description: 'How often grafana-operator compares. Default:
-                          10m. Change: live.'
+                        description: 'How often grafana-operator resynchronises them.
+                          Default: 10m. Change: live.'
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
                     type: object
                   sidecar:
-                    description: By the sidecar of Grafana's chart.
+                    description: Provisioning through the sidecar of Grafana's chart.
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When it is made; Auto: where another object
-                          with the label is in the namespace. Default: Auto. Change:
-                          live.'
+                        description: 'When the object is created; Auto: if another
+                          object with the label is in the namespace. Default: Auto.
+                          Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2172,16 +2173,17 @@ spec:
                 properties:
                   ingestBurstBytes:
                     description: 'Bytes that may arrive at once above the rate, at
-                      each node; a single request larger than this is refused for
-                      good. Default: the node''s, 30M. Change: live.'
+                      each node; a single request larger than this is refused without
+                      retry. Default: the larger of 64Mi and ingestBytesPerSecond.
+                      Change: live.'
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   ingestBytesPerSecond:
                     description: 'Decompressed OTLP bytes per second that the cluster
-                      takes from a tenant, each node an equal part; above it 429 with
-                      a retry delay. Default: 30M with auth.mode Header, else as much
-                      as the nodes can take. Change: live.'
+                      accepts from a tenant, each node an equal part; above it 429
+                      with a retry delay. Default: 30M with auth.mode Header, else
+                      unlimited. Change: live.'
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -2241,8 +2243,9 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When it is made; Auto: where PodMonitor is served
-                          and ServiceMonitor is not. Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if PodMonitor
+                          is served and ServiceMonitor is not. Default: Auto. Change:
+                          live.'
                         enum:
                         - Auto
                         - Always
@@ -2253,7 +2256,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          none beside ours. Change: live.'
+                          only the operator''s labels. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -2272,8 +2275,8 @@ spec:
                         x-kubernetes-list-type: set
                       enabled:
                         default: Auto
-                        description: 'When it is made; Auto: where the kind is served.
-                          Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if the kind
+                          is served. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2284,7 +2287,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          none beside ours. Change: live.'
+                          only the operator''s labels. Change: live.'
                         maxProperties: 32
                         type: object
                       runbook:
@@ -2301,8 +2304,8 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: 'When it is made; Auto: where the kind is served.
-                          Default: Auto. Change: live.'
+                        description: 'When the object is created; Auto: if the kind
+                          is served. Default: Auto. Change: live.'
                         enum:
                         - Auto
                         - Always
@@ -2320,7 +2323,7 @@ spec:
                           maxLength: 1024
                           type: string
                         description: 'Labels by which Prometheus selects it. Default:
-                          none beside ours. Change: live.'
+                          only the operator''s labels. Change: live.'
                         maxProperties: 32
                         type: object
                     type: object
@@ -2371,7 +2374,7 @@ spec:
                     type: string
                   whenScaled:
                     default: Delete
-                    description: 'Whether the volume of a node that was scaled away
+                    description: 'Whether the volume of a node removed by a scale-down
                       is deleted, an hour after it handed over its data. When the
                       resource is deleted, deletionPolicy decides. Default: Delete.
                       Change: live.'
@@ -2397,21 +2400,21 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Annotations beside ours. Default: none. Change:
-                          rolling restart.'
+                        description: 'Annotations in addition to the operator''s.
+                          Default: none. Change: rolling restart.'
                         maxProperties: 32
                         type: object
                       labels:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: 'Labels beside ours. Default: none. Change: rolling
-                          restart.'
+                        description: 'Labels in addition to the operator''s. Default:
+                          none. Change: rolling restart.'
                         maxProperties: 32
                         type: object
                     type: object
                   spec:
-                    description: 'Part of a Kubernetes PodSpec; lists of named things
+                    description: 'Part of a Kubernetes PodSpec; lists of named items
                       are merged by name. Default: nothing. Change: rolling restart.'
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
@@ -2444,8 +2447,9 @@ spec:
                 description: The Raft group for cluster membership.
                 properties:
                   voters:
-                    description: 'Nodes that vote; all others follow. Default: 3,
-                      from 9 nodes on 5, 1 with one or two. Change: rolling restart.'
+                    description: 'Number of voters; all other nodes are learners.
+                      Default: 1 with up to 2 nodes, 5 from 9 nodes on, else 3. Change:
+                      rolling restart.'
                     format: int32
                     maximum: 7
                     minimum: 1
@@ -2534,8 +2538,8 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .grpc.enabled
-                      message: one of grpc and http must be enabled, or no span could
-                        come in
+                      message: one of grpc and http must be enabled, or no spans could
+                        be received
                       reason: FieldValueInvalid
                       rule: '(has(self.grpc) && has(self.grpc.enabled) ? self.grpc.enabled
                         : true) || (has(self.http) && has(self.http.enabled) ? self.http.enabled
@@ -2577,9 +2581,9 @@ spec:
               replicas:
                 description: 'Number of nodes in all zones together. Default: by size
                   (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode
-                  is Operator; with External it is what HPA or KEDA writes through
-                  the scale subresource. Change: live, one node at a time; nodes are
-                  drained before they are removed.'
+                  is Operator; with External, HPA or KEDA sets it through the scale
+                  subresource. Change: live, one node at a time; nodes are drained
+                  before they are removed.'
                 format: int32
                 maximum: 200
                 minimum: 1
@@ -2660,17 +2664,17 @@ spec:
                     minimum: 0
                     type: number
                   maximum:
-                    description: 'The most that a TracingTenant may ask for; a longer
-                      one is cut to it, which the tenant''s status reports. Default:
-                      no bound. Change: live.'
+                    description: 'Longest retention of a TracingTenant; a longer one
+                      is clamped, which the tenant''s status reports. Default: no
+                      bound. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   thinAfter:
-                    description: 'From this age on only the traces of keep and keepPercent
-                      stay; rates and percentiles go on counting all. A value that
-                      is not below the retention switches it off. Default: all traces
-                      stay. Change: live.'
+                    description: 'Age after which only the traces of keep and keepPercent
+                      remain; rates and percentiles still count all spans. A value
+                      that is not below the retention switches it off. Default: all
+                      traces stay. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2689,14 +2693,14 @@ spec:
                     ? self.default : ''14d'').endsWith(''h'') ? 3600 : (has(self.default)
                     ? self.default : ''14d'').endsWith(''m'') ? 60 : 1))'
                 - fieldPath: .default
-                  message: 'must be at least 1h: a slip of the unit would delete everything'
+                  message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
                   rule: '!has(self.default) || (int(self.default.substring(0, self.default.size()
                     - 1)) * (self.default.endsWith(''w'') ? 604800 : self.default.endsWith(''d'')
                     ? 86400 : self.default.endsWith(''h'') ? 3600 : self.default.endsWith(''m'')
                     ? 60 : 1)) >= 3600'
                 - fieldPath: .thinAfter
-                  message: 'must be at least 1h: a slip of the unit would delete everything'
+                  message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
                   rule: '!has(self.thinAfter) || (int(self.thinAfter.substring(0,
                     self.thinAfter.size() - 1)) * (self.thinAfter.endsWith(''w'')
@@ -2724,14 +2728,14 @@ spec:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: 'Annotations beside those that credentials.mode brings.
+                    description: 'Annotations in addition to those for credentials.mode.
                       Default: none. Change: live.'
                     maxProperties: 32
                     type: object
                   create:
                     default: true
-                    description: 'Let the operator make it. Default: true. Change:
-                      rolling restart.'
+                    description: 'Whether the operator creates the ServiceAccount.
+                      Default: true. Change: rolling restart.'
                     type: boolean
                   name:
                     description: 'Its name. Default: the cluster''s name. Change:
@@ -2756,7 +2760,7 @@ spec:
                 properties:
                   dimensions:
                     description: 'Attributes that are labels of traces_spanmetrics_calls_total
-                      and its like. Default: none. Change: live.'
+                      and the related series. Default: none. Change: live.'
                     items:
                       maxLength: 256
                       minLength: 1
@@ -2766,8 +2770,8 @@ spec:
                     x-kubernetes-list-type: set
                   enabled:
                     default: Auto
-                    description: 'Whether they are made; Auto: where remoteWrite names
-                      a receiver. Default: Auto. Change: live.'
+                    description: 'Whether the metrics are generated; Auto: if remoteWrite
+                      names a receiver. Default: Auto. Change: live.'
                     enum:
                     - Auto
                     - Always
@@ -2929,12 +2933,13 @@ spec:
                           - region
                           type: object
                         tls:
-                          description: 'Certificates. Default: the usual authorities,
-                            and none of our own. Change: live.'
+                          description: 'Certificates. Default: the system''s root
+                            CAs, and no client certificate. Change: live.'
                           properties:
                             caConfigMapRef:
-                              description: 'Authorities that may have signed the receiver''s
-                                certificate. Default: the usual ones. Change: live.'
+                              description: 'CAs that are trusted for the receiver''s
+                                certificate. Default: the system''s root CAs. Change:
+                                live.'
                               properties:
                                 key:
                                   default: ca.crt
@@ -2954,8 +2959,9 @@ spec:
                               - name
                               type: object
                             secretRef:
-                              description: 'Secret with tls.crt and tls.key that are
-                                shown to the receiver. Default: none. Change: live.'
+                              description: 'Secret with the client certificate for
+                                the receiver: tls.crt and tls.key. Default: none.
+                                Change: live.'
                               properties:
                                 name:
                                   description: Name of the object.
@@ -2985,7 +2991,7 @@ spec:
                   scrape:
                     default: Auto
                     description: 'Whether Prometheus operator''s PodMonitor lets Prometheus
-                      fetch them; Auto: where the kind is served, metrics are made
+                      scrape them; Auto: if the kind is served, the metrics are generated
                       and remoteWrite is empty. Several tenants need auth.access for
                       it; their series have the label tenant. Default: Auto. Change:
                       live.'
@@ -3039,8 +3045,8 @@ spec:
                     - container
                     type: object
                   credentials:
-                    description: Credentials for the object store. Required but for
-                      Filesystem.
+                    description: Credentials for the object store. Required except
+                      for Filesystem.
                     properties:
                       azureClientId:
                         description: 'Client id of the managed identity. Required
@@ -3051,7 +3057,7 @@ spec:
                         type: string
                       gcpServiceAccount:
                         description: 'Google service account that the ServiceAccount
-                          stands for; with GCS and mode WorkloadIdentity. Default:
+                          impersonates; with GCS and mode WorkloadIdentity. Default:
                           the ServiceAccount itself is granted access. Change: rolling
                           restart.'
                         maxLength: 320
@@ -3068,7 +3074,7 @@ spec:
                         - NodeIdentity
                         type: string
                       roleArn:
-                        description: 'IAM role that the ServiceAccount takes on. Required
+                        description: 'IAM role that the ServiceAccount assumes. Required
                           with S3 and mode WorkloadIdentity, and only then. Change:
                           rolling restart.'
                         maxLength: 2048
@@ -3113,9 +3119,9 @@ spec:
                   restoreFrom:
                     description: 'Prefix of another cluster in the same bucket, whose
                       blocks this one begins with (namespace/name where that cluster
-                      names none). They are copied; the other cluster goes on undisturbed.
-                      Matters only while this cluster has not been founded. Default:
-                      none, it begins empty. Change: live.'
+                      names none). They are copied; the other cluster is not affected.
+                      Used only until this cluster is bootstrapped. Default: none,
+                      it begins empty. Change: live.'
                     maxLength: 256
                     minLength: 1
                     pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
@@ -3136,9 +3142,9 @@ spec:
                         pattern: ^https?://[^/]+/?$
                         type: string
                       forcePathStyle:
-                        description: 'Ask endpoint/bucket/key instead of bucket.endpoint/key.
-                          Default: true with an endpoint, false without. Change: rolling
-                          restart.'
+                        description: 'Use URLs of the form endpoint/bucket/key instead
+                          of bucket.endpoint/key. Default: true with an endpoint,
+                          false without. Change: rolling restart.'
                         type: boolean
                       kmsKeyId:
                         description: 'KMS key with which the store encrypts objects.
@@ -3147,8 +3153,8 @@ spec:
                         minLength: 1
                         type: string
                       region:
-                        description: 'Region. Default: us-east-1, which most stores
-                          that are not Amazon''s take too. Change: rolling restart.'
+                        description: 'Region. Default: us-east-1, which most other
+                          S3-compatible stores accept too. Change: rolling restart.'
                         maxLength: 64
                         minLength: 1
                         type: string
@@ -3160,7 +3166,7 @@ spec:
                     properties:
                       caConfigMapRef:
                         description: 'ConfigMap with the certificates of the store''s
-                          CA. Default: the authorities in the image. Change: rolling
+                          CA. Default: the root CAs in the image. Change: rolling
                           restart.'
                         properties:
                           key:
@@ -3207,7 +3213,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: has(self.azure) == (self.type == 'Azure')
                 - fieldPath: .credentials
-                  message: 'say how the nodes prove who they are: credentials: {secretRef:
+                  message: 'set the nodes'' credentials: credentials: {secretRef:
                     {name: ...}}, or a mode; Filesystem needs none'
                   reason: FieldValueRequired
                   rule: has(self.credentials) == (self.type != 'Filesystem')
@@ -3450,8 +3456,8 @@ spec:
                 properties:
                   finalize:
                     default: Automatic
-                    description: 'When new formats are switched on; after that the
-                      old version cannot come back. Default: Automatic. Change: live.'
+                    description: 'When new formats are switched on; after that rollback
+                      is impossible. Default: Automatic. Change: live.'
                     enum:
                     - Automatic
                     - Manual
@@ -3468,8 +3474,8 @@ spec:
                         type: string
                       duration:
                         default: 2h
-                        description: 'How long it stays open; what has begun is finished.
-                          Default: 2h. Change: live.'
+                        description: 'How long it stays open; a restart that has begun
+                          is finished. Default: 2h. Change: live.'
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -3526,9 +3532,8 @@ spec:
               rule: '!has(self.replicas) || (has(self.autoscaling) && has(self.autoscaling.mode)
                 ? self.autoscaling.mode : ''Disabled'') != ''Operator'''
             - fieldPath: .replicas
-              message: 'must be at least replicationFactor (3 unless written otherwise,
-                1 with size demo): raise replicas, or write replicationFactor: 1 for
-                a single node'
+              message: 'must be at least replicationFactor (3 by default, 1 with size
+                demo): raise replicas, or set replicationFactor: 1 for a single node'
               reason: FieldValueInvalid
               rule: '!has(self.replicas) || self.replicas >= (has(self.replicationFactor)
                 ? self.replicationFactor : ((has(self.size) ? self.size : ''small'')
@@ -3561,7 +3566,7 @@ spec:
                 ? oldSelf.replicationFactor : ((has(oldSelf.size) ? oldSelf.size :
                 ''small'') == ''demo'' ? 1 : 3))'
             - fieldPath: .autoscaling.minReplicas
-              message: must be at least replicationFactor (3 unless written otherwise)
+              message: must be at least replicationFactor (3 by default)
               reason: FieldValueInvalid
               rule: '(has(self.autoscaling) && has(self.autoscaling.mode) ? self.autoscaling.mode
                 : ''Disabled'') == ''Disabled'' || (has(self.autoscaling) && has(self.autoscaling.minReplicas)
@@ -3590,7 +3595,7 @@ spec:
                 || !has(oldSelf.raft.voters) || (self.raft.voters - oldSelf.raft.voters
                 <= 2 && oldSelf.raft.voters - self.raft.voters <= 2)'
             - fieldPath: .storage.type
-              message: 'Filesystem is for a single node: write size: demo, or replicas:
+              message: 'Filesystem is for a single node: set size: demo, or replicas:
                 1 and replicationFactor: 1, without autoscaling'
               reason: FieldValueForbidden
               rule: 'self.storage.type != ''Filesystem'' || ((has(self.replicas) ?
@@ -3608,8 +3613,8 @@ spec:
                 && has(oldSelf.persistence.storageClassName) ? oldSelf.persistence.storageClassName
                 : '''')'
             - fieldPath: .persistence.size
-              message: 'may only grow: volumes cannot shrink. If none was made yet,
-                take the field back first, then write the smaller size; otherwise
+              message: 'may only grow: volumes cannot shrink. If no volume exists
+                yet, remove the field first, then set the smaller size; otherwise
                 restore into a second cluster with smaller ones'
               reason: FieldValueForbidden
               rule: '!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence)
@@ -3622,14 +3627,14 @@ spec:
                 && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes
                 : [''ReadWriteOnce''])'
             - fieldPath: .auth.access
-              message: 'to open a protected store, write auth.access.mode: Open; leaving
-                the section out could be a slip'
+              message: 'to open a protected store, set auth.access.mode: Open; omitting
+                the section could be a mistake'
               reason: FieldValueForbidden
               rule: '(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode)
                 ? oldSelf.auth.access.mode : ''Open'') == ''Open'' || (has(self.auth)
                 && has(self.auth.access))'
             - fieldPath: .clientTls.plaintext
-              message: 'Ingress and Gateway speak plain text with the nodes: write
+              message: 'Ingress and Gateway connect to the nodes in plain text: set
                 Allow while exposure.ingress or exposure.gateway is enabled'
               reason: FieldValueForbidden
               rule: '(has(self.clientTls) && has(self.clientTls.plaintext) ? self.clientTls.plaintext
@@ -3638,9 +3643,9 @@ spec:
                 : false) || (has(self.exposure) && has(self.exposure.gateway) && has(self.exposure.gateway.enabled)
                 ? self.exposure.gateway.enabled : false))'
             - fieldPath: .clientTls.mode
-              message: 'exposure.route passes TLS on to the nodes: write SelfSigned,
-                CertManager or Secret; OpenShift''s own certificate is not good for
-                its hosts'
+              message: 'exposure.route passes TLS on to the nodes: set SelfSigned,
+                CertManager or Secret; OpenShift''s service certificate does not cover
+                the routes'' hosts'
               reason: FieldValueRequired
               rule: '!(has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled)
                 ? self.exposure.route.enabled : false) || !((has(self.clientTls) &&
@@ -3648,7 +3653,7 @@ spec:
                 [''Disabled'', ''OpenShift''])'
             - fieldPath: .clientTls.clientCaRef
               message: 'auth.access.grants has a certificate: name the ConfigMap with
-                the authorities of clients'' certificates'
+                the CAs of client certificates'
               reason: FieldValueRequired
               rule: '!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants)
                 ? self.auth.access.grants : []).exists(grant, has(grant.certificate))
@@ -3736,8 +3741,8 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               bootstrapped:
-                description: 'Whether the ring has been made; it is never made a second
-                  time without being asked for. Default: false.'
+                description: 'Whether the ring has been bootstrapped; it is bootstrapped
+                  again only on request. Default: false.'
                 type: boolean
               certificates:
                 description: Certificates and their expiry.
@@ -3840,7 +3845,8 @@ spec:
                       maxLength: 1024
                       type: string
                     tenant:
-                      description: Whose spans it shows; * for the cluster's own.
+                      description: The tenant whose spans it shows; * for the cluster's
+                        own.
                       maxLength: 1024
                       type: string
                     uid:
@@ -3924,7 +3930,7 @@ spec:
                         type: object
                     type: object
                   retention:
-                    description: How long spans are kept where a tenant says nothing.
+                    description: How long spans are kept if a tenant sets no retention.
                     maxLength: 1024
                     type: string
                   size:
@@ -3968,8 +3974,8 @@ spec:
                     type: string
                 type: object
               finalizedVersion:
-                description: Version whose formats are switched on; an older one cannot
-                  come back.
+                description: Version whose formats are switched on; rollback to an
+                  older one is impossible.
                 maxLength: 1024
                 type: string
               formatVersion:
@@ -3981,7 +3987,7 @@ spec:
                 description: Desired pod count of each zone; changes only under an
                   operation.
                 items:
-                  description: One zone, or the one pool where no zones are written.
+                  description: One zone, or the single pool if no zones are set.
                   properties:
                     name:
                       description: Name of the zone, shortened where pods' names would
@@ -4010,7 +4016,7 @@ spec:
                       format: int64
                       type: integer
                     lostSince:
-                      description: Since when it has no volume, where that is so.
+                      description: Since when its volume is missing, if it is.
                       format: date-time
                       type: string
                     pod:
@@ -4109,12 +4115,12 @@ spec:
                     format: date-time
                     type: string
                   target:
-                    description: The pod it is about, where it is about one.
+                    description: The target pod, if there is one.
                     maxLength: 1024
                     type: string
                   targetID:
-                    description: Raft id of the member it is about, where that matters
-                      after the pod has a new one.
+                    description: Raft id of the target member, which is needed after
+                      its pod has got a new id.
                     maxLength: 1024
                     type: string
                   targetUID:
@@ -4182,8 +4188,8 @@ spec:
                 maxLength: 1024
                 type: string
               retired:
-                description: Raft ids of nodes that are gone for good; they never
-                  come back.
+                description: Raft ids of permanently removed nodes; these ids never
+                  rejoin.
                 items:
                   maxLength: 1024
                   type: string
@@ -4202,7 +4208,8 @@ spec:
                     format: int32
                     type: integer
                   moving:
-                    description: 'Shards on their way to other nodes. Default: 0.'
+                    description: 'Shards that are moving to other nodes. Default:
+                      0.'
                     format: int32
                     type: integer
                   shards:
@@ -4252,7 +4259,7 @@ spec:
                   description: The latest rollout of a workload.
                   properties:
                     checkedAt:
-                      description: When a node was last asked.
+                      description: When the verdict was last requested from a node.
                       format: date-time
                       type: string
                     hash:
@@ -4300,7 +4307,7 @@ spec:
                 format: int32
                 type: integer
               spanMetrics:
-                description: Metrics from spans, while they are made.
+                description: Metrics from spans, while they are generated.
                 properties:
                   labelSets:
                     description: 'Label sets on all nodes, to two digits. Default:
@@ -4331,7 +4338,7 @@ spec:
                     type: integer
                 type: object
               targetVersion:
-                description: Version that nodes are being brought to, while some differ.
+                description: Target version of a running upgrade.
                 maxLength: 1024
                 type: string
               tenants:
@@ -4449,8 +4456,9 @@ spec:
                             maxLength: 256
                             minLength: 1
                             type: string
-                          description: 'Other claims: each is this text, or a list
-                            that has it. Default: any. Change: live.'
+                          description: 'Other required claims; each must equal the
+                            value or be a list that contains it. Default: any. Change:
+                            live.'
                           maxProperties: 8
                           type: object
                         issuer:
@@ -4463,7 +4471,7 @@ spec:
                           type: string
                         subject:
                           description: 'The claim sub; a * at the end stands for any
-                            characters. Default: anybody. Change: live.'
+                            characters. Default: any subject. Change: live.'
                           maxLength: 256
                           minLength: 1
                           pattern: ^[^*]*[*]?$
@@ -4575,7 +4583,8 @@ spec:
                     type: string
                   ingestBytesPerSecond:
                     description: 'Decompressed OTLP bytes per second, of which each
-                      node takes an equal part. Default: the cluster''s. Change: live.'
+                      node accepts an equal part. Default: the cluster''s. Change:
+                      live.'
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -4646,24 +4655,24 @@ spec:
                     minimum: 0
                     type: number
                   thinAfter:
-                    description: 'From this age on only the traces of keep and keepPercent
-                      stay; rates and percentiles go on counting all. A value that
-                      is not below the retention switches it off. Default: the cluster''s.
-                      Change: live.'
+                    description: 'Age after which only the traces of keep and keepPercent
+                      remain; rates and percentiles still count all spans. A value
+                      that is not below the retention switches it off. Default: the
+                      cluster''s. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
-                  message: 'must be at least 1h: a slip of the unit would delete everything'
+                  message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
                   rule: '!has(self.default) || (int(self.default.substring(0, self.default.size()
                     - 1)) * (self.default.endsWith(''w'') ? 604800 : self.default.endsWith(''d'')
                     ? 86400 : self.default.endsWith(''h'') ? 3600 : self.default.endsWith(''m'')
                     ? 60 : 1)) >= 3600'
                 - fieldPath: .thinAfter
-                  message: 'must be at least 1h: a slip of the unit would delete everything'
+                  message: 'must be at least 1h: a wrong unit would delete everything'
                   reason: FieldValueInvalid
                   rule: '!has(self.thinAfter) || (int(self.thinAfter.substring(0,
                     self.thinAfter.size() - 1)) * (self.thinAfter.endsWith(''w'')
@@ -4699,8 +4708,8 @@ spec:
                     x-kubernetes-list-type: set
                   enabled:
                     default: Auto
-                    description: 'Whether they are made; Auto: as for the cluster.
-                      Default: Auto. Change: live.'
+                    description: 'Whether the metrics are generated; Auto: as for
+                      the cluster. Default: Auto. Change: live.'
                     enum:
                     - Auto
                     - Always
@@ -4845,12 +4854,13 @@ spec:
                           - region
                           type: object
                         tls:
-                          description: 'Certificates. Default: the usual authorities,
-                            and none of our own. Change: live.'
+                          description: 'Certificates. Default: the system''s root
+                            CAs, and no client certificate. Change: live.'
                           properties:
                             caConfigMapRef:
-                              description: 'Authorities that may have signed the receiver''s
-                                certificate. Default: the usual ones. Change: live.'
+                              description: 'CAs that are trusted for the receiver''s
+                                certificate. Default: the system''s root CAs. Change:
+                                live.'
                               properties:
                                 key:
                                   default: ca.crt
@@ -4870,8 +4880,9 @@ spec:
                               - name
                               type: object
                             secretRef:
-                              description: 'Secret with tls.crt and tls.key that are
-                                shown to the receiver. Default: none. Change: live.'
+                              description: 'Secret with the client certificate for
+                                the receiver: tls.crt and tls.key. Default: none.
+                                Change: live.'
                               properties:
                                 name:
                                   description: Name of the object.
@@ -4911,11 +4922,11 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .clusterRef
-              message: 'is fixed at creation: make a new TracingTenant'
+              message: 'is fixed at creation: create a new TracingTenant'
               reason: FieldValueForbidden
               rule: self.clusterRef == oldSelf.clusterRef
             - fieldPath: .tenantId
-              message: 'is fixed at creation: make a new TracingTenant'
+              message: 'is fixed at creation: create a new TracingTenant'
               reason: FieldValueForbidden
               rule: '(has(self.tenantId) ? self.tenantId : '''') == (has(oldSelf.tenantId)
                 ? oldSelf.tenantId : '''')'
@@ -5037,7 +5048,7 @@ spec:
                   description: The latest rollout of a workload.
                   properties:
                     checkedAt:
-                      description: When a node was last asked.
+                      description: When the verdict was last requested from a node.
                       format: date-time
                       type: string
                     hash:
@@ -5077,7 +5088,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               spanMetrics:
-                description: Metrics from its spans, while they are made.
+                description: Metrics from its spans, while they are generated.
                 properties:
                   labelSets:
                     description: 'Label sets on all nodes, to two digits. Default:
@@ -5117,8 +5128,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - fieldPath: .metadata
-          message: 'at most 64 characters, or write spec.tenantId: the name is the
-            tenant''s id'
+          message: 'at most 64 characters, or set spec.tenantId: the name is the tenant''s
+            id'
           reason: FieldValueInvalid
           rule: has(self.spec.tenantId) || self.metadata.name.size() <= 64
     selectableFields:
@@ -5129,7 +5140,7 @@ spec:
       status: {}
 ---
 # Source: vivace/templates/rbac.yaml
-# What has no namespace, to read only.
+# Read access to cluster-scoped resources.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5181,7 +5192,7 @@ rules:
   - apiGroups: [""]
     resources: [configmaps, services, serviceaccounts]
     verbs: [get, list, watch, create, patch, delete]
-  # On which ports the pods of an object store listen.
+  # To find the pod ports of an in-cluster object store.
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list]
@@ -5191,14 +5202,14 @@ rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
     verbs: [create, patch]
-  # Why a pod cannot be made is said in events alone.
+  # Only events report why a pod cannot be created.
   - apiGroups: [""]
     resources: [events]
     verbs: [list]
   - apiGroups: [apps]
     resources: [statefulsets]
     verbs: [get, list, watch, create, patch, delete]
-  # The Job that empties a bucket's prefix, where a cluster is deleted with everything.
+  # The Job that empties a bucket's prefix, for deletionPolicy DeleteAll.
   - apiGroups: [batch]
     resources: [jobs]
     verbs: [get, create, delete]
@@ -5246,7 +5257,7 @@ rules:
     verbs: [get, list, watch]
 ---
 # Source: vivace/templates/rbac.yaml
-# Teams keep their own tenants; clusters are the platform's.
+# Teams manage their own TracingTenants; TracingClusters belong to the platform team.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -5416,8 +5427,8 @@ spec:
             readOnlyRootFilesystem: true
 ---
 # Source: vivace/templates/scale.yaml
-# A StatefulSet of ours that is scaled by hand is put back, and its pods come and go for nothing. The refusal says what to
-# scale instead.
+# The operator reverts manual scaling of a cluster's StatefulSet, so pods would be created or deleted needlessly. This policy
+# refuses the request and names the resource to scale instead.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -5429,7 +5440,7 @@ metadata:
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
-  # Where the policy itself is broken, the operator still puts it back.
+  # If the policy itself fails, the operator still reverts the change.
   failurePolicy: Ignore
   matchConstraints:
     resourceRules:
@@ -5438,9 +5449,9 @@ spec:
         operations: [UPDATE]
         resources: [statefulsets/scale]
   validations:
-    # A Scale has no labels of its own, but says by which its pods are found.
+    # A Scale has no labels of its own, but its status has the pod selector.
     - expression: "!has(oldObject.status.selector) || !oldObject.status.selector.contains('tracing.vivace.dev/zone=')"
-      message: "it belongs to a TracingCluster, whose nodes hand over before they go: kubectl scale trc NAME --replicas=N"
+      message: "it belongs to a TracingCluster, whose nodes are drained before they are removed: kubectl scale trc NAME --replicas=N"
 ---
 # Source: vivace/templates/scale.yaml
 apiVersion: admissionregistration.k8s.io/v1

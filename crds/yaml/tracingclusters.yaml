@@ -19,19 +19,19 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - description: Pods that serve
+    - description: Ready pods
       jsonPath: .status.readyReplicas
       name: Ready
       type: integer
-    - description: Pods there are
+    - description: Existing pods
       jsonPath: .status.replicas
       name: Desired
       type: integer
-    - description: Whether spans are taken and queries answered
+    - description: Whether spans are accepted and queries answered
       jsonPath: .status.conditions[?(@.type=="Available")].status
       name: Available
       type: string
-    - description: For people; tools read conditions
+    - description: For display; tools should read the conditions
       jsonPath: .status.phase
       name: Status
       type: string
@@ -102,7 +102,7 @@ spec:
                                     maxLength: 256
                                     minLength: 1
                                     type: string
-                                  description: "Other claims: each is this text, or a list that has it. Default: any. Change: live."
+                                  description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
                                   maxProperties: 8
                                   type: object
                                 issuer:
@@ -111,7 +111,7 @@ spec:
                                   minLength: 1
                                   type: string
                                 subject:
-                                  description: "The claim sub; a * at the end stands for any characters. Default: anybody. Change: live."
+                                  description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
                                   maxLength: 256
                                   minLength: 1
                                   pattern: ^[^*]*[*]?$
@@ -139,7 +139,7 @@ spec:
                               minItems: 1
                               type: array
                             tenants:
-                              description: "Tenants it is for, \"*\" for all. Required with auth.mode Header, and only then. Change: live."
+                              description: "Tenants that the grant covers, \"*\" for all. Required with auth.mode Header, and only then. Change: live."
                               items:
                                 maxLength: 64
                                 minLength: 1
@@ -147,7 +147,7 @@ spec:
                               maxItems: 64
                               type: array
                             tenantsFrom:
-                              description: "In the place of tenants: the claim of the JWT that names them, a text or a list, as in claim.teams. Default: none. Change: live."
+                              description: "Instead of tenants: the JWT claim that names them as a string or a list, such as claim.teams. Default: none. Change: live."
                               maxLength: 256
                               pattern: ^claim[.].+$
                               type: string
@@ -166,7 +166,7 @@ spec:
                           description: An issuer of JWTs, such as a single sign-on provider.
                           properties:
                             audiences:
-                              description: "One of these has to be in the claim aud: tokens for others are refused. Required. Change: live."
+                              description: "Accepted audiences; the claim aud has to contain one of them. Required. Change: live."
                               items:
                                 maxLength: 256
                                 minLength: 1
@@ -175,7 +175,7 @@ spec:
                               minItems: 1
                               type: array
                             caConfigMapRef:
-                              description: "ConfigMap with the certificates of its CA. Default: the authorities in the image. Change: rolling restart; the ConfigMap's content is reloaded live."
+                              description: "ConfigMap with the certificates of its CA. Default: the root CAs in the image. Change: rolling restart; the ConfigMap's content is reloaded live."
                               properties:
                                 key:
                                   default: ca.crt
@@ -193,7 +193,7 @@ spec:
                               - name
                               type: object
                             issuer:
-                              description: "Its URL, exactly as the claim iss has it. Required. Change: live."
+                              description: "The issuer's URL, exactly as in the claim iss. Required. Change: live."
                               maxLength: 512
                               pattern: ^https://[^ ]+$
                               type: string
@@ -209,7 +209,7 @@ spec:
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
                             tokenHeader:
-                              description: "Header with the token where Authorization has something else, as X-ID-Token of Grafana. Default: none. Change: live."
+                              description: "Header that carries the token instead of Authorization, such as Grafana's X-ID-Token. Default: none. Change: live."
                               maxLength: 100
                               minLength: 1
                               pattern: ^[-_A-Za-z0-9]+$
@@ -225,7 +225,7 @@ spec:
                         - name
                         x-kubernetes-list-type: map
                       mode:
-                        description: "The treatment of requests without a valid token. Exporters drop what is refused, so write Observe first, and Required when every client has its token. Required. Change: live."
+                        description: "The treatment of requests without a valid token. Exporters drop refused spans, so set Observe first, and Required when every client has its token. Required. Change: live."
                         enum:
                         - Open
                         - Observe
@@ -248,15 +248,15 @@ spec:
                       reason: FieldValueInvalid
                       rule: "!has(self.grants) || self.grants.all(grant, !has(grant.certificate) || (!has(grant.jwt) && has(grant.certificate.dns) != has(grant.certificate.uri)))"
                     - fieldPath: .grants
-                      message: tenantsFrom names a claim of jwt, in the place of tenants
+                      message: tenantsFrom names a claim of jwt, instead of tenants
                       reason: FieldValueInvalid
                       rule: "!has(self.grants) || self.grants.all(grant, !has(grant.tenantsFrom) || (has(grant.jwt) && (!has(grant.tenants) || size(grant.tenants) == 0)))"
                     - fieldPath: .issuers
-                      message: "kubernetes is the name of the API server, which is known without being written here: choose another"
+                      message: "kubernetes is the name of the API server, which is a built-in issuer: choose another"
                       reason: FieldValueInvalid
                       rule: "!has(self.issuers) || self.issuers.all(issuer, issuer.name != 'kubernetes')"
                     - fieldPath: .issuers
-                      message: "an issuer is there twice: write all its audiences into one entry"
+                      message: "an issuer is listed twice: put all its audiences into one entry"
                       reason: FieldValueInvalid
                       rule: "!has(self.issuers) || self.issuers.all(issuer, self.issuers.exists_one(other, other.issuer == issuer.issuer))"
                     - fieldPath: .issuers
@@ -276,7 +276,7 @@ spec:
                     description: Admission of tenants.
                     properties:
                       adopt:
-                        description: "TracingTenants of other namespaces that are given spans which their tenant had before them: NAMESPACE/NAME, or NAMESPACE/* for all of a namespace. Others are refused where auth.access asks for tokens. Default: none. Change: live."
+                        description: "TracingTenants of other namespaces that may adopt the existing spans of their tenant: NAMESPACE/NAME, or NAMESPACE/* for all of a namespace. Others are refused if auth.access uses tokens. Default: none. Change: live."
                         items:
                           maxLength: 317
                           minLength: 3
@@ -356,7 +356,7 @@ spec:
                   reason: FieldValueForbidden
                   rule: "(has(self.tenancy) && has(self.tenancy.mode) ? self.tenancy.mode : 'Open') != 'Strict' || (has(self.mode) ? self.mode : 'None') == 'Header'"
                 - fieldPath: .access.grants
-                  message: "tenants go with auth.mode Header: each grant names some there, \"*\" for all, and none without it"
+                  message: "tenants go with auth.mode Header: in that mode each grant names its tenants, or \"*\" for all; in other modes it names none"
                   reason: FieldValueInvalid
                   rule: "(has(self.access) && has(self.access.grants) ? self.access.grants : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants) && size(grant.tenants) > 0)) == ((has(self.mode) ? self.mode : 'None') == 'Header'))"
               autoscaling:
@@ -364,14 +364,14 @@ spec:
                 properties:
                   maxReplicas:
                     default: 12
-                    description: "Never more nodes than this. Default: 12. Change: live."
+                    description: "Maximum number of nodes. Default: 12. Change: live."
                     format: int32
                     maximum: 200.0
                     minimum: 1.0
                     type: integer
                   minReplicas:
                     default: 3
-                    description: "Never fewer nodes than this; never fewer than the replication factor, the voters and the zones either. Default: 3. Change: live."
+                    description: "Minimum number of nodes; the replication factor, the voters and the zones are lower bounds too. Default: 3. Change: live."
                     format: int32
                     maximum: 200.0
                     minimum: 1.0
@@ -395,7 +395,7 @@ spec:
                         type: string
                       enabled:
                         default: true
-                        description: "Off: nodes are only added. Default: true. Change: live."
+                        description: "Whether nodes may be removed. Default: true. Change: live."
                         type: boolean
                       maxStep:
                         default: 1
@@ -406,7 +406,7 @@ spec:
                         type: integer
                       stabilization:
                         default: 30m
-                        description: "The load counts only where it has been below the target this long. Default: 30m. Change: live."
+                        description: "How long the load must stay below the target. Default: 30m. Change: live."
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -429,13 +429,13 @@ spec:
                         type: integer
                       stabilization:
                         default: 60s
-                        description: "The load counts only where it has been above the target this long; rejected spans count at once. Default: 60s. Change: live."
+                        description: "How long the load must stay above the target; rejected spans trigger a scale-up at once. Default: 60s. Change: live."
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
                     type: object
                   targets:
-                    description: "Target load per node; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; where targets is written, only what it names counts. Change: live."
+                    description: "Target load per node; only with mode Operator. Default: ingestBytesPerSecond 20Mi, cpuUtilization 65, memoryUtilization 75, diskUtilization 70, queryQueueDepth 20; if targets is set, only the signals it names are used. Change: live."
                     properties:
                       cpuUtilization:
                         description: "Per cent of the CPU requested. Default: ignored. Change: live."
@@ -461,7 +461,7 @@ spec:
                         minimum: 1.0
                         type: integer
                       queryQueueDepth:
-                        description: "Queries that wait. Default: ignored. Change: live."
+                        description: "Queued queries. Default: ignored. Change: live."
                         format: int32
                         maximum: 100000.0
                         minimum: 1.0
@@ -475,15 +475,15 @@ spec:
                   rule: "(has(self.maxReplicas) ? self.maxReplicas : 12) >= (has(self.minReplicas) ? self.minReplicas : 3)"
                 - fieldPath: .targets
                   message: >-
-                    with mode Operator name at least one target, or leave targets out for the usual
-                    ones
+                    with mode Operator name at least one target, or leave targets out for the
+                    defaults
                   reason: FieldValueRequired
                   rule: "!has(self.mode) || self.mode != 'Operator' || !has(self.targets) || has(self.targets.ingestBytesPerSecond) || has(self.targets.cpuUtilization) || has(self.targets.memoryUtilization) || has(self.targets.diskUtilization) || has(self.targets.queryQueueDepth)"
               clientTls:
                 description: TLS between clients and nodes.
                 properties:
                   clientCaRef:
-                    description: "ConfigMap with the authorities of clients' certificates, for auth.access.grants with certificate. Clients are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is reloaded live."
+                    description: "ConfigMap with the CAs of client certificates, for auth.access.grants with certificate. Clients are asked for one, but need not have one. Default: none. Change: rolling restart; the ConfigMap's content is reloaded live."
                     properties:
                       key:
                         default: ca.crt
@@ -530,7 +530,7 @@ spec:
                     type: string
                   plaintext:
                     default: Allow
-                    description: "Whether nodes accept plaintext connections. Write Refuse when every client uses https. Default: Allow. Change: rolling restart."
+                    description: "Whether nodes accept plaintext connections. Set Refuse when every client uses https. Default: Allow. Change: rolling restart."
                     enum:
                     - Allow
                     - Refuse
@@ -557,15 +557,15 @@ spec:
                   reason: FieldValueRequired
                   rule: "has(self.secretRef) == ((has(self.mode) ? self.mode : 'Disabled') == 'Secret')"
                 - fieldPath: .plaintext
-                  message: "plain text can be refused only where there is TLS: write clientTls.mode"
+                  message: "plain text can be refused only where there is TLS: set clientTls.mode"
                   reason: FieldValueForbidden
                   rule: "(has(self.plaintext) ? self.plaintext : 'Allow') != 'Refuse' || (has(self.mode) ? self.mode : 'Disabled') != 'Disabled'"
                 - fieldPath: .clientCaRef
-                  message: "clients show certificates only where there is TLS: write clientTls.mode"
+                  message: "clients present certificates only where there is TLS: set clientTls.mode"
                   reason: FieldValueForbidden
                   rule: "!has(self.clientCaRef) || (has(self.mode) ? self.mode : 'Disabled') != 'Disabled'"
               config:
-                description: "Node settings that are merged over what the operator writes, in the form of the node's own file. The last resort: it shows as condition ConfigOverridden. Default: nothing. Change: live for limits, else rolling restart."
+                description: "Node settings that are merged over the operator's, in the form of the node's settings file. A last resort: it shows as condition ConfigOverridden. Default: nothing. Change: live for limits, else rolling restart."
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               deletionPolicy:
@@ -584,7 +584,7 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: "Whether there are routes. Default: false. Change: live."
+                        description: "Whether the routes are created. Default: false. Change: live."
                         type: boolean
                       hostnames:
                         description: "Host names. Default: those of the Gateway's listener. Change: live."
@@ -611,7 +611,7 @@ spec:
                               minLength: 1
                               type: string
                             sectionName:
-                              description: "One of its listeners. Default: all that fit. Change: live."
+                              description: "One of its listeners. Default: all compatible listeners. Change: live."
                               maxLength: 253
                               minLength: 1
                               type: string
@@ -634,7 +634,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Annotations. Default: those by which nginx takes requests as large as nodes do. Change: live."
+                        description: "Annotations. Default: those that raise nginx's body size limit to that of the nodes. Change: live."
                         maxProperties: 32
                         type: object
                       className:
@@ -659,7 +659,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .host
-                      message: "an Ingress needs a host: without one it would take everybody's requests"
+                      message: "an Ingress needs a host: without one it would match the requests for all hosts"
                       reason: FieldValueRequired
                       rule: "!has(self.enabled) || !self.enabled || (has(self.host) && self.host != '')"
                   networkPolicy:
@@ -670,7 +670,7 @@ spec:
                         description: "Whether the object is created. Default: true. Change: live."
                         type: boolean
                       extraEgress:
-                        description: "Egress rules in addition to those for other nodes, DNS and the object store; of a store behind a Service of this Kubernetes the ports of its pods are allowed. Default: none. Change: live."
+                        description: "Egress rules in addition to those for other nodes, DNS and the object store. For a store behind an in-cluster Service, the ports of its pods are allowed. Default: none. Change: live."
                         items:
                           description: >-
                             NetworkPolicyEgressRule describes a particular set of traffic that is allowed
@@ -1160,7 +1160,7 @@ spec:
                     properties:
                       enabled:
                         default: false
-                        description: "Whether there are routes. Default: false. Change: live."
+                        description: "Whether the routes are created. Default: false. Change: live."
                         type: boolean
                       otlpGrpcHost:
                         description: "Host name for OTLP over gRPC. Default: none, and no route to it. Change: live."
@@ -1184,7 +1184,7 @@ spec:
                       reason: FieldValueRequired
                       rule: "!has(self.enabled) || !self.enabled || has(self.queryHost) || has(self.otlpHttpHost) || has(self.otlpGrpcHost)"
                     - fieldPath: .queryHost
-                      message: "each port needs a host name of its own: by nothing else are they told apart"
+                      message: "each port needs a host name of its own: passthrough routes are distinguished by host name only"
                       reason: FieldValueInvalid
                       rule: "!(has(self.queryHost) && has(self.otlpHttpHost) && self.queryHost == self.otlpHttpHost) && !(has(self.queryHost) && has(self.otlpGrpcHost) && self.queryHost == self.otlpGrpcHost) && !(has(self.otlpHttpHost) && has(self.otlpGrpcHost) && self.otlpHttpHost == self.otlpGrpcHost)"
                   service:
@@ -1194,7 +1194,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Annotations, for the load balancer as a rule. Default: none. Change: live."
+                        description: "Annotations, usually for the load balancer. Default: none. Change: live."
                         maxProperties: 32
                         type: object
                       loadBalancerClass:
@@ -1216,12 +1216,12 @@ spec:
                 description: Grafana data sources and dashboards.
                 properties:
                   api:
-                    description: "By Grafana's HTTP API. Default: none. Change: live."
+                    description: "Provisioning through Grafana's HTTP API. Default: none. Change: live."
                     items:
                       description: A Grafana that is provisioned through its HTTP API.
                       properties:
                         caConfigMapRef:
-                          description: "ConfigMap with the certificates of Grafana's CA. Default: the usual authorities. Change: live."
+                          description: "ConfigMap with the certificates of Grafana's CA. Default: the system's root CAs. Change: live."
                           properties:
                             key:
                               default: ca.crt
@@ -1349,29 +1349,29 @@ spec:
                         description: "One more data source for every TracingTenant, with the tenant's header. Default: true. Change: live."
                         type: boolean
                       uid:
-                        description: "Its uid. Default: trc- and a hash of namespace and name. Change: live; dashboards that name the old one lose it."
+                        description: "Its uid. Default: trc- and a hash of namespace and name. Change: live; dashboards that name the old uid break."
                         maxLength: 40
                         minLength: 1
                         pattern: ^[a-zA-Z0-9_-]+$
                         type: string
                     type: object
                   operator:
-                    description: By grafana-operator.
+                    description: Provisioning through grafana-operator.
                     properties:
                       allowCrossNamespaceImport:
                         default: true
-                        description: "Whether Grafanas of other namespaces may take them. Default: true. Change: live, by recreating the object."
+                        description: "Whether Grafana instances in other namespaces may import them. Default: true. Change: live, by recreating the object."
                         type: boolean
                       enabled:
                         default: Auto
-                        description: "When they are made; Auto: where the kind is served. Default: Auto. Change: live."
+                        description: "When these objects are created; Auto: if the kind is served. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
                         - Never
                         type: string
                       instanceSelector:
-                        description: "Which Grafanas take them. Default: the label dashboards: grafana. Change: live, by recreating the object."
+                        description: "Selects the Grafana instances that import them. Default: the label dashboards: grafana. Change: live, by recreating the object."
                         properties:
                           matchExpressions:
                             description: >-
@@ -1422,17 +1422,17 @@ spec:
                         type: object
                       resyncPeriod:
                         default: 10m
-                        description: "How often grafana-operator compares. Default: 10m. Change: live."
+                        description: "How often grafana-operator resynchronises them. Default: 10m. Change: live."
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
                     type: object
                   sidecar:
-                    description: By the sidecar of Grafana's chart.
+                    description: Provisioning through the sidecar of Grafana's chart.
                     properties:
                       enabled:
                         default: Auto
-                        description: "When it is made; Auto: where another object with the label is in the namespace. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if another object with the label is in the namespace. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -1517,12 +1517,12 @@ spec:
                 description: Default limits of a tenant; a TracingTenant overrides them.
                 properties:
                   ingestBurstBytes:
-                    description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused for good. Default: the node's, 30M. Change: live."
+                    description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused without retry. Default: the larger of 64Mi and ingestBytesPerSecond. Change: live."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   ingestBytesPerSecond:
-                    description: "Decompressed OTLP bytes per second that the cluster takes from a tenant, each node an equal part; above it 429 with a retry delay. Default: 30M with auth.mode Header, else as much as the nodes can take. Change: live."
+                    description: "Decompressed OTLP bytes per second that the cluster accepts from a tenant, each node an equal part; above it 429 with a retry delay. Default: 30M with auth.mode Header, else unlimited. Change: live."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -1575,7 +1575,7 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: "When it is made; Auto: where PodMonitor is served and ServiceMonitor is not. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if PodMonitor is served and ServiceMonitor is not. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -1585,7 +1585,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: none beside ours. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -1603,7 +1603,7 @@ spec:
                         x-kubernetes-list-type: set
                       enabled:
                         default: Auto
-                        description: "When it is made; Auto: where the kind is served. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if the kind is served. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -1613,7 +1613,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: none beside ours. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
                         maxProperties: 32
                         type: object
                       runbook:
@@ -1628,7 +1628,7 @@ spec:
                     properties:
                       enabled:
                         default: Auto
-                        description: "When it is made; Auto: where the kind is served. Default: Auto. Change: live."
+                        description: "When the object is created; Auto: if the kind is served. Default: Auto. Change: live."
                         enum:
                         - Auto
                         - Always
@@ -1644,7 +1644,7 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels by which Prometheus selects it. Default: none beside ours. Change: live."
+                        description: "Labels by which Prometheus selects it. Default: only the operator's labels. Change: live."
                         maxProperties: 32
                         type: object
                     type: object
@@ -1686,7 +1686,7 @@ spec:
                     type: string
                   whenScaled:
                     default: Delete
-                    description: "Whether the volume of a node that was scaled away is deleted, an hour after it handed over its data. When the resource is deleted, deletionPolicy decides. Default: Delete. Change: live."
+                    description: "Whether the volume of a node removed by a scale-down is deleted, an hour after it handed over its data. When the resource is deleted, deletionPolicy decides. Default: Delete. Change: live."
                     enum:
                     - Delete
                     - Retain
@@ -1707,19 +1707,19 @@ spec:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Annotations beside ours. Default: none. Change: rolling restart."
+                        description: "Annotations in addition to the operator's. Default: none. Change: rolling restart."
                         maxProperties: 32
                         type: object
                       labels:
                         additionalProperties:
                           maxLength: 1024
                           type: string
-                        description: "Labels beside ours. Default: none. Change: rolling restart."
+                        description: "Labels in addition to the operator's. Default: none. Change: rolling restart."
                         maxProperties: 32
                         type: object
                     type: object
                   spec:
-                    description: "Part of a Kubernetes PodSpec; lists of named things are merged by name. Default: nothing. Change: rolling restart."
+                    description: "Part of a Kubernetes PodSpec; lists of named items are merged by name. Default: nothing. Change: rolling restart."
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                 type: object
@@ -1747,7 +1747,7 @@ spec:
                 description: The Raft group for cluster membership.
                 properties:
                   voters:
-                    description: "Nodes that vote; all others follow. Default: 3, from 9 nodes on 5, 1 with one or two. Change: rolling restart."
+                    description: "Number of voters; all other nodes are learners. Default: 1 with up to 2 nodes, 5 from 9 nodes on, else 3. Change: rolling restart."
                     format: int32
                     maximum: 7.0
                     minimum: 1.0
@@ -1823,7 +1823,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - fieldPath: .grpc.enabled
-                      message: one of grpc and http must be enabled, or no span could come in
+                      message: one of grpc and http must be enabled, or no spans could be received
                       reason: FieldValueInvalid
                       rule: "(has(self.grpc) && has(self.grpc.enabled) ? self.grpc.enabled : true) || (has(self.http) && has(self.http.enabled) ? self.http.enabled : true)"
                     - fieldPath: .http.port
@@ -1853,7 +1853,7 @@ spec:
                     type: object
                 type: object
               replicas:
-                description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External it is what HPA or KEDA writes through the scale subresource. Change: live, one node at a time; nodes are drained before they are removed."
+                description: "Number of nodes in all zones together. Default: by size (demo 1, small 3, medium 6, large 12). Leave it out where autoscaling.mode is Operator; with External, HPA or KEDA sets it through the scale subresource. Change: live, one node at a time; nodes are drained before they are removed."
                 format: int32
                 maximum: 200.0
                 minimum: 1.0
@@ -1922,12 +1922,12 @@ spec:
                     minimum: 0.0
                     type: number
                   maximum:
-                    description: "The most that a TracingTenant may ask for; a longer one is cut to it, which the tenant's status reports. Default: no bound. Change: live."
+                    description: "Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports. Default: no bound. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   thinAfter:
-                    description: "From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
+                    description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -1938,11 +1938,11 @@ spec:
                   reason: FieldValueInvalid
                   rule: "!has(self.maximum) || (int(self.maximum.substring(0, self.maximum.size() - 1)) * (self.maximum.endsWith('w') ? 604800 : self.maximum.endsWith('d') ? 86400 : self.maximum.endsWith('h') ? 3600 : self.maximum.endsWith('m') ? 60 : 1)) >= (int((has(self.default) ? self.default : '14d').substring(0, (has(self.default) ? self.default : '14d').size() - 1)) * ((has(self.default) ? self.default : '14d').endsWith('w') ? 604800 : (has(self.default) ? self.default : '14d').endsWith('d') ? 86400 : (has(self.default) ? self.default : '14d').endsWith('h') ? 3600 : (has(self.default) ? self.default : '14d').endsWith('m') ? 60 : 1))"
                 - fieldPath: .default
-                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
                 - fieldPath: .thinAfter
-                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
               rollouts:
@@ -1965,12 +1965,12 @@ spec:
                     additionalProperties:
                       maxLength: 1024
                       type: string
-                    description: "Annotations beside those that credentials.mode brings. Default: none. Change: live."
+                    description: "Annotations in addition to those for credentials.mode. Default: none. Change: live."
                     maxProperties: 32
                     type: object
                   create:
                     default: true
-                    description: "Let the operator make it. Default: true. Change: rolling restart."
+                    description: "Whether the operator creates the ServiceAccount. Default: true. Change: rolling restart."
                     type: boolean
                   name:
                     description: "Its name. Default: the cluster's name. Change: rolling restart."
@@ -1991,7 +1991,7 @@ spec:
                 description: Metrics from spans, for Prometheus.
                 properties:
                   dimensions:
-                    description: "Attributes that are labels of traces_spanmetrics_calls_total and its like. Default: none. Change: live."
+                    description: "Attributes that are labels of traces_spanmetrics_calls_total and the related series. Default: none. Change: live."
                     items:
                       maxLength: 256
                       minLength: 1
@@ -2001,7 +2001,7 @@ spec:
                     x-kubernetes-list-type: set
                   enabled:
                     default: Auto
-                    description: "Whether they are made; Auto: where remoteWrite names a receiver. Default: Auto. Change: live."
+                    description: "Whether the metrics are generated; Auto: if remoteWrite names a receiver. Default: Auto. Change: live."
                     enum:
                     - Auto
                     - Always
@@ -2142,10 +2142,10 @@ spec:
                           - region
                           type: object
                         tls:
-                          description: "Certificates. Default: the usual authorities, and none of our own. Change: live."
+                          description: "Certificates. Default: the system's root CAs, and no client certificate. Change: live."
                           properties:
                             caConfigMapRef:
-                              description: "Authorities that may have signed the receiver's certificate. Default: the usual ones. Change: live."
+                              description: "CAs that are trusted for the receiver's certificate. Default: the system's root CAs. Change: live."
                               properties:
                                 key:
                                   default: ca.crt
@@ -2163,7 +2163,7 @@ spec:
                               - name
                               type: object
                             secretRef:
-                              description: "Secret with tls.crt and tls.key that are shown to the receiver. Default: none. Change: live."
+                              description: "Secret with the client certificate for the receiver: tls.crt and tls.key. Default: none. Change: live."
                               properties:
                                 name:
                                   description: Name of the object.
@@ -2191,7 +2191,7 @@ spec:
                     x-kubernetes-list-type: map
                   scrape:
                     default: Auto
-                    description: "Whether Prometheus operator's PodMonitor lets Prometheus fetch them; Auto: where the kind is served, metrics are made and remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Default: Auto. Change: live."
+                    description: "Whether Prometheus operator's PodMonitor lets Prometheus scrape them; Auto: if the kind is served, the metrics are generated and remoteWrite is empty. Several tenants need auth.access for it; their series have the label tenant. Default: Auto. Change: live."
                     enum:
                     - Auto
                     - Always
@@ -2236,7 +2236,7 @@ spec:
                     - container
                     type: object
                   credentials:
-                    description: Credentials for the object store. Required but for Filesystem.
+                    description: Credentials for the object store. Required except for Filesystem.
                     properties:
                       azureClientId:
                         description: "Client id of the managed identity. Required with Azure and mode WorkloadIdentity, allowed with NodeIdentity. Change: rolling restart."
@@ -2244,7 +2244,7 @@ spec:
                         pattern: ^[0-9a-fA-F-]{36}$
                         type: string
                       gcpServiceAccount:
-                        description: "Google service account that the ServiceAccount stands for; with GCS and mode WorkloadIdentity. Default: the ServiceAccount itself is granted access. Change: rolling restart."
+                        description: "Google service account that the ServiceAccount impersonates; with GCS and mode WorkloadIdentity. Default: the ServiceAccount itself is granted access. Change: rolling restart."
                         maxLength: 320
                         pattern: ^[^@]+@[^@]+$
                         type: string
@@ -2258,7 +2258,7 @@ spec:
                         - NodeIdentity
                         type: string
                       roleArn:
-                        description: "IAM role that the ServiceAccount takes on. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart."
+                        description: "IAM role that the ServiceAccount assumes. Required with S3 and mode WorkloadIdentity, and only then. Change: rolling restart."
                         maxLength: 2048
                         pattern: ^arn:[^:]+:iam::[0-9]+:role/.+$
                         type: string
@@ -2293,7 +2293,7 @@ spec:
                     pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
                     type: string
                   restoreFrom:
-                    description: "Prefix of another cluster in the same bucket, whose blocks this one begins with (namespace/name where that cluster names none). They are copied; the other cluster goes on undisturbed. Matters only while this cluster has not been founded. Default: none, it begins empty. Change: live."
+                    description: "Prefix of another cluster in the same bucket, whose blocks this one begins with (namespace/name where that cluster names none). They are copied; the other cluster is not affected. Used only until this cluster is bootstrapped. Default: none, it begins empty. Change: live."
                     maxLength: 256
                     minLength: 1
                     pattern: ^[A-Za-z0-9_-][A-Za-z0-9._-]*(/[A-Za-z0-9_-][A-Za-z0-9._-]*)*$
@@ -2313,7 +2313,7 @@ spec:
                         pattern: ^https?://[^/]+/?$
                         type: string
                       forcePathStyle:
-                        description: "Ask endpoint/bucket/key instead of bucket.endpoint/key. Default: true with an endpoint, false without. Change: rolling restart."
+                        description: "Use URLs of the form endpoint/bucket/key instead of bucket.endpoint/key. Default: true with an endpoint, false without. Change: rolling restart."
                         type: boolean
                       kmsKeyId:
                         description: "KMS key with which the store encrypts objects. Default: the bucket's own setting. Change: rolling restart."
@@ -2321,7 +2321,7 @@ spec:
                         minLength: 1
                         type: string
                       region:
-                        description: "Region. Default: us-east-1, which most stores that are not Amazon's take too. Change: rolling restart."
+                        description: "Region. Default: us-east-1, which most other S3-compatible stores accept too. Change: rolling restart."
                         maxLength: 64
                         minLength: 1
                         type: string
@@ -2332,7 +2332,7 @@ spec:
                     description: TLS trust for the object store.
                     properties:
                       caConfigMapRef:
-                        description: "ConfigMap with the certificates of the store's CA. Default: the authorities in the image. Change: rolling restart."
+                        description: "ConfigMap with the certificates of the store's CA. Default: the root CAs in the image. Change: rolling restart."
                         properties:
                           key:
                             default: ca.crt
@@ -2375,7 +2375,7 @@ spec:
                   reason: FieldValueInvalid
                   rule: has(self.azure) == (self.type == 'Azure')
                 - fieldPath: .credentials
-                  message: "say how the nodes prove who they are: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none"
+                  message: "set the nodes' credentials: credentials: {secretRef: {name: ...}}, or a mode; Filesystem needs none"
                   reason: FieldValueRequired
                   rule: has(self.credentials) == (self.type != 'Filesystem')
                 - fieldPath: .credentials.secretRef
@@ -2552,7 +2552,7 @@ spec:
                 properties:
                   finalize:
                     default: Automatic
-                    description: "When new formats are switched on; after that the old version cannot come back. Default: Automatic. Change: live."
+                    description: "When new formats are switched on; after that rollback is impossible. Default: Automatic. Change: live."
                     enum:
                     - Automatic
                     - Manual
@@ -2567,7 +2567,7 @@ spec:
                         type: string
                       duration:
                         default: 2h
-                        description: "How long it stays open; what has begun is finished. Default: 2h. Change: live."
+                        description: "How long it stays open; a restart that has begun is finished. Default: 2h. Change: live."
                         maxLength: 7
                         pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                         type: string
@@ -2616,7 +2616,7 @@ spec:
               reason: FieldValueForbidden
               rule: "!has(self.replicas) || (has(self.autoscaling) && has(self.autoscaling.mode) ? self.autoscaling.mode : 'Disabled') != 'Operator'"
             - fieldPath: .replicas
-              message: "must be at least replicationFactor (3 unless written otherwise, 1 with size demo): raise replicas, or write replicationFactor: 1 for a single node"
+              message: "must be at least replicationFactor (3 by default, 1 with size demo): raise replicas, or set replicationFactor: 1 for a single node"
               reason: FieldValueInvalid
               rule: "!has(self.replicas) || self.replicas >= (has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3))"
             - fieldPath: .replicas
@@ -2636,7 +2636,7 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) >= (has(oldSelf.replicationFactor) ? oldSelf.replicationFactor : ((has(oldSelf.size) ? oldSelf.size : 'small') == 'demo' ? 1 : 3))"
             - fieldPath: .autoscaling.minReplicas
-              message: must be at least replicationFactor (3 unless written otherwise)
+              message: must be at least replicationFactor (3 by default)
               reason: FieldValueInvalid
               rule: "(has(self.autoscaling) && has(self.autoscaling.mode) ? self.autoscaling.mode : 'Disabled') == 'Disabled' || (has(self.autoscaling) && has(self.autoscaling.minReplicas) ? self.autoscaling.minReplicas : 3) >= (has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3))"
             - fieldPath: .topology.zoneKey
@@ -2652,7 +2652,7 @@ spec:
               reason: FieldValueInvalid
               rule: "!has(self.raft) || !has(self.raft.voters) || !has(oldSelf.raft) || !has(oldSelf.raft.voters) || (self.raft.voters - oldSelf.raft.voters <= 2 && oldSelf.raft.voters - self.raft.voters <= 2)"
             - fieldPath: .storage.type
-              message: "Filesystem is for a single node: write size: demo, or replicas: 1 and replicationFactor: 1, without autoscaling"
+              message: "Filesystem is for a single node: set size: demo, or replicas: 1 and replicationFactor: 1, without autoscaling"
               reason: FieldValueForbidden
               rule: "self.storage.type != 'Filesystem' || ((has(self.replicas) ? self.replicas : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) == 1 && (has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) == 1 && (has(self.autoscaling) && has(self.autoscaling.mode) ? self.autoscaling.mode : 'Disabled') == 'Disabled')"
             - fieldPath: .persistence.storageClassName
@@ -2660,7 +2660,7 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.storageClassName) ? self.persistence.storageClassName : '') == (has(oldSelf.persistence) && has(oldSelf.persistence.storageClassName) ? oldSelf.persistence.storageClassName : '')"
             - fieldPath: .persistence.size
-              message: "may only grow: volumes cannot shrink. If none was made yet, take the field back first, then write the smaller size; otherwise restore into a second cluster with smaller ones"
+              message: "may only grow: volumes cannot shrink. If no volume exists yet, remove the field first, then set the smaller size; otherwise restore into a second cluster with smaller ones"
               reason: FieldValueForbidden
               rule: "!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence) || !has(oldSelf.persistence.size) || !quantity(self.persistence.size).isLessThan(quantity(oldSelf.persistence.size))"
             - fieldPath: .persistence.accessModes
@@ -2668,19 +2668,19 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.accessModes) ? self.persistence.accessModes : ['ReadWriteOnce']) == (has(oldSelf.persistence) && has(oldSelf.persistence.accessModes) ? oldSelf.persistence.accessModes : ['ReadWriteOnce'])"
             - fieldPath: .auth.access
-              message: "to open a protected store, write auth.access.mode: Open; leaving the section out could be a slip"
+              message: "to open a protected store, set auth.access.mode: Open; omitting the section could be a mistake"
               reason: FieldValueForbidden
               rule: "(has(oldSelf.auth) && has(oldSelf.auth.access) && has(oldSelf.auth.access.mode) ? oldSelf.auth.access.mode : 'Open') == 'Open' || (has(self.auth) && has(self.auth.access))"
             - fieldPath: .clientTls.plaintext
-              message: "Ingress and Gateway speak plain text with the nodes: write Allow while exposure.ingress or exposure.gateway is enabled"
+              message: "Ingress and Gateway connect to the nodes in plain text: set Allow while exposure.ingress or exposure.gateway is enabled"
               reason: FieldValueForbidden
               rule: "(has(self.clientTls) && has(self.clientTls.plaintext) ? self.clientTls.plaintext : 'Allow') != 'Refuse' || !((has(self.exposure) && has(self.exposure.ingress) && has(self.exposure.ingress.enabled) ? self.exposure.ingress.enabled : false) || (has(self.exposure) && has(self.exposure.gateway) && has(self.exposure.gateway.enabled) ? self.exposure.gateway.enabled : false))"
             - fieldPath: .clientTls.mode
-              message: "exposure.route passes TLS on to the nodes: write SelfSigned, CertManager or Secret; OpenShift's own certificate is not good for its hosts"
+              message: "exposure.route passes TLS on to the nodes: set SelfSigned, CertManager or Secret; OpenShift's service certificate does not cover the routes' hosts"
               reason: FieldValueRequired
               rule: "!(has(self.exposure) && has(self.exposure.route) && has(self.exposure.route.enabled) ? self.exposure.route.enabled : false) || !((has(self.clientTls) && has(self.clientTls.mode) ? self.clientTls.mode : 'Disabled') in ['Disabled', 'OpenShift'])"
             - fieldPath: .clientTls.clientCaRef
-              message: "auth.access.grants has a certificate: name the ConfigMap with the authorities of clients' certificates"
+              message: "auth.access.grants has a certificate: name the ConfigMap with the CAs of client certificates"
               reason: FieldValueRequired
               rule: "!(has(self.auth) && has(self.auth.access) && has(self.auth.access.grants) ? self.auth.access.grants : []).exists(grant, has(grant.certificate)) || (has(self.clientTls) && has(self.clientTls.clientCaRef))"
             - fieldPath: .serviceAccount.name
@@ -2761,7 +2761,7 @@ spec:
                     x-kubernetes-list-type: map
                 type: object
               bootstrapped:
-                description: "Whether the ring has been made; it is never made a second time without being asked for. Default: false."
+                description: "Whether the ring has been bootstrapped; it is bootstrapped again only on request. Default: false."
                 type: boolean
               certificates:
                 description: Certificates and their expiry.
@@ -2862,7 +2862,7 @@ spec:
                       maxLength: 1024
                       type: string
                     tenant:
-                      description: Whose spans it shows; * for the cluster's own.
+                      description: The tenant whose spans it shows; * for the cluster's own.
                       maxLength: 1024
                       type: string
                     uid:
@@ -2938,7 +2938,7 @@ spec:
                         type: object
                     type: object
                   retention:
-                    description: How long spans are kept where a tenant says nothing.
+                    description: How long spans are kept if a tenant sets no retention.
                     maxLength: 1024
                     type: string
                   size:
@@ -2982,7 +2982,7 @@ spec:
                     type: string
                 type: object
               finalizedVersion:
-                description: Version whose formats are switched on; an older one cannot come back.
+                description: Version whose formats are switched on; rollback to an older one is impossible.
                 maxLength: 1024
                 type: string
               formatVersion:
@@ -2992,7 +2992,7 @@ spec:
               groups:
                 description: Desired pod count of each zone; changes only under an operation.
                 items:
-                  description: One zone, or the one pool where no zones are written.
+                  description: One zone, or the single pool if no zones are set.
                   properties:
                     name:
                       description: >-
@@ -3022,7 +3022,7 @@ spec:
                       format: int64
                       type: integer
                     lostSince:
-                      description: Since when it has no volume, where that is so.
+                      description: Since when its volume is missing, if it is.
                       format: date-time
                       type: string
                     pod:
@@ -3118,13 +3118,11 @@ spec:
                     format: date-time
                     type: string
                   target:
-                    description: The pod it is about, where it is about one.
+                    description: The target pod, if there is one.
                     maxLength: 1024
                     type: string
                   targetID:
-                    description: >-
-                      Raft id of the member it is about, where that matters after the pod has a new
-                      one.
+                    description: Raft id of the target member, which is needed after its pod has got a new id.
                     maxLength: 1024
                     type: string
                   targetUID:
@@ -3192,7 +3190,7 @@ spec:
                 maxLength: 1024
                 type: string
               retired:
-                description: Raft ids of nodes that are gone for good; they never come back.
+                description: Raft ids of permanently removed nodes; these ids never rejoin.
                 items:
                   maxLength: 1024
                   type: string
@@ -3211,7 +3209,7 @@ spec:
                     format: int32
                     type: integer
                   moving:
-                    description: "Shards on their way to other nodes. Default: 0."
+                    description: "Shards that are moving to other nodes. Default: 0."
                     format: int32
                     type: integer
                   shards:
@@ -3260,7 +3258,7 @@ spec:
                   description: The latest rollout of a workload.
                   properties:
                     checkedAt:
-                      description: When a node was last asked.
+                      description: When the verdict was last requested from a node.
                       format: date-time
                       type: string
                     hash:
@@ -3307,7 +3305,7 @@ spec:
                 format: int32
                 type: integer
               spanMetrics:
-                description: Metrics from spans, while they are made.
+                description: Metrics from spans, while they are generated.
                 properties:
                   labelSets:
                     description: "Label sets on all nodes, to two digits. Default: 0."
@@ -3335,7 +3333,7 @@ spec:
                     type: integer
                 type: object
               targetVersion:
-                description: Version that nodes are being brought to, while some differ.
+                description: Target version of a running upgrade.
                 maxLength: 1024
                 type: string
               tenants:

@@ -63,7 +63,7 @@ spec:
                             maxLength: 256
                             minLength: 1
                             type: string
-                          description: "Other claims: each is this text, or a list that has it. Default: any. Change: live."
+                          description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
                           maxProperties: 8
                           type: object
                         issuer:
@@ -72,7 +72,7 @@ spec:
                           minLength: 1
                           type: string
                         subject:
-                          description: "The claim sub; a * at the end stands for any characters. Default: anybody. Change: live."
+                          description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
                           maxLength: 256
                           minLength: 1
                           pattern: ^[^*]*[*]?$
@@ -168,7 +168,7 @@ spec:
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   ingestBytesPerSecond:
-                    description: "Decompressed OTLP bytes per second, of which each node takes an equal part. Default: the cluster's. Change: live."
+                    description: "Decompressed OTLP bytes per second, of which each node accepts an equal part. Default: the cluster's. Change: live."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -228,18 +228,18 @@ spec:
                     minimum: 0.0
                     type: number
                   thinAfter:
-                    description: "From this age on only the traces of keep and keepPercent stay; rates and percentiles go on counting all. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
+                    description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .default
-                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.default) || (int(self.default.substring(0, self.default.size() - 1)) * (self.default.endsWith('w') ? 604800 : self.default.endsWith('d') ? 86400 : self.default.endsWith('h') ? 3600 : self.default.endsWith('m') ? 60 : 1)) >= 3600"
                 - fieldPath: .thinAfter
-                  message: "must be at least 1h: a slip of the unit would delete everything"
+                  message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
               rollouts:
@@ -269,7 +269,7 @@ spec:
                     x-kubernetes-list-type: set
                   enabled:
                     default: Auto
-                    description: "Whether they are made; Auto: as for the cluster. Default: Auto. Change: live."
+                    description: "Whether the metrics are generated; Auto: as for the cluster. Default: Auto. Change: live."
                     enum:
                     - Auto
                     - Always
@@ -395,10 +395,10 @@ spec:
                           - region
                           type: object
                         tls:
-                          description: "Certificates. Default: the usual authorities, and none of our own. Change: live."
+                          description: "Certificates. Default: the system's root CAs, and no client certificate. Change: live."
                           properties:
                             caConfigMapRef:
-                              description: "Authorities that may have signed the receiver's certificate. Default: the usual ones. Change: live."
+                              description: "CAs that are trusted for the receiver's certificate. Default: the system's root CAs. Change: live."
                               properties:
                                 key:
                                   default: ca.crt
@@ -416,7 +416,7 @@ spec:
                               - name
                               type: object
                             secretRef:
-                              description: "Secret with tls.crt and tls.key that are shown to the receiver. Default: none. Change: live."
+                              description: "Secret with the client certificate for the receiver: tls.crt and tls.key. Default: none. Change: live."
                               properties:
                                 name:
                                   description: Name of the object.
@@ -454,11 +454,11 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .clusterRef
-              message: "is fixed at creation: make a new TracingTenant"
+              message: "is fixed at creation: create a new TracingTenant"
               reason: FieldValueForbidden
               rule: self.clusterRef == oldSelf.clusterRef
             - fieldPath: .tenantId
-              message: "is fixed at creation: make a new TracingTenant"
+              message: "is fixed at creation: create a new TracingTenant"
               reason: FieldValueForbidden
               rule: "(has(self.tenantId) ? self.tenantId : '') == (has(oldSelf.tenantId) ? oldSelf.tenantId : '')"
           status:
@@ -576,7 +576,7 @@ spec:
                   description: The latest rollout of a workload.
                   properties:
                     checkedAt:
-                      description: When a node was last asked.
+                      description: When the verdict was last requested from a node.
                       format: date-time
                       type: string
                     hash:
@@ -615,7 +615,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               spanMetrics:
-                description: Metrics from its spans, while they are made.
+                description: Metrics from its spans, while they are generated.
                 properties:
                   labelSets:
                     description: "Label sets on all nodes, to two digits. Default: 0."
@@ -652,7 +652,7 @@ spec:
         type: object
         x-kubernetes-validations:
         - fieldPath: .metadata
-          message: "at most 64 characters, or write spec.tenantId: the name is the tenant's id"
+          message: "at most 64 characters, or set spec.tenantId: the name is the tenant's id"
           reason: FieldValueInvalid
           rule: has(self.spec.tenantId) || self.metadata.name.size() <= 64
     selectableFields:
