@@ -186,7 +186,7 @@ pub fn pod(cluster: &str, group: &str, ordinal: u32) -> String {
     format!("{cluster}-{group}-{ordinal}")
 }
 
-/// The pod whose node founds a cluster: ordinal 0 of the first zone, or of the only group if there are no zones.
+/// The pod whose node bootstraps a cluster: ordinal 0 of the first zone, or of the only group if there are no zones.
 pub fn founder(cluster: &str, zones: &[String]) -> String {
     let group = zones
         .first()

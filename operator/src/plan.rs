@@ -250,7 +250,7 @@ const REQUEUE_BUSY: Duration = Duration::from_secs(5);
 /// access, which must be reported within a minute.
 const REQUEUE_IDLE: Duration = Duration::from_secs(30);
 
-/// The pod whose node founds the cluster if the bucket has no owner: the first pod of the first group.
+/// The pod whose node bootstraps the cluster if the bucket has no owner: the first pod of the first group.
 pub(crate) fn founder(cluster: &Cluster) -> String {
     names::founder(&cluster.name, &cluster.spec.topology.zones)
 }

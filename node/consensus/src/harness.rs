@@ -250,7 +250,7 @@ impl Node {
     }
 }
 
-/// A single-voter node with a founded ring.
+/// A single-voter node with a bootstrapped ring.
 pub(crate) async fn single() -> (Node, Group<JournalMachine>, Journal) {
     let node = Node::start(1, SimVfs::new(1), &MemoryNetwork::new());
     let (group, journal) = node.open().await;

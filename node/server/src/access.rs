@@ -1,5 +1,5 @@
-//! Authentication and authorization: checks the bearer token, JWT or client certificate of each request before its body
-//! is read. [`verify_token`] authenticates, and [`Access::authorize`] checks roles and tenants.
+//! Authentication and authorization of each request by bearer token, JWT or client certificate, before its body is
+//! read. [`verify_token`] is the token check, and [`Access::authorize`] checks roles and tenants.
 //!
 //! Owns [`Access`]. [`credential`] parses credentials, [`policy`] holds the active grants, and [`denial`] builds error
 //! responses; all three are pure. A [`verifier`] verifies JWTs with the [`keys`] of their issuers. This module holds

@@ -122,7 +122,7 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Opens the data directory. With an empty one, the node joins the configured cluster or founds a new one.
+    /// Opens the data directory. With an empty one, the node joins the configured cluster or bootstraps a new one.
     ///
     /// Errors: a component cannot be opened; the message names it and the cause.
     pub fn open(context: NodeContext, objects: Arc<dyn ObjectStore>) -> BoxFuture<'static, anyhow::Result<Self>> {

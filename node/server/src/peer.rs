@@ -110,7 +110,7 @@ struct Inner {
     security: Security,
     network: Arc<dyn StreamNetwork>,
     connect_timeout: Duration,
-    /// The cluster id; 0 until this node has joined or founded a cluster.
+    /// The cluster id; 0 until this node has joined or bootstrapped a cluster.
     cluster: RwLock<u128>,
     /// The cluster's feature level.
     feature_level: AtomicU32,
@@ -192,7 +192,7 @@ impl PeerTransport {
         *self.inner.cluster.read()
     }
 
-    /// Records the cluster that this node has founded or joined. Panics if a different cluster is already recorded.
+    /// Records the cluster that this node has bootstrapped or joined. Panics if a different cluster is already recorded.
     pub fn set_cluster(&self, cluster: u128) {
         let mut known = self.inner.cluster.write();
         assert!(

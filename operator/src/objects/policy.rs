@@ -1,4 +1,4 @@
-//! The nodes' PodDisruptionBudget, NetworkPolicy and cert-manager Certificate.
+//! The nodes' pod disruption budget (PDB), network policy and cert-manager certificate.
 
 use std::collections::BTreeSet;
 

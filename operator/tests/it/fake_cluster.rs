@@ -169,7 +169,7 @@ pub(crate) struct FakeCluster {
     disks: BTreeMap<u64, Disk>,
     /// The id of the cluster that owns the bucket.
     owner: Option<String>,
-    /// How many times a ring was founded under the prefix.
+    /// How many times a ring was bootstrapped under the prefix.
     foundings: u32,
     /// Whether the founder may rebuild the bucket's cluster if it finds none of its nodes.
     pub(crate) is_rebuild_approved: bool,
@@ -387,7 +387,7 @@ impl FakeCluster {
         self.disks.len()
     }
 
-    /// How many times a ring was founded under the prefix.
+    /// How many times a ring was bootstrapped under the prefix.
     pub(crate) fn foundings(&self) -> u32 {
         self.foundings
     }

@@ -476,7 +476,7 @@ async fn replication_health_counts_the_existing_copies() {
     let mut operator = Operator::new().await;
     operator.reconcile().await;
     assert_eq!(operator.condition("ReplicationHealthy").status, "True");
-    // A newly founded ring, in which every shard has only one replica.
+    // A newly bootstrapped ring, in which every shard has only one replica.
     for node in operator.observed.nodes.values_mut() {
         let view = node.view.as_mut().unwrap();
         let leader = view.leader;

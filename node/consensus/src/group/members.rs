@@ -21,8 +21,8 @@ const PRE_VOTES_MAX: usize = 20;
 const CAUGHT_UP_ENTRIES: u64 = 8;
 
 impl<M: Machine> Group<M> {
-    /// Founds (bootstraps) the group with these voters, which must include this node. Does nothing if the group is
-    /// already founded.
+    /// Bootstraps the group with these voters, which must include this node. Does nothing if the group is
+    /// already bootstrapped.
     ///
     /// A call by one voter is enough; the others learn of the group from the first leader. Several may call it
     /// with the same voters. A sole voter leads within milliseconds, before this returns. With several voters, a
@@ -47,7 +47,7 @@ impl<M: Machine> Group<M> {
         Ok(())
     }
 
-    /// openraft campaigns once when a group is founded, and again after its election timeout. Members open a group at
+    /// openraft campaigns once when a group is bootstrapped, and again after its election timeout. Members open a group at
     /// different times and cannot vote before that. So the founder repeats a pre-vote, which is not disruptive, until a
     /// majority grants it, and then waits for the election.
     async fn campaign_until_election(&self) -> Result<(), ConsensusError> {

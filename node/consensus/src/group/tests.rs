@@ -98,7 +98,7 @@ async fn entry_size_is_bounded_and_refusals_release_the_budget() {
     };
     let node = Node::start_with(options, SimVfs::new(1), &MemoryNetwork::new());
     let (group, _) = node.open().await;
-    // The group is not founded, so nothing can be committed, but the size and the budget are checked first.
+    // The group is not bootstrapped, so nothing can be committed, but the size and the budget are checked first.
     let largest = vec![7; ENTRY_BYTES_MAX];
     let refused = group
         .propose(Payload::new(vec![7; ENTRY_BYTES_MAX + 1]))

@@ -19,7 +19,7 @@ pub struct RingCommand {
 pub enum Body {
     /// Only advances the clock.
     Tick,
-    /// Founds the cluster. Idempotent for the same cluster id.
+    /// Bootstraps the cluster. Idempotent for the same cluster id.
     Bootstrap {
         /// The cluster id: random, generated once by the caller.
         cluster: u128,
@@ -76,7 +76,7 @@ pub enum Body {
     /// A catalog command.
     Catalog(catalog::Command),
     /// Adds a part of a catalog that was rebuilt from the object store. Idempotent, and allowed only before the cluster
-    /// is founded.
+    /// is bootstrapped.
     Restore(catalog::Catalog),
 }
 
@@ -95,10 +95,10 @@ pub enum RingChange {
 /// The reason why a command was refused. A refused command changes only the clock.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RingCommandError {
-    /// The command requires a founded cluster.
+    /// The command requires a bootstrapped cluster.
     #[error("the cluster is not founded yet")]
     NotFounded,
-    /// A catalog can be restored only before the cluster is founded.
+    /// A catalog can be restored only before the cluster is bootstrapped.
     #[error("the cluster is founded already")]
     Founded,
     /// The ring belongs to another cluster.

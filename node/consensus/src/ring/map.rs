@@ -80,7 +80,7 @@ pub struct Sealed {
 /// The shard map. Its epoch increases with every change, so that a stale copy is detected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShardMap {
-    /// 0 before the ring is founded.
+    /// 0 before the ring is bootstrapped.
     pub epoch: u64,
     /// The current generations.
     pub shards: BTreeMap<ShardId, ShardRecord>,
@@ -91,7 +91,7 @@ pub struct ShardMap {
 }
 
 impl ShardMap {
-    /// The shard that owns a placement hash; `None` before the ring is founded.
+    /// The shard that owns a placement hash; `None` before the ring is bootstrapped.
     pub fn shard_of(&self, hash: u64) -> Option<&ShardRecord> {
         self.shards.values().find(|shard| shard.range.contains(hash))
     }

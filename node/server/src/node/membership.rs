@@ -46,7 +46,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// Opens the ring of the cluster that this disk belongs to. With an empty disk, joins the configured cluster or
-    /// founds a new one.
+    /// bootstraps a new one.
     pub(crate) async fn open(
         context: &NodeContext,
         platform: &Platform,

@@ -193,7 +193,7 @@ impl Admin {
 }
 
 /// Counts shards by health. A shard with fewer members than `copies` is under-replicated even if all of them are
-/// reachable, as in a newly founded cluster of one node.
+/// reachable, as in a newly bootstrapped cluster of one node.
 fn shards(view: &RingView, copies: usize, is_reachable: impl Fn(NodeId) -> bool) -> Value {
     let map = &view.state.map;
     let (mut healthy, mut under, mut unavailable) = (0, 0, 0);

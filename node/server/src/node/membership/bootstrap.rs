@@ -1,9 +1,9 @@
 //! Cluster bootstrap: a node whose disk has a cluster id rejoins that cluster; a node with an empty disk joins the
-//! configured cluster or founds a new one.
+//! configured cluster or bootstraps a new one.
 //!
 //! Invariants: a disk belongs to one cluster permanently, and the cluster id is persisted ([`identity`]) before
-//! anything is acknowledged. A cluster that has lost all its disks is founded again under the same id
-//! ([`rebuild_from_store`]). Its catalog is restored first, so an interrupted rebuild leaves no founded cluster.
+//! anything is acknowledged. A cluster that has lost all its disks is bootstrapped again under the same id
+//! ([`rebuild_from_store`]). Its catalog is restored first, so an interrupted rebuild leaves no bootstrapped cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(crate) const RING_IS_DAMAGED: &str = "the ring's part of the log is damaged 
 /// Bytes of catalog in one entry of the ring's log.
 const RESTORE_ENTRY_BYTES: usize = 512 << 10;
 
-/// Opens the ring. If the disk belongs to no cluster yet, founds the cluster `founding`, or joins the configured one if
+/// Opens the ring. If the disk belongs to no cluster yet, bootstraps the cluster `founding`, or joins the configured one if
 /// that is `None`.
 pub(crate) async fn open_ring(
     context: &NodeContext,
@@ -137,7 +137,7 @@ pub(crate) async fn open_ring(
     Ok(ring)
 }
 
-/// Founds a cluster again on an empty disk, from the contents of its object store.
+/// Bootstraps a cluster again on an empty disk, from the contents of its object store.
 ///
 /// Errors: a write failed. A retry resumes at that step.
 pub(crate) async fn rebuild_from_store(
@@ -161,7 +161,7 @@ pub(crate) async fn rebuild_from_store(
     identity::store_cluster_id(&settings.node.data_dir, cluster)
 }
 
-/// Founds a single-node cluster that holds all shards, with the rebuilt catalog if there is one.
+/// Bootstraps a single-node cluster that holds all shards, with the rebuilt catalog if there is one.
 async fn found_cluster(
     context: &NodeContext,
     ring: &RingClient,

@@ -28,7 +28,7 @@ use crate::peer::PeerTransport;
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 
-/// The cluster that a node founds.
+/// The cluster that a node bootstraps.
 pub(crate) struct NewCluster {
     pub(crate) cluster: u128,
     /// The contents of the object store, if the cluster existed before.
@@ -41,7 +41,7 @@ impl NewCluster {
     }
 }
 
-/// The cluster to found; `None` if the node is to join one.
+/// The cluster to bootstrap; `None` if the node is to join one.
 ///
 /// Errors: the node can neither found nor join a cluster; the message gives the reason.
 pub(crate) async fn for_empty_disk(
@@ -78,7 +78,7 @@ pub(crate) async fn for_empty_disk(
             return Ok(None);
         }
         Some(peers) => {
-            // Persist the id first: after a crash between claiming the prefix and founding, the node resumes with the
+            // Persist the id first: after a crash between claiming the prefix and bootstrapping, the node resumes with the
             // same id.
             let id = identity::founding(&settings.node.data_dir)?;
             if prefix_owner::take(objects, prefix, id, name).await? {
@@ -137,7 +137,7 @@ fn options(context: &NodeContext) -> RebuildOptions {
     }
 }
 
-/// Copies the blocks below `source` for a new cluster, or for one whose founding was interrupted.
+/// Copies the blocks below `source` for a new cluster, or for one whose bootstrapping was interrupted.
 ///
 /// Errors: the blocks cannot be copied. A retry resumes the restore.
 async fn restore_cluster(

@@ -23,7 +23,7 @@ pub(crate) fn new_cluster() -> u128 {
     rand::random::<u128>() | 1
 }
 
-/// The id of the cluster that this node is about to found: the id of an interrupted attempt, or a new one, which is
+/// The id of the cluster that this node is about to bootstrap: the id of an interrupted attempt, or a new one, which is
 /// persisted first.
 pub(crate) fn founding(data_dir: &Path) -> anyhow::Result<u128> {
     let path = data_dir.join(FOUNDING_FILE);

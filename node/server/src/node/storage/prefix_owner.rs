@@ -2,7 +2,7 @@
 //!
 //! Garbage collection deletes objects that are not in the catalog. A second catalog over the same objects, from another
 //! cluster or from a node that restarted with an empty disk, would therefore delete the first catalog's blocks. So:
-//! - A cluster is founded only on a prefix without an owner and without blocks ([`ensure_vacant`]).
+//! - A cluster is bootstrapped only on a prefix without an owner and without blocks ([`ensure_vacant`]).
 //! - Nothing is written or deleted below a prefix until its owner is confirmed to be this cluster ([`OwnedStore`]). The
 //!   first cluster claims the prefix with a conditional write.
 //! - A cluster does not claim an unowned prefix if its catalog lists objects there, or if it owned the prefix earlier
@@ -37,9 +37,9 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Owner {
-    /// The cluster's id, generated at founding.
+    /// The cluster's id, generated at bootstrap.
     cluster: String,
-    /// The configured name (`node.cluster`). `None` in clusters founded before names were recorded.
+    /// The configured name (`node.cluster`). `None` in clusters bootstrapped before names were recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
 }
@@ -62,7 +62,7 @@ impl Owner {
     }
 }
 
-/// Checks that a new cluster may be founded on `prefix`.
+/// Checks that a new cluster may be bootstrapped on `prefix`.
 ///
 /// Errors: the prefix is in use (with the remedy), or the store is unreachable.
 pub(crate) async fn ensure_vacant(objects: &dyn ObjectStore, prefix: &Path) -> anyhow::Result<()> {
@@ -104,7 +104,7 @@ pub(crate) async fn of_any_name(objects: &dyn ObjectStore, prefix: &Path) -> any
     read_existing(objects, &key).await?.id(&key)
 }
 
-/// Claims a vacant prefix for `cluster` before it is founded, and returns whether it is now the owner. If it is not,
+/// Claims a vacant prefix for `cluster` before it is bootstrapped, and returns whether it is now the owner. If it is not,
 /// the node must join the owning cluster.
 ///
 /// Errors: those of [`ensure_vacant`], or the owner has another name.
@@ -190,7 +190,7 @@ fn unusable(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
 
 /// The cluster that claims a prefix.
 pub(crate) struct PrefixClaim {
-    /// The cluster's id, generated at founding.
+    /// The cluster's id, generated at bootstrap.
     pub(crate) cluster: u128,
     /// The configured name (`node.cluster`).
     pub(crate) name: String,
