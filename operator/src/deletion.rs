@@ -244,7 +244,7 @@ fn leftover_data_message(resource: &TracingCluster) -> String {
     let prefix = storage.prefix.clone().unwrap_or_else(|| format!("{namespace}/{name}"));
     format!(
         "TracingCluster {namespace}/{name} is deleted, and its blocks are left in bucket {} under {prefix}/: the namespace is being \
-         deleted too and takes no Job that would delete them. Delete that prefix with the store's own tools",
+         deleted too and admits no Job that would delete them. Delete that prefix with the store's own tools",
         bucket.map_or("", String::as_str)
     )
 }

@@ -91,7 +91,7 @@ async fn warn_spans_not_deleted(context: &Context, tenant: &TracingTenant) {
         type_: EventType::Warning,
         reason: "SpansNotDeleted".to_owned(),
         note: Some(format!(
-            "TracingCluster {cluster} was deleted before the spans of this tenant: what it left in its bucket stays there"
+            "TracingCluster {cluster} was deleted before the spans of this tenant: they remain in its bucket"
         )),
         action: "Delete".to_owned(),
         secondary: None,

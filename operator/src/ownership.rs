@@ -130,7 +130,7 @@ pub(crate) fn problem(taken: &[NameConflict]) -> Problem {
     Problem {
         field: NAME.to_owned(),
         message: format!(
-            "{}. Nothing was created: delete this TracingCluster and create it under another name, or remove what is in the way{}",
+            "{}. Nothing was created: delete this TracingCluster and create it under another name, or remove the conflicting objects{}",
             described(taken),
             about_account(taken)
         ),

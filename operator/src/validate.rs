@@ -112,7 +112,7 @@ fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCo
         problems.push(Problem::new("spec.replicas", message));
     }
     if replicas < voters {
-        let message = format!("{replicas} nodes cannot give {voters} votes: write at most {replicas}");
+        let message = format!("{replicas} nodes cannot hold {voters} voters: write at most {replicas}");
         problems.push(Problem::new("spec.raft.voters", message));
     }
     counts

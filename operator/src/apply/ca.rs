@@ -32,7 +32,7 @@ pub enum CaError {
     Api(#[from] kube::Error),
     #[error("a certificate could not be made: {0}")]
     Certificate(#[from] rcgen::Error),
-    #[error("Secret {name} has no {key}: delete it, and the operator makes another CA")]
+    #[error("Secret {name} has no {key}: delete it, and the operator creates a new CA")]
     Incomplete { name: String, key: &'static str },
 }
 

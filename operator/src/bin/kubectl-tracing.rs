@@ -174,7 +174,7 @@ impl Session {
                 if access.is_open {
                     let cluster = target.cluster;
                     bail!(
-                        "{cluster} asks for no tokens: `kubectl tracing status {cluster}` shows where spans and queries go"
+                        "{cluster} requires no tokens: `kubectl tracing status {cluster}` shows where spans and queries go"
                     );
                 }
                 plugin::connect::text(&target, client)

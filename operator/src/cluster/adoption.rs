@@ -65,7 +65,8 @@ pub(super) fn check(
     let advice =
         format!("to give them to this TracingTenant, add {namespaced_name} to spec.auth.tenancy.adopt of the cluster");
     let unseen = || {
-        let message = format!("the nodes do not say yet whether tenant {id} has spans already: wait, or {advice}");
+        let message =
+            format!("the nodes have not reported yet whether tenant {id} has spans already: wait, or {advice}");
         (Rejection::NodesUnseen, message)
     };
     match stored {

@@ -224,7 +224,7 @@ fn admit(
         return Err((Rejection::NamespaceNotAllowed, message));
     }
     if id.starts_with("__") || !settings::limits::is_tenant_id(id) {
-        let message = format!("{id} is not an id that a tenant may have: write another spec.tenantId");
+        let message = format!("{id} is reserved or is not a valid tenant id: set another spec.tenantId");
         return Err((Rejection::ReservedId, message));
     }
     if spec.auth.mode == AuthMode::None && id != SINGLE {

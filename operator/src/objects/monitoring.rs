@@ -130,7 +130,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
                 names::span_metrics(&cluster.name)
             ),
             summary: "A tracing node does not answer.",
-            action: "kubectl tracing status shows which and what the operator is doing about it.",
+            action: "kubectl tracing status names the node and shows what the operator is doing about it.",
         },
         Alert {
             name: "VivaceLogFull",
@@ -146,7 +146,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             held: "15m",
             expression: format!("vivace_spooled_blocks{{{of}}} > 4"),
             summary: "Blocks wait on a node's disk for the bucket.",
-            action: "The bucket is slow or away; acknowledged spans are safe, and the log fills meanwhile.",
+            action: "The bucket is slow or unavailable; acknowledged spans are safe, and the log fills meanwhile.",
         },
         Alert {
             name: "VivaceSpansRefused",
@@ -161,7 +161,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             severity: "warning",
             held: "1h",
             expression: format!("vivace_retention_held{{{of}}} > 0"),
-            summary: "Spans are kept for longer than they should be: a clock is wrong, or much would go at once.",
+            summary: "Spans are kept for longer than they should be: a clock is wrong, or a large deletion is delayed.",
             action: "The page /status of the node says why, and what to do.",
         },
         Alert {
@@ -170,14 +170,14 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             held: "30m",
             expression: format!("rate(vivace_housekeeping_runs_failed_total{{{of}}}[15m]) > 0"),
             summary: "Merging or deleting blocks fails.",
-            action: "The node's log says what the bucket answered.",
+            action: "The node's log has the bucket's errors.",
         },
         Alert {
             name: "VivaceCertificateStale",
             severity: "warning",
             held: "5m",
             expression: format!("max by (pod, setting) (vivace_certificates_stale{{{of}}}) > 0"),
-            summary: "A node cannot use its new certificate, and goes on with the former one until that ends.",
+            summary: "A node cannot use its new certificate, and keeps the previous one until that expires.",
             action: "The page /status of the node says what is wrong with the files.",
         },
         Alert {
@@ -185,8 +185,8 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             severity: "warning",
             held: "10m",
             expression: format!("time() - max(vivace_catalog_copied_timestamp_seconds{{{of}}} > 0) > {copy_age_max}"),
-            summary: "The copy of the catalog in the bucket grows old: a cluster made again from it would lack what came since.",
-            action: "The page /status of the leading node and its log say why the bucket does not take it.",
+            summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes.",
+            action: "The page /status of the leading node and its log say why the checkpoint cannot be written.",
         },
     ];
     if cluster.settings.span_metrics.sends() {
@@ -195,8 +195,8 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             severity: "warning",
             held: "5m",
             expression: format!("max by (target, tenant) (vivace_span_metrics_lag_seconds{{{of}}}) > 300"),
-            summary: "Metrics from spans wait on the nodes: their receiver does not take them.",
-            action: "Condition SpanMetricsWritten of the TracingCluster or TracingTenant has the receiver's words.",
+            summary: "Metrics from spans wait on the nodes: their receiver does not accept them.",
+            action: "Condition SpanMetricsWritten of the TracingCluster or TracingTenant has the receiver's error.",
         });
     }
     alerts
@@ -218,7 +218,7 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
             held: "5m",
             // Requests without a tenant are refused before a grant is looked up.
             expression: format!("({by_grant}) and on () ({losses}) or on () ({losses})"),
-            summary: "Clients send spans without a valid token, and lose them: exporters do not repeat such requests.",
+            summary: "Clients send spans without a valid token, and lose them: exporters do not retry such requests.",
             action: "Label grant says whose token is refused, if any grant knows it; NAME:former is one that was replaced. The nodes' log \
                      (target access) has tenant and address, their page /status/access when a grant was last used. Give that client \
                      the token of its Secret.",
@@ -228,7 +228,7 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
             severity: "warning",
             held: "5m",
             expression: format!("vivace_access_stale{{{of}}} > 0"),
-            summary: "A node cannot follow its settings: tokens that were revoked since are still taken.",
+            summary: "A node cannot apply its settings: tokens that were revoked since are still accepted.",
             action: "The page /status of the node says what is wrong with its settings.",
         },
     ]
@@ -250,7 +250,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             severity: "critical",
             held: "5m",
             expression: has_condition("condition=\"Stalled\",status=\"True\""),
-            summary: "The operator cannot go on by itself.",
+            summary: "The operator needs manual intervention.",
             action: "Condition Stalled of the TracingCluster says why, and ends with what to do.",
         },
         Alert {
@@ -266,7 +266,7 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             severity: "critical",
             held: "2m",
             expression: has_condition("condition=\"QuorumHealthy\",reason=\"NoLeader\""),
-            summary: "The nodes have no leader: a majority of those that vote is away.",
+            summary: "The nodes have no leader: a majority of the voters is down.",
             action: "Bring nodes back; kubectl tracing ring shows which are missing.",
         },
         Alert {
@@ -276,8 +276,8 @@ fn of_status(cluster: &Cluster) -> Vec<Alert> {
             expression: format!(
                 "min by (certificate) (tracing_operator_certificate_expiry_timestamp_seconds{{{of}}}) - time() < {expiry_min}"
             ),
-            summary: "A certificate of the nodes ends soon and was not renewed: then they stop speaking with each other, or with clients.",
-            action: "status.certificates of the TracingCluster names it; spec.tls and spec.clientTls say who has to renew it.",
+            summary: "A certificate of the nodes expires soon and was not renewed; after that, other nodes or clients cannot connect.",
+            action: "status.certificates of the TracingCluster names it; spec.tls and spec.clientTls name its issuer.",
         },
     ]
 }

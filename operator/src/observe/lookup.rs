@@ -67,7 +67,7 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
         match secret {
             None => {
                 let message = format!(
-                    "there is no Secret {} in {namespace}: make it, with {}",
+                    "there is no Secret {} in {namespace}: create it, with {}",
                     reference.name,
                     needed.join(" and ")
                 );

@@ -81,7 +81,7 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 };
                 Next::Wait(
                     "WaitingForNodes",
-                    format!("{founder} {before}founds the ring, and the other nodes join it"),
+                    format!("{founder} {before}bootstraps the ring, and the other nodes join it"),
                 )
             }),
     }

@@ -44,7 +44,7 @@ pub enum AccessProblem {
          remove that entry"
     )]
     IssuerTwice(String),
-    #[error("{0:?} is no issuer in auth.access.issuers of the TracingCluster")]
+    #[error("{0:?} is not an issuer in auth.access.issuers of the TracingCluster")]
     UnknownIssuer(String),
     #[error("a claim of a JWT has no name, or is too long")]
     Unusable,

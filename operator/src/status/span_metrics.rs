@@ -35,7 +35,7 @@ fn missing(cluster: &Cluster, receivers: &[RemoteWriteSettings]) -> Option<Strin
     let mut files = receivers.iter().flat_map(|receiver| receiver.files());
     let missing = files.find_map(|file| cluster.span_metrics_missing.get(file.file_name()?.to_str()?))?;
     Some(format!(
-        "{missing}: make it, or take the reference out of spec.spanMetrics.remoteWrite"
+        "{missing}: create it, or remove the reference from spec.spanMetrics.remoteWrite"
     ))
 }
 

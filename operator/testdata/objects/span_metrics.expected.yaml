@@ -735,7 +735,7 @@ spec:
     rules:
     - alert: VivaceNodeDown
       annotations:
-        description: kubectl tracing status shows which and what the operator is doing about it.
+        description: kubectl tracing status names the node and shows what the operator is doing about it.
         runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacenodedown
         summary: A tracing node does not answer.
       expr: >-
@@ -759,7 +759,7 @@ spec:
     - alert: VivaceBlocksWaiting
       annotations:
         description: >-
-          The bucket is slow or away; acknowledged spans are safe, and the log fills
+          The bucket is slow or unavailable; acknowledged spans are safe, and the log fills
           meanwhile.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceblockswaiting
@@ -789,7 +789,7 @@ spec:
         description: The page /status of the node says why, and what to do.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceretentionheld
-        summary: "Spans are kept for longer than they should be: a clock is wrong, or much would go at once."
+        summary: "Spans are kept for longer than they should be: a clock is wrong, or a large deletion is delayed."
       expr: vivace_retention_held{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0
       for: 1h
       labels:
@@ -798,7 +798,7 @@ spec:
         severity: warning
     - alert: VivaceHousekeepingFails
       annotations:
-        description: The node's log says what the bucket answered.
+        description: The node's log has the bucket's errors.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacehousekeepingfails
         summary: Merging or deleting blocks fails.
@@ -832,7 +832,7 @@ spec:
           take it.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecatalogcopyold
-        summary: "The copy of the catalog in the bucket grows old: a cluster made again from it would lack what came since."
+        summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes."
       expr: >-
         time() -
         max(vivace_catalog_copied_timestamp_seconds{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0) > 3600
@@ -848,7 +848,7 @@ spec:
           receiver's words.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacespanmetricslate
-        summary: "Metrics from spans wait on the nodes: their receiver does not take them."
+        summary: "Metrics from spans wait on the nodes: their receiver does not accept them."
       expr: >-
         max by (target, tenant)
         (vivace_span_metrics_lag_seconds{namespace="tracing",pod=~"(main-node)-[0-9]+"}) > 300
@@ -862,7 +862,7 @@ spec:
         description: Condition Stalled of the TracingCluster says why, and ends with what to do.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceclusterstalled
-        summary: The operator cannot go on by itself.
+        summary: The operator needs manual intervention.
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="Stalled",status="True"}) > 0
       for: 5m
@@ -888,7 +888,7 @@ spec:
         description: Bring nodes back; kubectl tracing ring shows which are missing.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacequorumlost
-        summary: "The nodes have no leader: a majority of those that vote is away."
+        summary: "The nodes have no leader: a majority of the voters is down."
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="QuorumHealthy",reason="NoLeader"}) > 0
       for: 2m
@@ -900,10 +900,10 @@ spec:
       annotations:
         description: >-
           status.certificates of the TracingCluster names it; spec.tls and spec.clientTls
-          say who has to renew it.
+          name its issuer.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificateends
-        summary: "A certificate of the nodes ends soon and was not renewed: then they stop speaking with each other, or with clients."
+        summary: "A certificate of the nodes expires soon and was not renewed; after that, other nodes or clients cannot connect."
       expr: >-
         min by (certificate)
         (tracing_operator_certificate_expiry_timestamp_seconds{cluster_namespace="tracing",cluster_name="main"}) - time() < 604800

@@ -67,7 +67,7 @@ impl Denial {
         match self {
             Self::Missing => "no credential",
             Self::Invalid(reason) | Self::Unverifiable(reason) => reason,
-            Self::NoMatchingGrant(_) => "no grant is for this JWT or certificate",
+            Self::NoMatchingGrant(_) => "no grant matches this JWT or certificate",
             Self::Several => "several credentials",
             Self::Expired(_) => "credential has ended",
             Self::Role(_) => "role",

@@ -83,7 +83,8 @@ impl KeySet {
         if json.len() > BYTES_MAX {
             return Err("the key set has more than 256 KiB");
         }
-        let set: Set = serde_json::from_slice(json).map_err(|_| "the key set is no JSON object with a list of keys")?;
+        let set: Set =
+            serde_json::from_slice(json).map_err(|_| "the key set is not a JSON object with a list of keys")?;
         if set.keys.len() > KEYS_MAX {
             return Err("the key set has more than 64 keys");
         }

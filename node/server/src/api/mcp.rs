@@ -66,7 +66,7 @@ const PAGES: [(&str, &str, &str); 6] = [
 
 const CONFIG_OVERVIEW: &str = "\
 One YAML file; every field is optional and unknown ones are refused. docs://config/reference is that file with every \
-default and what each field does. The sections, in the order in which a span meets them: listen (ports and what one \
+default and what each field does. The sections, in the order of the data path: listen (ports and what one \
 connection may do), tenancy (who may write and read), limits (what one tenant may do, with exceptions by tenant; read \
 again while the node runs), shards and replication (how spans are spread and batched), wal (the log on disk), flush \
 (when live spans become a block), storage (the object store), compaction and retention, query (timeouts and defaults \

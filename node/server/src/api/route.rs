@@ -146,14 +146,14 @@ pub(crate) fn tempo_only_hint(path: &str) -> Option<&'static str> {
             "there is no backend scheduler: the leader of the ring merges and deletes blocks, see /metrics"
         }
         "/memberlist" | "/distributor/ring" | "/live-store/ring" | "/partition-ring" | "/partition/ring" => {
-            "nodes know each other by a Raft group: ask `vivace admin status` at the admin port"
+            "membership is kept in a Raft group: run `vivace admin status` against the admin port"
         }
         "/usage_metrics" => "there is no cost attribution; spans and bytes by tenant are in /metrics",
         "/live-store/prepare-downscale" | "/live-store/prepare-partition-downscale" => {
             "a node is drained by `vivace admin drain` at the admin port"
         }
         "/api/overrides" => "limits of tenants are in the settings file, read them at /status/overrides",
-        _ if path.starts_with("/debug/pprof") => "there are no profiles of Go here; see /metrics",
+        _ if path.starts_with("/debug/pprof") => "Go's pprof profiles are not available; see /metrics",
         _ => return None,
     })
 }

@@ -19,7 +19,7 @@ impl Api {
         };
         let not_configured = || {
             let message = format!(
-                "no metrics are made from spans of tenant {tenant}: name processors in span_metrics.defaults or \
+                "no metrics are generated from spans of tenant {tenant}: name processors in span_metrics.defaults or \
                  span_metrics.tenants"
             );
             ApiError::new(Kind::NotFound, message)

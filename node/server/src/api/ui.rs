@@ -25,7 +25,7 @@ impl Api {
     /// files, which must not be cached under the requested revision.
     pub(super) fn ui_file(&self, revision: &str, name: &str) -> Result<EncodedAnswer, ApiError> {
         self.check_ui()?;
-        let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the page has no such file"))?;
+        let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the web UI has no such file"))?;
         let is_immutable = revision == ui::revision() && !ui::is_from_disk();
         Ok(encode(file, if is_immutable { IMMUTABLE } else { NO_STORE }))
     }
@@ -44,7 +44,7 @@ impl Api {
         if self.settings.query.ui_enabled {
             return Ok(());
         }
-        let message = "there is no page for browsers here: query.ui_enabled is false";
+        let message = "the web UI is disabled: query.ui_enabled is false";
         Err(ApiError::new(Kind::NotFound, message))
     }
 }

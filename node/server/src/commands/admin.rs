@@ -224,7 +224,7 @@ fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
                 );
             }
             if let Some(hint) = not_leader {
-                text += &format!("\nOnly the leader of the ring knows who is reachable and how far behind: {hint}\n");
+                text += &format!("\nOnly the leader of the ring knows the members' reachability and lag: {hint}\n");
             }
             text
         }

@@ -87,7 +87,7 @@ impl Permit {
                 let all = held.saturating_sub(self.bytes).saturating_add(needed);
                 Err(ApiError::over_limit(
                     Kind::Throttled,
-                    format_args!("requests under way on this node have {all} bytes with this one"),
+                    format_args!("requests in flight on this node total {all} bytes, including this one"),
                     ("memory.in_flight", ByteSize(budget)),
                     "send it again",
                 ))

@@ -125,7 +125,7 @@ impl Window {
         let needed = (limits.rate_min as f64 * limits.rate_window.as_secs_f64()) as u64;
         if self.bytes < needed.max(1) {
             let message = format!(
-                "the request body brought {} bytes in {}; listen.body_rate_min is {} per second: send it again",
+                "the request body delivered {} bytes in {}; listen.body_rate_min is {} per second: send it again",
                 self.bytes,
                 Period(limits.rate_window),
                 ByteSize(limits.rate_min)

@@ -17,7 +17,7 @@ pub(super) fn refusal(path: &str) -> Option<ApiError> {
         return None;
     };
     let message = format!(
-        "no {signal} are taken here, only traces: set OTEL_METRICS_EXPORTER=none and OTEL_LOGS_EXPORTER=none in the \
+        "no {signal} are accepted here, only traces: set OTEL_METRICS_EXPORTER=none and OTEL_LOGS_EXPORTER=none in the \
          environment of the sending program"
     );
     let kind = if path.starts_with("/v1/") {

@@ -128,8 +128,7 @@ async fn the_in_flight_budget_is_named_in_its_refusal() {
     };
     let (first, (over_http, (code, message))) = tokio::join!(first, second);
     assert_eq!(first.status(), 200);
-    let expected =
-        "requests under way on this node have 1200000 bytes with this one; memory.in_flight is 1MiB: send it again";
+    let expected = "requests in flight on this node total 1200000 bytes, including this one; memory.in_flight is 1MiB: send it again";
     assert_eq!(over_http, (429, expected.to_owned()));
     assert_eq!(
         (code.as_str(), message.replace("1200005", "1200000").as_str()),
@@ -145,7 +144,8 @@ async fn a_body_that_stalls_may_be_sent_again() {
         let first = futures::stream::iter([Ok::<_, std::io::Error>(Bytes::from_static(b"ab"))]);
         reqwest::Body::wrap_stream(futures::StreamExt::chain(first, futures::stream::pending()))
     };
-    let expected = "the request body brought 2 bytes in 200ms; listen.body_rate_min is 1KiB per second: send it again";
+    let expected =
+        "the request body delivered 2 bytes in 200ms; listen.body_rate_min is 1KiB per second: send it again";
     let response = server
         .post(&[("content-type", "application/x-protobuf")], stalls())
         .await;

@@ -39,13 +39,14 @@ pub(super) fn evaluate(
             (false, "Missing", message.to_owned())
         }
         (_, _) if lacks_cert_manager => {
-            let message = "there is no cert-manager that would make the nodes' certificate: install it, or write spec.tls.mode: SelfSigned";
+            let message =
+                "cert-manager is needed for the nodes' certificate: install it, or write spec.tls.mode: SelfSigned";
             (false, "KindNotServed", message.to_owned())
         }
         (_, _) if !applied.has_certificate() => {
             let message = format!(
-                "there is no Secret {} with tls.crt, tls.key and ca.crt in {}, and nodes do not start without: make it, or look at why \
-                 the issuer does not",
+                "there is no Secret {} with tls.crt, tls.key and ca.crt in {}, and nodes do not start without: create it, or check why \
+                 the issuer has not",
                 tls_secret(cluster.locator()),
                 cluster.namespace
             );

@@ -31,19 +31,19 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
         let secret = client_tls::secret(cluster.locator());
         let remedy = match mode {
             ClientTlsMode::CertManager if !observed.external_state.served.has(DiscoveredKinds::CERTIFICATE) => {
-                let message = "there is no cert-manager that would make the certificate for clients: install it, or write \
+                let message = "cert-manager is needed for the certificate for clients: install it, or write \
                                spec.clientTls.mode: SelfSigned";
                 return Some((false, "KindNotServed", message.to_owned()));
             }
             ClientTlsMode::CertManager => {
-                format!("look at why the issuer does not make it: kubectl describe certificate {secret}")
+                format!("check why the issuer has not created it: kubectl describe certificate {secret}")
             }
             ClientTlsMode::OpenShift => format!(
-                "OpenShift makes it for Service {}: look at its annotations",
+                "OpenShift creates it for Service {}: check that Service's annotations",
                 cluster.name
             ),
-            ClientTlsMode::SelfSigned => "the operator makes it; if this lasts, look at its log".to_owned(),
-            ClientTlsMode::Secret | ClientTlsMode::Disabled => "make it".to_owned(),
+            ClientTlsMode::SelfSigned => "the operator creates it; if this persists, check its log".to_owned(),
+            ClientTlsMode::Secret | ClientTlsMode::Disabled => "create it".to_owned(),
         };
         let message = format!(
             "there is no Secret {secret} with tls.crt and tls.key in {}: {remedy}",
@@ -58,15 +58,15 @@ fn evaluate(cluster: &Cluster, observed: &Observed) -> Option<(bool, &'static st
     let authorities = cluster.spec.client_tls.client_ca_ref.as_ref();
     if let Some(map) = authorities.filter(|map| cluster.missing_authorities.contains(map)) {
         let message = format!(
-            "there is no ConfigMap {} with certificates under {} in {}: make it; until then the nodes that run go on with the \
-             authorities of clients that they have",
+            "there is no ConfigMap {} with certificates under {} in {}: create it; until then running nodes keep their \
+             current client CAs",
             map.name, map.key, cluster.namespace
         );
         return Some((false, "ConfigMapNotFound", message));
     }
     let (have, of) = (observed.pods_with_client_tls(), observed.pods.len());
     if have < of {
-        let message = format!("{have} of {of} nodes speak TLS with clients, the others are restarted");
+        let message = format!("{have} of {of} nodes serve TLS to clients; the others are being restarted");
         return Some((false, "Restarting", message));
     }
     let host = client_tls::hosts(cluster).ingest;

@@ -18,7 +18,7 @@ pub(super) fn grafana_condition(conditions: &mut Conditions<'_>, applied: &Appli
     } else if let Some(message) = refused.or(unsynced) {
         conditions.set("GrafanaReady", false, "NotSynced", message);
     } else if datasources_are_public(objects) {
-        let message = "Grafana's sidecar reads ConfigMaps, which are no place for a token, so queries are refused: write \
+        let message = "Grafana's sidecar reads ConfigMaps, which must not hold a token, so queries are refused: write \
                        spec.grafana.sidecar.kind: Secret";
         conditions.set("GrafanaReady", false, "NoToken", message);
     } else if has_grafana {

@@ -20,7 +20,7 @@ fn storage_reason(problem: StorageProblem) -> &'static str {
 /// The default remedy, for messages that include none.
 fn remedy(problem: StorageProblem) -> &'static str {
     match problem {
-        StorageProblem::AccessDenied => "correct the Secret's keys, or what the bucket's policy grants them",
+        StorageProblem::AccessDenied => "correct the Secret's keys, or their permissions in the bucket's policy",
         StorageProblem::BucketNotFound => "create the bucket, or correct its name in spec.storage",
         StorageProblem::Unreachable => "check the endpoint in spec.storage, and that pods of this namespace reach it",
     }
