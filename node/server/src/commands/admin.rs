@@ -275,7 +275,7 @@ mod tests {
         let members = text(&Action::Members, &status).unwrap();
         assert!(!members.contains("true"), "{members}");
         assert!(
-            members.ends_with("who is reachable and how far behind: ask a\n"),
+            members.ends_with("the members' reachability and lag: ask a\n"),
             "{members}"
         );
         let refused = text(&Action::Shards, &status).unwrap_err().to_string();
