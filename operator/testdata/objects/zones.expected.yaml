@@ -1241,7 +1241,9 @@ spec:
     rules:
     - alert: VivaceNodeDown
       annotations:
-        description: kubectl tracing status names the node and shows what the operator is doing about it.
+        description: >-
+          kubectl tracing status names the node and shows what the operator is doing
+          about it.
         runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacenodedown
         summary: A tracing node does not answer.
       expr: >-
@@ -1266,8 +1268,8 @@ spec:
     - alert: VivaceBlocksWaiting
       annotations:
         description: >-
-          The bucket is slow or unavailable; acknowledged spans are safe, and the log fills
-          meanwhile.
+          The bucket is slow or unavailable; acknowledged spans are safe, and the log
+          fills meanwhile.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceblockswaiting
         summary: Blocks wait on a node's disk for the bucket.
@@ -1311,8 +1313,8 @@ spec:
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificatestale
         summary: >-
-          A node cannot use its new certificate, and goes on with the former one until
-          that ends.
+          A node cannot use its new certificate, and keeps the previous one until that
+          expires.
       expr: >-
         max by (pod, setting)
         (vivace_certificates_stale{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"}) > 0
@@ -1324,8 +1326,8 @@ spec:
     - alert: VivaceCatalogCopyOld
       annotations:
         description: >-
-          The page /status of the leading node and its log say why the bucket does not
-          take it.
+          The page /status of the leading node and its log say why the checkpoint cannot
+          be written.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecatalogcopyold
         summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes."
@@ -1383,7 +1385,9 @@ spec:
           name its issuer.
         runbook_url: >-
           https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificateends
-        summary: "A certificate of the nodes expires soon and was not renewed; after that, other nodes or clients cannot connect."
+        summary: >-
+          A certificate of the nodes expires soon and was not renewed; after that, other
+          nodes or clients cannot connect.
       expr: >-
         min by (certificate)
         (tracing_operator_certificate_expiry_timestamp_seconds{cluster_namespace="tracing",cluster_name="main"}) - time() < 604800
