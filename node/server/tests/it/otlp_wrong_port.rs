@@ -126,7 +126,7 @@ async fn senders_of_metrics_and_logs_are_told_how_to_stop() {
         assert_eq!(response.status(), 404);
         let message = RpcStatus::decode(response.bytes().await.unwrap()).unwrap().message;
         assert!(
-            message.starts_with(&format!("no {signal} are taken")) && names_remedy(&message),
+            message.starts_with(&format!("no {signal} are accepted")) && names_remedy(&message),
             "{message}"
         );
         let (code, message) = call(server.grpc, &format!("/opentelemetry.proto.collector.{service}/Export")).await;
