@@ -1,6 +1,6 @@
 //! An emulated Kubernetes node that runs each of our pods as a plain process with its own loopback address.
 //!
-//! It emulates the scheduler and kubelet as far as the operator can observe them. It binds pods, assigns addresses from
+//! The emulation covers the scheduler and kubelet as far as the operator observes them. It binds pods, assigns addresses from
 //! 127.0.0.0/8, keeps their ConfigMap and Secret files current, probes readiness, reports status, and terminates
 //! deleted pods gracefully. A PersistentVolumeClaim is a directory that outlives its pod. There is no DNS: each pod
 //! name has a fixed address, which replaces its host name in arguments, environment and ConfigMaps.

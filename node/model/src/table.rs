@@ -3,7 +3,7 @@
 //! A row is appended once, straight from OTLP bytes. Traces, resources, scopes, names and repeated attribute values are
 //! interned, so that a predicate is evaluated once per distinct value, and the block writer need not build
 //! dictionaries. Attributes are sparse: there is a column per (key, type), which lists only the rows that have a value.
-//! That takes half the time of one dense builder per key and a fifth of the memory of owned structs.
+//! This layout takes half the time of one dense builder per key and a fifth of the memory of owned structs.
 //!
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;

@@ -1,6 +1,6 @@
 //! An in-memory file system with fault injection that loses unsynced writes in a crash, for tests and simulation.
 //!
-//! It is as strict as the worst real file system: bytes are lost without [`VfsFile::sync_data`], names without
+//! The model is as strict as the worst real file system: bytes are lost without [`VfsFile::sync_data`], names without
 //! [`Vfs::sync_dir`], and after a failed sync the pages look clean, so that a second sync "succeeds" without writing
 //! them. Every choice comes from the seed: the same calls give the same bytes.
 //!

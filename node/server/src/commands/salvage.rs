@@ -1,6 +1,6 @@
 //! `vivace salvage`: recovers the unflushed spans of a log on disk into a running cluster.
 //!
-//! It is needed when the ring can never regain a majority, or when a standalone node's ring log is damaged.
+//! The command is needed when the ring can never regain a majority, or when a standalone node's ring log is damaged.
 //! `vivace catalog rebuild` then creates a new cluster from the object store. Data acknowledged after the last flush is
 //! only on the remaining disks, and this command sends it to the new cluster, one disk at a time.
 //!

@@ -1,6 +1,6 @@
 //! The OTLP/gRPC receiver: `TraceService/Export`, implemented directly on HTTP/2.
 //!
-//! It is handwritten because the message must stay bytes: a generated service decodes every span into structs, which
+//! The service is handwritten because the message must stay bytes: a generated service decodes every span into structs, which
 //! costs more than all the rest of ingest. A unary call is simple: a five-byte prefix, a message, and a status in the
 //! trailers. This also provides Snappy, which tonic lacks.
 //!

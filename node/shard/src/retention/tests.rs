@@ -199,7 +199,7 @@ fn a_wall_clock_jump_blocks_deletions_until_restart() {
     }
 }
 
-/// It does not matter which of the two clocks is wrong, or whether it was already wrong at startup.
+/// The safeguard applies whichever of the two clocks is wrong, even if that clock was already wrong at startup.
 #[test]
 fn skew_between_wall_clock_and_ring_time_blocks_deletions() {
     let catalog = catalog_of(&[("a", START)]);

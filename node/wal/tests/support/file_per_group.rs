@@ -1,6 +1,6 @@
 //! A reference store with the log's semantics: one file per group, one sync per call, every group fully in memory.
 //!
-//! It is checked against the same model as the log. The benchmark measures the same design as its slow baseline.
+//! This store is checked against the same model as the log. The benchmark measures the same design as its slow baseline.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
