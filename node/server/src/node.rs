@@ -70,7 +70,10 @@ use storage::Storage;
 use write::WritePath;
 
 /// The newest feature level this program understands. Level 1 adds the catalog command `Adopt` and thinned blocks.
-pub const FEATURE_LEVEL: u32 = 1;
+pub const FEATURE_LEVEL: u32 = SCALE_OUT_LEVEL;
+/// The feature level from which a cluster divides its work: multiplexed peer connections, merged shards, scans at the
+/// leaders, and background jobs on every node. Below it, nodes speak and store only what level 1 knows.
+pub(crate) const SCALE_OUT_LEVEL: u32 = 2;
 /// Timeout for transferring leaderships at shutdown.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.

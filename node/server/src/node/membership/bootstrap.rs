@@ -203,5 +203,7 @@ async fn found_cluster(
         shards: (0..count).map(shard).collect(),
     })
     .await?;
+    // A new cluster has no older program to roll back to.
+    ring.propose(Body::RaiseFeatureLevel(FEATURE_LEVEL)).await?;
     Ok(())
 }
