@@ -2292,7 +2292,7 @@ spec:
                         type: object
                       runbook:
                         description: 'Page with a section for each alert, to which
-                          the annotation runbook_url of each leads. Default: OPERATIONS.md
+                          the annotation runbook_url of each leads. Default: the runbook
                           of this project. Change: live.'
                         maxLength: 1024
                         minLength: 1

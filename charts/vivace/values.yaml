@@ -91,7 +91,7 @@ metrics:
     enabled: auto
     labels: {}
     # Page with a section for each alert.
-    runbook: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md
+    runbook: https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md
   # A dashboard about the operator and every cluster, in a ConfigMap for the sidecar of Grafana's chart, and for grafana-operator
   # where that is served.
   dashboard:

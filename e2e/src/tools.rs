@@ -125,7 +125,7 @@ impl Tool {
         }
     }
 
-    /// The pinned version, which is also the cache key. These versions install with the toolchains named in the README;
+    /// The pinned version, which is also the cache key. These versions install with the toolchains named in the manual;
     /// try a newer version before pinning it.
     pub fn version(self) -> &'static str {
         match self {

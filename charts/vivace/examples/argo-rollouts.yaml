@@ -1,4 +1,4 @@
-# Argo Rollouts 1.8 or newer holds a canary until its traces pass: see ROLLOUTS.md. The TracingCluster is tracing/main.
+# Argo Rollouts 1.8 or newer holds a canary until its traces pass: see docs/query/rollouts.md. The TracingCluster is tracing/main.
 apiVersion: argoproj.io/v1alpha1
 kind: ClusterAnalysisTemplate
 metadata:

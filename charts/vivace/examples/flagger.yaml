@@ -1,4 +1,4 @@
-# Flagger rolls a canary back when its traces fail, and promotes it only after they pass: see ROLLOUTS.md.
+# Flagger rolls a canary back when its traces fail, and promotes it only after they pass: see docs/query/rollouts.md.
 # The TracingCluster is tracing/main. With access control, a token goes into the URLs: http://flagger:TOKEN@main-query...
 apiVersion: flagger.app/v1beta1
 kind: Canary

@@ -13,7 +13,7 @@ sections:
     prometheusRule:
       enabled: auto
       labels: {}
-      runbook: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md
+      runbook: https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md
     dashboard:
       enabled: true
       labels: {grafana_dashboard: "1"}

@@ -92,7 +92,7 @@ section! {
         /// Alerts that are left out, by name. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
         disabled_alerts: Vec<String> = Vec::new(),
-        /// Page with a section for each alert, to which the annotation runbook_url of each leads. Default: OPERATIONS.md of this
+        /// Page with a section for each alert, to which the annotation runbook_url of each leads. Default: the runbook of this
         /// project. Change: live.
         #[schemars(length(min = 1, max = 1024), regex(pattern = "^https?://"))]
         runbook: Option<String> = None,

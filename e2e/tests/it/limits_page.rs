@@ -1,4 +1,4 @@
-//! Checks LIMITS.md against the repository: its defaults match the settings, and every row has existing tests.
+//! Checks the pages on limits, unusual input and failure modes: defaults match the settings, and every row has tests.
 //!
 //! `limits_tests.md` lists the tests of each row, keyed by the row's first cell. Names are in backticks:
 //! - `module::test` is a test function in a file whose path contains this module (a crate, folder, file or inline
@@ -12,6 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::tidy::{files, relative_path, rust_files, workspace};
+
+/// The pages whose rows `limits_tests.md` lists, in its order.
+const PAGES: [&str; 3] = [
+    "docs/reference/limits.md",
+    "docs/reference/unusual-input.md",
+    "docs/operate/failure-modes.md",
+];
 
 /// A test function and the modules in its path.
 struct Test {
@@ -160,13 +167,13 @@ fn tables(page: &str) -> Vec<Table> {
 fn every_limit_names_existing_tests() {
     let (all, targets) = (tests(), fuzz_targets());
     let named = tables("e2e/tests/it/limits_tests.md").pop().unwrap();
-    let tables = tables("LIMITS.md");
+    let tables: Vec<Table> = PAGES.into_iter().flat_map(tables).collect();
     assert_eq!(named.header, ["row", "tests"]);
     let of_tables: Vec<&String> = tables.iter().flat_map(|table| &table.rows).map(|row| &row[0]).collect();
     let with_tests: Vec<&String> = named.rows.iter().map(|row| &row[0]).collect();
     assert_eq!(
         of_tables, with_tests,
-        "limits_tests.md has a row for each row of LIMITS.md, in the same order"
+        "limits_tests.md has a row for each row of {PAGES:?}, in the same order"
     );
     let (mut count, mut problems) = (0, Vec::new());
     for row in &named.rows {
@@ -209,7 +216,7 @@ fn defaults() -> BTreeMap<String, Option<String>> {
 fn documented_defaults_match_the_settings() {
     let defaults = defaults();
     let (mut compared, mut problems) = (0, Vec::new());
-    for table in tables("LIMITS.md")
+    for table in tables("docs/reference/limits.md")
         .iter()
         .filter(|table| table.header[1..] == ["default", "setting", "beyond it"])
     {

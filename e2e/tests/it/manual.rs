@@ -2,7 +2,7 @@
 //! annotations and chart values of nodes and operator are documented. Documented metrics must exist.
 //!
 //! These items are found by patterns in the source, so a test here also fails when the patterns change; update the test
-//! then. Checked elsewhere: LIMITS.md ([`crate::limits_page`]), CONFORMANCE.md ([`crate::tidy`]), alerts (the
+//! then. Checked elsewhere: limits ([`crate::limits_page`]), conformance ([`crate::tidy`]), alerts (the
 //! operator's own tests).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,11 +43,14 @@ fn page(name: &str) -> String {
     read(&workspace().join(name))
 }
 
+fn markdown_files() -> impl Iterator<Item = PathBuf> {
+    let is_markdown = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "md");
+    files().into_iter().filter(is_markdown)
+}
+
 /// All documentation pages. Markdown files under `src` belong to a program and are excluded.
 fn pages() -> Vec<PathBuf> {
-    files()
-        .into_iter()
-        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+    markdown_files()
         .filter(|path| !path.components().any(|part| part.as_os_str() == "src"))
         .collect()
 }
@@ -80,24 +83,29 @@ fn anchor(heading: &str) -> String {
         .collect()
 }
 
+/// Whether the target of a relative link in the page `from` exists, with its anchor.
+fn resolves(from: &Path, target: &str) -> bool {
+    let (file, heading) = target.split_once('#').unwrap_or((target, ""));
+    let file = match file {
+        "" => from.to_owned(),
+        file => from.parent().unwrap().join(file),
+    };
+    let has_heading = || {
+        let text = read(&file);
+        let mut headings = prose(&text).filter(|line| line.starts_with('#'));
+        headings.any(|line| anchor(line.trim_start_matches('#')) == heading)
+    };
+    file.exists() && (heading.is_empty() || has_heading())
+}
+
 #[test]
 fn links_resolve() {
     let (mut followed, mut broken) = (0, Vec::new());
-    for path in pages() {
+    for path in markdown_files() {
         let text = read(&path);
         let targets = prose(&text).flat_map(|line| line.split("](").skip(1).filter_map(|rest| rest.split(')').next()));
         for target in targets.filter(|target| !target.contains("://")) {
-            let (file, heading) = target.split_once('#').unwrap_or((target, ""));
-            let file = match file {
-                "" => path.clone(),
-                file => path.parent().unwrap().join(file),
-            };
-            let has_heading = || {
-                let text = read(&file);
-                let mut headings = prose(&text).filter(|line| line.starts_with('#'));
-                headings.any(|line| anchor(line.trim_start_matches('#')) == heading)
-            };
-            if !file.exists() || !heading.is_empty() && !has_heading() {
+            if !resolves(&path, target) {
                 broken.push(format!("{}: {target}", relative_path(&path)));
             }
             followed += 1;
@@ -107,6 +115,38 @@ fn links_resolve() {
         broken.is_empty() && followed > 50,
         "{followed} links, broken: {broken:#?}"
     );
+}
+
+/// Code, charts and alerts name pages by their path from the root, some with an anchor.
+#[test]
+fn pages_named_outside_the_manual_exist() {
+    let (mut named, mut broken) = (0, Vec::new());
+    let is_in_path = |letter: char| letter.is_ascii_alphanumeric() || "/-_.#".contains(letter);
+    for path in files() {
+        // Binary files are skipped.
+        let text = std::fs::read_to_string(&path).unwrap_or_default();
+        for word in text.split(|letter| !is_in_path(letter)) {
+            let target = word.rsplit("/blob/main/").next().unwrap().trim_end_matches('.');
+            if target.starts_with("docs/") && target.contains(".md") {
+                named += 1;
+                if !resolves(&workspace().join("README.md"), target) {
+                    broken.push(format!("{}: {target}", relative_path(&path)));
+                }
+            }
+        }
+    }
+    assert!(broken.is_empty() && named > 50, "{named} names, broken: {broken:#?}");
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let index = page("docs/README.md");
+    let pages = pages().into_iter().map(|path| relative_path(&path));
+    let missing: Vec<String> = pages
+        .filter_map(|path| Some(path.strip_prefix("docs/")?.to_owned()))
+        .filter(|path| path != "README.md" && !index.contains(&format!("]({path})")))
+        .collect();
+    assert!(missing.is_empty(), "missing: {missing:?}");
 }
 
 /// Whether a line starts a paragraph. Each list item counts as a paragraph.
@@ -154,7 +194,7 @@ fn every_node_notice_is_documented() {
         .iter()
         .flat_map(|pattern| code.split(pattern).skip(1).filter_map(quoted))
         .collect();
-    let page = page("OPERATIONS.md");
+    let page = page("docs/operate/runbook.md");
     let missing: Vec<_> = subjects
         .iter()
         .filter(|subject| !page.contains(&format!("\n| `{subject}` |")))
@@ -208,7 +248,7 @@ fn every_condition_and_reason_is_documented() {
     }
     // This is the reason of an event only; the status carries the same information.
     reasons.remove("VersionChanged");
-    let page = page("operator/README.md");
+    let page = page("docs/kubernetes/conditions.md");
     let missing: Vec<_> = reasons
         .iter()
         .filter(|reason| !page.contains(&format!("`{reason}`")))
@@ -223,7 +263,7 @@ fn every_condition_and_reason_is_documented() {
 #[test]
 fn every_annotation_is_documented() {
     let code = code_below("operator/src");
-    let page = page("operator/README.md");
+    let page = page("docs/kubernetes/configure.md");
     let names: BTreeSet<&str> = code
         .split("&str = \"tracing.vivace.dev/")
         .skip(1)
@@ -244,7 +284,7 @@ fn every_annotation_is_documented() {
 fn every_chart_value_is_documented() {
     let values: BTreeMap<String, serde_json::Value> =
         serde_saphyr::from_str(&page("charts/vivace/values.yaml")).unwrap();
-    let page = page("operator/README.md");
+    let page = page("docs/kubernetes/install.md");
     let (_, section) = page.split_once("\n## The chart's values").unwrap();
     let section = section.split("\n## ").next().unwrap();
     let is_named = |key: &str| section.contains(&format!("`{key}`")) || section.contains(&format!("`{key}."));
@@ -255,7 +295,10 @@ fn every_chart_value_is_documented() {
 #[test]
 fn metrics_in_the_manual_exist() {
     let code = code_below("node/server/src") + &code_below("operator/src");
-    let page = page("OPERATIONS.md");
+    let pages = pages()
+        .into_iter()
+        .filter(|path| relative_path(path).starts_with("docs/operate/"));
+    let page: String = pages.map(|path| prose(&read(&path)).collect::<String>()).collect();
     let named: BTreeSet<&str> = page
         .split('`')
         .skip(1)

@@ -370,10 +370,10 @@ fn no_file_contains_a_machine_specific_path() {
     assert!(problems.is_empty(), "{problems:#?}");
 }
 
-/// CONFORMANCE.md names tests as `file::function` and golden rows as `file.txt: Section`.
+/// The page on conformance with Tempo names tests as `file::function` and golden rows as `file.txt: Section`.
 #[test]
 fn tests_that_conformance_names_exist() {
-    let page = std::fs::read_to_string(workspace().join("CONFORMANCE.md")).unwrap();
+    let page = std::fs::read_to_string(workspace().join("docs/reference/tempo-compatibility.md")).unwrap();
     let sources: Vec<(Vec<String>, String)> = rust_files()
         .into_iter()
         .map(|path| {

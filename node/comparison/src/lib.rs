@@ -7,8 +7,8 @@
 //! selection:  selection::Selection ────────────────────┘                                   └► Selection::explain ┘
 //! ```
 //! A request is reduced to facts, such as: failed with this message, called the database 18 times, waited 15 ms for it.
-//! Facts are compared per operation, by Fisher's exact test. ROLLOUTS.md states the rules; `tests/it/ground_truth.rs`
-//! measures their accuracy.
+//! Facts are compared per operation, by Fisher's exact test. docs/query/rollouts.md states the rules;
+//! `tests/it/ground_truth.rs` measures their accuracy.
 //!
 //! Invariants:
 //! - a rollout's answer depends neither on how traces are cut into chunks nor on the order of the chunks;

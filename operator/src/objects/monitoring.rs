@@ -1,6 +1,6 @@
 //! Monitoring of the store itself: scrape objects and alerts of the Prometheus operator, where their kinds are served.
 //!
-//! Alerts are few: each calls for a specific action. Each has a section in OPERATIONS.md.
+//! Alerts are few: each calls for a specific action. Each has a section in docs/operate/runbook.md.
 
 use std::time::Duration;
 
@@ -68,14 +68,14 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
 }
 
 /// The runbook with a section for each alert, unless the resource names another.
-const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/OPERATIONS.md");
+const RUNBOOK: &str = concat!(env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/operate/runbook.md");
 /// The catalog checkpoint alerts when it is older than both this age and this many retention intervals.
 const COPY_AGE_MAX: Duration = Duration::from_secs(3_600);
 const COPY_INTERVALS_MAX: u32 = 3;
 /// A certificate that expires within this time has missed its renewal.
 const EXPIRY_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// One alert. Its section in OPERATIONS.md is headed by its name.
+/// One alert. Its section in docs/operate/runbook.md is headed by its name.
 struct Alert {
     name: &'static str,
     severity: &'static str,

@@ -738,7 +738,8 @@ spec:
         description: >-
           kubectl tracing status names the node and shows what the operator is doing
           about it.
-        runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacenodedown
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacenodedown
         summary: A tracing node does not answer.
       expr: >-
         up{namespace="tracing",pod=~"(main-node)-[0-9]+",job!="tracing/main-span-metrics"} == 0
@@ -750,7 +751,8 @@ spec:
     - alert: VivaceLogFull
       annotations:
         description: "Usually the bucket cannot be written: see condition StorageReady of the TracingCluster."
-        runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacelogfull
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacelogfull
         summary: "A node's log is full: spans are refused."
       expr: vivace_wal_disk_full{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0
       for: 1m
@@ -764,7 +766,7 @@ spec:
           The bucket is slow or unavailable; acknowledged spans are safe, and the log
           fills meanwhile.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceblockswaiting
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceblockswaiting
         summary: Blocks wait on a node's disk for the bucket.
       expr: vivace_spooled_blocks{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 4
       for: 15m
@@ -776,7 +778,7 @@ spec:
       annotations:
         description: "The label reason says why: raise the tenant's limits, or add nodes."
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacespansrefused
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacespansrefused
         summary: Requests with spans are refused.
       expr: >-
         sum by (reason)
@@ -790,7 +792,7 @@ spec:
       annotations:
         description: The page /status of the node says why, and what to do.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceretentionheld
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceretentionheld
         summary: "Spans are kept for longer than they should be: a clock is wrong, or a large deletion is delayed."
       expr: vivace_retention_held{namespace="tracing",pod=~"(main-node)-[0-9]+"} > 0
       for: 1h
@@ -802,7 +804,7 @@ spec:
       annotations:
         description: The node's log has the bucket's errors.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacehousekeepingfails
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacehousekeepingfails
         summary: Merging or deleting blocks fails.
       expr: >-
         rate(vivace_housekeeping_runs_failed_total{namespace="tracing",pod=~"(main-node)-[0-9]+"}[15m]) > 0
@@ -815,7 +817,7 @@ spec:
       annotations:
         description: The page /status of the node says what is wrong with the files.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificatestale
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecertificatestale
         summary: >-
           A node cannot use its new certificate, and keeps the previous one until that
           expires.
@@ -833,7 +835,7 @@ spec:
           The page /status of the leading node and its log say why the checkpoint cannot
           be written.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecatalogcopyold
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecatalogcopyold
         summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes."
       expr: >-
         time() -
@@ -849,7 +851,7 @@ spec:
           Condition SpanMetricsWritten of the TracingCluster or TracingTenant has the
           receiver's error.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacespanmetricslate
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacespanmetricslate
         summary: "Metrics from spans wait on the nodes: their receiver does not accept them."
       expr: >-
         max by (target, tenant)
@@ -863,7 +865,7 @@ spec:
       annotations:
         description: Condition Stalled of the TracingCluster says why, and ends with what to do.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceclusterstalled
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceclusterstalled
         summary: The operator needs manual intervention.
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="Stalled",status="True"}) > 0
@@ -876,7 +878,7 @@ spec:
       annotations:
         description: Condition Ready of the TracingCluster says what is missing.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceclusternotready
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceclusternotready
         summary: A tracing store has not been ready for half an hour.
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="Ready",status!="True",reason!~"Hibernat.*|Paused"}) > 0
@@ -889,7 +891,7 @@ spec:
       annotations:
         description: Bring nodes back; kubectl tracing ring shows which are missing.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacequorumlost
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacequorumlost
         summary: "The nodes have no leader: a majority of the voters is down."
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="QuorumHealthy",reason="NoLeader"}) > 0
@@ -904,7 +906,7 @@ spec:
           status.certificates of the TracingCluster names it; spec.tls and spec.clientTls
           name its issuer.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificateends
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecertificateends
         summary: >-
           A certificate of the nodes expires soon and was not renewed; after that, other
           nodes or clients cannot connect.

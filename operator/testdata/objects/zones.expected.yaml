@@ -1244,7 +1244,8 @@ spec:
         description: >-
           kubectl tracing status names the node and shows what the operator is doing
           about it.
-        runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacenodedown
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacenodedown
         summary: A tracing node does not answer.
       expr: >-
         up{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+",job!="tracing/main-span-metrics"} == 0
@@ -1256,7 +1257,8 @@ spec:
     - alert: VivaceLogFull
       annotations:
         description: "Usually the bucket cannot be written: see condition StorageReady of the TracingCluster."
-        runbook_url: https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacelogfull
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacelogfull
         summary: "A node's log is full: spans are refused."
       expr: >-
         vivace_wal_disk_full{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 0
@@ -1271,7 +1273,7 @@ spec:
           The bucket is slow or unavailable; acknowledged spans are safe, and the log
           fills meanwhile.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceblockswaiting
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceblockswaiting
         summary: Blocks wait on a node's disk for the bucket.
       expr: >-
         vivace_spooled_blocks{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"} > 4
@@ -1284,7 +1286,7 @@ spec:
       annotations:
         description: "The label reason says why: raise the tenant's limits, or add nodes."
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacespansrefused
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacespansrefused
         summary: Requests with spans are refused.
       expr: >-
         sum by (reason)
@@ -1298,7 +1300,7 @@ spec:
       annotations:
         description: The node's log has the bucket's errors.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacehousekeepingfails
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacehousekeepingfails
         summary: Merging or deleting blocks fails.
       expr: >-
         rate(vivace_housekeeping_runs_failed_total{namespace="tracing",pod=~"(main-eu-west-1a|main-eu-west-1b|main-eu-west-1c)-[0-9]+"}[15m]) > 0
@@ -1311,7 +1313,7 @@ spec:
       annotations:
         description: The page /status of the node says what is wrong with the files.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificatestale
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecertificatestale
         summary: >-
           A node cannot use its new certificate, and keeps the previous one until that
           expires.
@@ -1329,7 +1331,7 @@ spec:
           The page /status of the leading node and its log say why the checkpoint cannot
           be written.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecatalogcopyold
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecatalogcopyold
         summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes."
       expr: >-
         time() -
@@ -1343,7 +1345,7 @@ spec:
       annotations:
         description: Condition Stalled of the TracingCluster says why, and ends with what to do.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceclusterstalled
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceclusterstalled
         summary: The operator needs manual intervention.
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="Stalled",status="True"}) > 0
@@ -1356,7 +1358,7 @@ spec:
       annotations:
         description: Condition Ready of the TracingCluster says what is missing.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivaceclusternotready
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceclusternotready
         summary: A tracing store has not been ready for half an hour.
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="Ready",status!="True",reason!~"Hibernat.*|Paused"}) > 0
@@ -1369,7 +1371,7 @@ spec:
       annotations:
         description: Bring nodes back; kubectl tracing ring shows which are missing.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacequorumlost
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacequorumlost
         summary: "The nodes have no leader: a majority of the voters is down."
       expr: >-
         max(tracing_operator_cluster_condition{cluster_namespace="tracing",cluster_name="main",condition="QuorumHealthy",reason="NoLeader"}) > 0
@@ -1384,7 +1386,7 @@ spec:
           status.certificates of the TracingCluster names it; spec.tls and spec.clientTls
           name its issuer.
         runbook_url: >-
-          https://github.com/vivace-tracing/vivace/blob/main/OPERATIONS.md#vivacecertificateends
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacecertificateends
         summary: >-
           A certificate of the nodes expires soon and was not renewed; after that, other
           nodes or clients cannot connect.

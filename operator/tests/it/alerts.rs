@@ -35,9 +35,10 @@ fn objects_of_kind(kind: &str) -> Vec<Value> {
 
 #[test]
 fn every_alert_links_to_its_runbook_section() {
-    let page = read("OPERATIONS.md");
-    let (_, sections) = page.split_once("\n# Alerts\n").unwrap();
-    let sections: BTreeSet<&str> = sections.lines().filter_map(|line| line.strip_prefix("## ")).collect();
+    const RUNBOOK: &str = "docs/operate/runbook.md";
+    let page = read(RUNBOOK);
+    let (_, sections) = page.split_once("\n## Alerts\n").unwrap();
+    let sections: BTreeSet<&str> = sections.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     let mut alerts = BTreeSet::new();
     for rule in objects_of_kind("PrometheusRule")[0]["spec"]["groups"][0]["rules"]
         .as_array()
@@ -46,11 +47,12 @@ fn every_alert_links_to_its_runbook_section() {
         let name = rule["alert"].as_str().unwrap().to_owned();
         let url = rule["annotations"]["runbook_url"].as_str().unwrap();
         assert!(
-            url.ends_with(&format!("/OPERATIONS.md#{}", name.to_lowercase())),
+            url.ends_with(&format!("/blob/main/{RUNBOOK}#{}", name.to_lowercase())),
             "{url}"
         );
         alerts.insert(name);
     }
+    assert!(read("charts/vivace/values.yaml").contains(&format!("/blob/main/{RUNBOOK}\n")));
     let chart = read("charts/vivace/templates/operator.yaml");
     for name in chart.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(chart.contains(&format!("#{}", name.to_lowercase())), "{name}");

@@ -1617,7 +1617,7 @@ spec:
                         maxProperties: 32
                         type: object
                       runbook:
-                        description: "Page with a section for each alert, to which the annotation runbook_url of each leads. Default: OPERATIONS.md of this project. Change: live."
+                        description: "Page with a section for each alert, to which the annotation runbook_url of each leads. Default: the runbook of this project. Change: live."
                         maxLength: 1024
                         minLength: 1
                         pattern: ^https?://

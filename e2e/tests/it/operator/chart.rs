@@ -46,7 +46,7 @@ fn run_helm(helm: &Path, harness: &Harness, args: &[&str]) {
 /// No replicas, because without images the operator runs as a process.
 const INSTALL: [&str; 6] = ["install", "vivace", ".", "--create-namespace", "--set", "replicas=0"];
 
-/// Installs the chart as the README describes; false if Helm is not available.
+/// Installs the chart as the manual describes; false if Helm is not available.
 pub(super) async fn try_install(harness: &Harness) -> bool {
     let helm = match Tool::Helm.obtain() {
         Ok(helm) => helm,

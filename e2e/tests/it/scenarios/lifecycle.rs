@@ -14,7 +14,7 @@ use vivace_e2e::spans::Workload;
 use super::load::{Load, read_all};
 use super::{CLAIMS, CLUSTER, LONG_TIMEOUT, PODS, ScenarioContext, TENANT, deletion};
 
-/// The README's manifest with the test's bucket, and nodes small enough that five fit on one machine.
+/// The manual's manifest with the test's bucket, and nodes small enough that five fit on one machine.
 pub(super) fn manifests(context: &ScenarioContext<'_>) -> Vec<Value> {
     let text = std::fs::read_to_string(charts().join("examples/minimal.yaml")).unwrap();
     let mut cluster = documents(&text).unwrap().remove(0);

@@ -31,7 +31,7 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> EncodedAnswer {
     text(&items.into_iter().map(|item| format!("{item}\n")).collect::<String>())
 }
 
-/// The version of Tempo whose API Vivace implements; see CONFORMANCE.md.
+/// The version of Tempo whose API Vivace implements; see docs/reference/tempo-compatibility.md.
 const API_VERSION: &str = "3.1.0";
 
 /// Grafana detects features from this response: below version 2.2.0 it assumes no streaming. Vivace's own version is
