@@ -29,11 +29,11 @@ install-yaml:
 
 # a node on this machine
 up *ARGS:
-    cargo run --profile quick --bin vivace -- standalone {{ARGS}}
+    cargo vivace standalone {{ARGS}}
 
 # realistic traces against it
 load *ARGS:
-    cargo run --profile quick --bin vivace -- load {{ARGS}}
+    cargo vivace load {{ARGS}}
 
 # every gate of the block layout, as ratios in one run
 bench:

@@ -21,10 +21,12 @@ use server::process::clock::SystemClock;
 // Tables of live spans grow by doubling and are freed all at once. jemalloc keeps the freed pages for the next table,
 // which saves the kernel from zeroing them again, and needs half as much memory for this as mimalloc. The decay time is
 // set in .cargo/config.toml.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() {
+    server_base::set_revision(server::REVISION);
     let outcome = run(Cli::parse().command);
     if let Err(error) = outcome {
         // Print only the message: supervisors show a node's last line, which must not be an "Error:" prefix or a

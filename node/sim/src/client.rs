@@ -14,9 +14,9 @@ use std::sync::Arc;
 
 use model::TenantId;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
-use server::api_error::{ApiError, Kind};
-use server::backend::ingest::IngestOutcome;
-use server::backend::querier::{
+use server_base::api_error::{ApiError, Kind};
+use server_base::backend::ingest::IngestOutcome;
+use server_base::backend::querier::{
     Consistency, MetricsAnswer, MetricsQuery, TraceAnswer, TraceQuery, TraceSources, budget_limits,
 };
 use tokio::sync::oneshot;

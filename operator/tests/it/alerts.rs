@@ -134,7 +134,9 @@ fn every_queried_metric_exists() {
     );
     // The nodes' registry prefixes every name with "vivace_", and adds a suffix to some.
     let mut node = String::new();
-    sources(&repository("node/server/src"), &mut node);
+    for part in ["base", "api", "node"] {
+        sources(&repository(&format!("node/server/{part}/src")), &mut node);
+    }
     let endings = ["_total", "_bucket", "_seconds_bucket", "_seconds"];
     let of_nodes = names(&queries, "vivace_");
     let missing: Vec<&String> = of_nodes

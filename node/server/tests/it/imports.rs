@@ -1,4 +1,4 @@
-//! The direction of imports between the top-level modules of this crate, checked in the source text.
+//! The direction of imports between the top-level modules of the server's crates, checked in the source text.
 //!
 //! Unit tests are exempt: they may build their input with any module.
 
@@ -58,7 +58,7 @@ fn collect(folder: &Path, prefix: &str, imports: &mut BTreeSet<(usize, usize)>) 
         let file = entry.unwrap().path();
         let name = file.file_stem().unwrap().to_str().unwrap();
         let module = format!("{prefix}{name}");
-        if name == "tests" || module == "lib" || module == "main" {
+        if name == "tests" || module == "lib" {
             continue;
         }
         if file.is_dir() {
@@ -82,7 +82,15 @@ fn collect(folder: &Path, prefix: &str, imports: &mut BTreeSet<(usize, usize)>) 
 #[test]
 fn modules_import_only_the_listed_lower_layers() {
     let mut imports = BTreeSet::new();
-    collect(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "", &mut imports);
+    for (folder, prefix) in [
+        ("base", ""),
+        ("api", ""),
+        ("node", "node::"),
+        ("commands", "commands::"),
+    ] {
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("src");
+        collect(&sources, prefix, &mut imports);
+    }
     let mut wrong = Vec::new();
     for (from, (module, listed)) in LAYERS.iter().enumerate() {
         for (to, (other, _)) in LAYERS.iter().enumerate() {

@@ -1,0 +1,109 @@
+//! Partial results of a running query, for streaming to a client.
+//!
+//! Owns [`Progress`]. The consumer signals demand ([`Progress::next`]); the producer checks for it after each piece of
+//! work and builds a preview only then.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use search::executor::ProgressObserver;
+use tokio::sync::Notify;
+
+use super::querier::{HeldMemory, SearchAnswer};
+
+/// The channel for previews, if the client streams.
+pub type OnProgress<T> = Option<Arc<Progress<T>>>;
+
+#[derive(Debug)]
+pub struct Progress<T> {
+    is_wanted: AtomicBool,
+    latest: Mutex<Option<T>>,
+    published: Notify,
+}
+
+impl<T> Default for Progress<T> {
+    fn default() -> Self {
+        Self {
+            is_wanted: AtomicBool::new(false),
+            latest: Mutex::new(None),
+            published: Notify::new(),
+        }
+    }
+}
+
+impl<T> Progress<T> {
+    /// Whether the consumer is waiting for a preview. Resets the flag.
+    pub fn is_wanted(&self) -> bool {
+        self.is_wanted.load(Ordering::Relaxed) && self.is_wanted.swap(false, Ordering::Relaxed)
+    }
+
+    /// Publishes the result so far, replacing an unread preview.
+    pub fn show(&self, so_far: T) {
+        *self.latest.lock() = Some(so_far);
+        self.published.notify_one();
+    }
+
+    /// The next preview. Never resolves if no more are published.
+    ///
+    /// Cancel: a preview published later waits for the next call.
+    pub async fn next(&self) -> T {
+        self.is_wanted.store(true, Ordering::Relaxed);
+        loop {
+            if let Some(latest) = self.latest.lock().take() {
+                return latest;
+            }
+            self.published.notified().await;
+        }
+    }
+}
+
+impl ProgressObserver<search::search::SearchAnswer> for Progress<SearchAnswer> {
+    fn wants_progress(&self) -> bool {
+        self.is_wanted()
+    }
+
+    fn show(&self, so_far: search::search::SearchAnswer) {
+        let answer = SearchAnswer {
+            traces: so_far.traces,
+            next: None,
+            stats: so_far.stats,
+            held: HeldMemory::default(),
+        };
+        Self::show(self, answer);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests which previews are delivered, and when.
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_preview_is_built_only_on_demand() {
+        let preview = Progress::default();
+        assert!(!preview.is_wanted());
+        let mut next = Box::pin(preview.next());
+        assert_eq!((&mut next).now_or_never(), None);
+        assert!(preview.is_wanted());
+        assert!(!preview.is_wanted(), "the check resets the demand");
+        preview.show(1);
+        preview.show(2);
+        assert_eq!(
+            (&mut next).now_or_never(),
+            Some(2),
+            "only the newest preview is delivered"
+        );
+        drop(next);
+        assert_eq!(preview.next().now_or_never(), None);
+        preview.show(3);
+        assert_eq!(
+            preview.next().now_or_never(),
+            Some(3),
+            "a preview published between calls is kept"
+        );
+    }
+}

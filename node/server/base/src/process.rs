@@ -1,0 +1,33 @@
+//! Resources of the process, as the operating system provides them: clocks, CPU and memory.
+
+pub mod clock;
+pub mod cpu;
+pub mod memory;
+
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+/// The pause of a periodic task. Returns false as soon as `stop` is cancelled.
+pub async fn sleep_unless_stopped(pause: Duration, stop: &CancellationToken) -> bool {
+    tokio::select! {
+        () = stop.cancelled() => false,
+        () = tokio::time::sleep(pause) => true,
+    }
+}
+
+/// The number of cores that this process may use.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// User and system time of this process.
+pub fn cpu_time() -> Option<Duration> {
+    // Fields 14 and 15 of proc(5) stat, in ticks, counted after the parenthesis that ends the command's name.
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let fields = stat.rsplit_once(')')?.1;
+    let mut ticks = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
+    let total = ticks.next()?.ok()? + ticks.next()?.ok()?;
+    // 100 ticks a second on every Linux that Rust runs on (USER_HZ is part of the kernel's interface).
+    Some(Duration::from_millis(total * 10))
+}

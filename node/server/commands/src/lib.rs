@@ -1,0 +1,31 @@
+//! The command line: its arguments ([`cli`]), and one module for each subcommand except `standalone`.
+//!
+//! A running node uses nothing in here. Commands that call a node share [`connect`] (credentials, TLS) and
+//! `api_client`; the others work on the object store or a data directory directly.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the server reads clocks and random numbers and passes them to the other crates"
+)]
+
+pub mod admin;
+mod api_client;
+pub mod cli;
+pub mod compare;
+pub mod connect;
+pub mod fsck;
+pub mod import_export;
+pub mod load;
+pub mod output;
+pub mod purge;
+pub mod query;
+pub mod rebuild;
+pub mod retention;
+pub mod salvage;
+mod server_verifier;
+pub mod token;
+
+// The modules import each other as `crate::commands::…` and the shared ones as `crate::net::…`.
+use crate as commands;
+use server_base::{VERSION, access, context, net, object_store_client, process, telemetry};
+use server_node as node;

@@ -1,5 +1,0 @@
-//! Span metrics (a metrics generator): counts the spans that this node committed as leader, and exports the series.
-
-pub mod counters;
-pub(crate) mod page;
-pub mod remote_write;
