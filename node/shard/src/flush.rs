@@ -75,7 +75,7 @@ impl Flusher {
             Some(block) if seeded_bugs::is(SeededBug::PurgeBeforeCatalog) => block.range().to,
             _ => self.catalog.view().watermark(self.shard.group())?,
         };
-        (covered > self.shard.flushed()).then_some(covered)
+        (covered > self.shard.covered()).then_some(covered)
     }
 
     /// Uploads the oldest spooled block and adds it to the catalog. Returns the new watermark; `None` if no block was

@@ -14,6 +14,7 @@ pub mod command;
 pub mod compaction;
 pub mod dedup;
 pub mod disk_cache;
+mod entry_streams;
 pub mod error;
 pub mod flush;
 pub mod fsck;

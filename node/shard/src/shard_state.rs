@@ -9,6 +9,7 @@
 //!
 //! Invariants:
 //! - the deduplication set and the flushed mark depend on the log alone, so they are equal on every replica;
+//! - the log above the flushed mark can be decompressed without the log below it ([`crate::entry_streams`]);
 //! - an entry is applied wholly or not at all with respect to a cut: both happen under one lock;
 //! - live memory has a bound even while an old log is replayed: beyond it, applying first turns the head into a spooled
 //!   block, and waits while the local disk refuses the write;
@@ -28,10 +29,11 @@ use catalog::{GroupKey, LogRange};
 use model::{BlockId, Clock, LogIndex, SpanTable};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
-use wire::frame::{Contents, Entry, SubBatch, SubBatchHeader};
+use wire::frame::{Contents, Entry, EntryBody, EntryReader, SubBatch, SubBatchHeader};
 
 use crate::command::{CommandError, ShardCommand};
 use crate::dedup::{Dedup, Seen};
+use crate::entry_streams::EntryStreams;
 use crate::error::Result;
 use crate::head::{Head, HeadChunk};
 use crate::span_counter::{SpanCounter, Uncounted};
@@ -71,6 +73,8 @@ pub struct Appended {
     pub spans: u32,
     /// Nothing was stored because the generation was already sealed.
     pub is_sealed: bool,
+    /// Nothing was stored because the entry continues a stream that has ended.
+    pub is_out_of_stream: bool,
 }
 
 /// The result of a cut.
@@ -98,11 +102,16 @@ pub struct TailSize {
 struct State {
     dedup: Dedup,
     applied: LogIndex,
-    /// The log may be purged up to here. Advanced by [`ShardCommand::Flushed`].
+    /// The highest [`ShardCommand::Flushed`].
+    covered: LogIndex,
+    /// The log may be purged up to here: `covered`, or less if a stream of entries continues above it.
     flushed: LogIndex,
+    streams: EntryStreams,
+    /// The position of a replay or a mirror in the streams.
+    replay: EntryReader,
     /// The entry that ended the generation.
     sealed: Option<LogIndex>,
-    /// Duplicate sub-batches above `flushed`, as entry index and position. A replay needs them to recognise duplicates,
+    /// Duplicate and refused sub-batches above `flushed`, as entry index and position. A replay needs them to recognise duplicates,
     /// because the deduplication set is ahead of the replay.
     repeats: BTreeSet<(LogIndex, u32)>,
     /// Whether entries fill the head.
@@ -212,7 +221,8 @@ impl Shard {
             }
             ShardCommand::Flushed { to } => {
                 let mut state = self.state.lock();
-                state.flushed = state.flushed.max(to);
+                state.covered = state.covered.max(to);
+                state.flushed = state.flushed.max(state.streams.flush(to));
                 let above = (LogIndex(state.flushed.0 + 1), 0);
                 let kept = state.repeats.split_off(&above);
                 state.repeats = kept;
@@ -253,6 +263,13 @@ impl Shard {
             outcome.is_sealed = true;
             return Ok(outcome);
         }
+        if !state.streams.advance(index, &decoded) {
+            let positions = 0..decoded.headers().len() as u32;
+            state.repeats.extend(positions.map(|position| (index, position)));
+            Self::advance_applied(&mut state, index);
+            outcome.is_out_of_stream = true;
+            return Ok(outcome);
+        }
         let new: Vec<bool> = decoded
             .headers()
             .iter()
@@ -272,12 +289,16 @@ impl Shard {
                     let parts = sub_batches.iter().map(|part| Ok((part.header(), part.contents()?)));
                     self.fill_head(index, parts, &new, counter, &mut outcome)?;
                 }
-                None => self.fill_head(index, decoded.open()?.sub_batches(), &new, counter, &mut outcome)?,
+                None => {
+                    let body = state.streams.open(&decoded)?;
+                    self.fill_head(index, body.sub_batches(), &new, counter, &mut outcome)?;
+                }
             }
             state.tail.log_bytes += entry.len() as u64;
             state.tail.since.get_or_insert_with(|| self.options.clock.monotonic());
         } else if let Some(counter) = counter
-            && let Err(error) = self.count_without_storing(&decoded, &new, counter)
+            && decoded.headers().iter().any(|header| counter.is_on(&header.tenant))
+            && let Err(error) = self.count_without_storing(state.streams.open(&decoded), &new, counter)
         {
             // A replay of the tail hits the same error and reports it.
             tracing::warn!(%error, shard = %self.group, %index, "spans cannot be counted");
@@ -310,15 +331,16 @@ impl Shard {
 
     /// Counts the spans of an entry that does not fill the head: another node has become the leader, or the tail is not
     /// replayed yet.
-    fn count_without_storing(&self, entry: &Entry, new: &[bool], counter: &dyn SpanCounter) -> Result<()> {
-        let is_counted = |header: &SubBatchHeader| counter.is_on(&header.tenant);
-        if !entry.headers().iter().any(is_counted) {
-            return Ok(());
-        }
+    fn count_without_storing(
+        &self,
+        body: Result<EntryBody<'_>, wire::Error>,
+        new: &[bool],
+        counter: &dyn SpanCounter,
+    ) -> Result<()> {
         let arrived = self.options.clock.monotonic();
-        for (part, is_new) in entry.open()?.sub_batches().zip(new) {
+        for (part, is_new) in body?.sub_batches().zip(new) {
             let (header, contents) = part?;
-            if *is_new && is_counted(header) {
+            if *is_new && counter.is_on(&header.tenant) {
                 let mut table = SpanTable::new();
                 let rows = 0..append_contents(&mut table, &contents)?;
                 let uncounted = [Uncounted { rows, arrived }];
@@ -351,15 +373,18 @@ impl Shard {
         }
         self.head.restart(watermark);
         self.state.lock().filled = self.head.dropped_to();
+        let mut read_to = None;
         while is_wanted() {
             let (from, upto) = {
                 let mut state = self.state.lock();
                 if state.filled >= state.applied {
                     state.filled = state.applied;
                     state.is_live = true;
+                    state.replay = EntryReader::default();
                     return Ok(true);
                 }
-                (state.filled, state.applied)
+                let start = || state.streams.replay_start(state.filled);
+                (read_to.unwrap_or_else(start), state.applied)
             };
             let (entries, reached) = read(from, upto)?;
             for (index, command) in entries {
@@ -368,42 +393,54 @@ impl Shard {
             }
             let mut state = self.state.lock();
             state.filled = state.filled.max(reached);
+            read_to = Some(reached);
         }
         Ok(false)
     }
 
+    /// The index above which the log must be read in order to decompress the entries above `after`.
+    pub fn replay_start(&self, after: LogIndex) -> LogIndex {
+        self.state.lock().streams.replay_start(after)
+    }
+
+    /// Appends an entry of a replay to the head. An entry that the head has passed only continues its stream.
     fn fill_entry(&self, state: &mut State, index: LogIndex, command: &Bytes) -> Result<()> {
         if let ShardCommand::Append { entry, .. } = ShardCommand::decode(command)?
             && state.accepts(index)
         {
             let decoded = Entry::decode(&entry)?;
+            state.replay.advance(&decoded);
+            if index <= state.filled.max(self.head.dropped_to()) {
+                state.filled = state.filled.max(index);
+                return Ok(());
+            }
             let positions = 0..decoded.headers().len() as u32;
             let new: Vec<bool> = positions
                 .map(|position| !state.repeats.contains(&(index, position)))
                 .collect();
-            let counter = self
-                .head
-                .counter()
-                .filter(|_| seeded_bugs::is(SeededBug::CountsReadBack));
-            let body = decoded.open()?;
-            self.fill_head(index, body.sub_batches(), &new, counter, &mut Appended::default())?;
+            if new.contains(&true) {
+                let counter = self
+                    .head
+                    .counter()
+                    .filter(|_| seeded_bugs::is(SeededBug::CountsReadBack));
+                let body = state.replay.open(&decoded)?;
+                self.fill_head(index, body.sub_batches(), &new, counter, &mut Appended::default())?;
+            }
             state.tail.log_bytes += entry.len() as u64;
             state.tail.since.get_or_insert_with(|| self.options.clock.monotonic());
         }
-        state.filled = index;
+        state.filled = state.filled.max(index);
         Ok(())
     }
 
     /// Appends one committed entry of a log that another node leads, above the watermark this shard started from.
-    /// `repeats` are the positions of its duplicate sub-batches. An entry that was appended already is ignored.
+    /// `repeats` are the positions of its duplicate sub-batches. Entries that were appended already are ignored, and
+    /// are needed from the leader's [`Shard::replay_start`] on.
     pub fn append_mirrored(&self, index: LogIndex, command: &Bytes, repeats: &[u32]) -> Result<()> {
         let mut state = self.state.lock();
-        if index <= state.applied || index <= self.head.dropped_to() {
-            return Ok(());
-        }
         state.repeats.extend(repeats.iter().map(|position| (index, *position)));
         self.fill_entry(&mut state, index, command)?;
-        state.applied = index;
+        state.applied = state.applied.max(index);
         Ok(())
     }
 
@@ -537,6 +574,11 @@ impl Shard {
         self.state.lock().applied
     }
 
+    /// The index up to which the log itself says that blocks cover it.
+    pub fn covered(&self) -> LogIndex {
+        self.state.lock().covered
+    }
+
     /// The index up to which the log may be purged.
     pub fn flushed(&self) -> LogIndex {
         self.state.lock().flushed
@@ -602,6 +644,8 @@ impl Shard {
         state.dedup = Dedup::from_seen(seen);
         state.repeats.clear();
         state.applied = at;
+        state.streams = EntryStreams::default();
+        state.covered = flushed;
         state.flushed = flushed;
         state.sealed = sealed;
         if state.is_live {

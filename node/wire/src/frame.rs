@@ -3,6 +3,7 @@
 //! ```text
 //! sub-batch   'S' 1 header body                 spans of one tenant, one shard, one request
 //! entry       'E' 1 count header… zstd(body…)   the payload of one log entry: several sub-batches
+//!             'E' 2 …                           the same within a compressed stream of entries ([`EntryStream`])
 //! header      tenant, batch hash, span count, min and max start, bytes of the body
 //! body        resources, scopes, spans sorted by trace id as (resource, scope, raw OTLP span)
 //! ```
@@ -21,11 +22,13 @@ use crate::error::{Error, FrameReason};
 mod body;
 mod entry;
 mod header;
+mod stream;
 
 pub use body::{Blob, Contents, FrameSpan, Spans};
 pub(crate) use body::{BodyWriter, SharedTable};
 pub use entry::{Entry, EntryBody, EntryBuilder};
 pub use header::SubBatchHeader;
+pub use stream::{EntryReader, EntryStream, STREAM_BYTES_MAX};
 
 /// A single span, resource or scope is never larger than this, regardless of the tenant's limits, so that every part of
 /// a request fits an entry: one window of [`PART_BYTES`], one span, one resource and one scope that overlap it.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::ShardId;
 use model::proto::Malformed;
 
-use crate::frame::{Contents, Entry, SubBatch};
+use crate::frame::{Contents, Entry, EntryReader, SubBatch};
 use crate::inflate::{self, Encoding, InflateLimits};
 use crate::ingest::{self, IngestLimits};
 use crate::json;
@@ -61,7 +61,10 @@ pub fn frame_decode(bytes: &[u8]) {
         drop(read_all(&contents));
     }
     let Ok(entry) = Entry::decode(&frame) else { return };
-    let Ok(body) = entry.open() else { return };
+    let mut reader = EntryReader::default();
+    let is_readable = reader.advance(&entry);
+    let Ok(body) = reader.open(&entry) else { return };
+    assert!(is_readable);
     for (_, contents) in body.sub_batches().flatten() {
         drop(read_all(&contents));
     }

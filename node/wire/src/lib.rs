@@ -25,6 +25,7 @@ pub mod json;
 pub mod remote_write;
 pub mod schema;
 pub mod tempopb;
+pub mod zstd_stream;
 
 pub use error::{Error, Kind};
 

@@ -8,11 +8,10 @@ use model::ByteReader;
 use zstd::bulk::Compressor;
 
 use super::header::read_tag;
+use super::stream::{self, Links};
 use super::{Contents, ENTRY_BODY_BYTES_MAX, ENTRY_TAG, FORMAT, SubBatch, SubBatchHeader};
 use crate::error::{Error, FrameReason};
-
-/// zstd level 1: a third of the CPU of the default for a tenth more bytes, on spans.
-const LEVEL: i32 = 1;
+use crate::zstd_stream::LEVEL;
 
 /// Shortest header: a tenant of one byte.
 const HEADER_BYTES_MIN: usize = 1 + 1 + 16 + 4 + 8 + 8 + 4;
@@ -56,14 +55,33 @@ impl EntryBuilder {
 
     /// Compresses and frames the collected sub-batches: about 1 ns per byte of CPU, so it belongs on the CPU pool.
     pub fn finish(&self) -> Bytes {
-        let mut frame = Vec::with_capacity(self.body_bytes / 6 + 64 * self.len() + 64);
-        frame.extend_from_slice(&[ENTRY_TAG, FORMAT]);
-        frame.extend_from_slice(&(self.sub_batches.len() as u32).to_le_bytes());
-        for sub_batch in &self.sub_batches {
-            sub_batch.header().write(&mut frame);
-        }
+        let mut frame = self.head(None);
         compress(&self.sub_batches, &mut frame).expect("the buffer has the size of zstd's compress bound");
         frame.into()
+    }
+
+    /// The entry up to its compressed bodies.
+    pub(super) fn head(&self, links: Option<Links>) -> Vec<u8> {
+        let mut frame = Vec::with_capacity(self.body_bytes / 6 + 64 * self.len() + 64);
+        match links {
+            None => frame.extend_from_slice(&[ENTRY_TAG, FORMAT]),
+            Some(Links { previous, link }) => {
+                frame.extend_from_slice(&[ENTRY_TAG, stream::FORMAT]);
+                frame.extend_from_slice(&previous.to_le_bytes());
+                frame.extend_from_slice(&link.to_le_bytes());
+            }
+        }
+        frame.extend_from_slice(&(self.sub_batches.len() as u32).to_le_bytes());
+        self.headers().for_each(|header| header.write(&mut frame));
+        frame
+    }
+
+    pub(super) fn headers(&self) -> impl Iterator<Item = &SubBatchHeader> {
+        self.sub_batches.iter().map(SubBatch::header)
+    }
+
+    pub(super) fn bodies(&self) -> Vec<u8> {
+        self.sub_batches.iter().map(SubBatch::body).collect::<Vec<_>>().concat()
     }
 }
 
@@ -137,13 +155,22 @@ fn compress(sub_batches: &[SubBatch], frame: &mut Vec<u8>) -> std::io::Result<()
 pub struct Entry {
     headers: Vec<SubBatchHeader>,
     payload: Bytes,
+    /// `None` for an entry that is compressed alone.
+    links: Option<Links>,
 }
 
 impl Entry {
     /// Reads the headers. Nothing is decompressed.
     pub fn decode(frame: &Bytes) -> Result<Self, Error> {
         let mut reader = ByteReader::new(frame);
-        read_tag(&mut reader, ENTRY_TAG)?;
+        let links = match read_tag(&mut reader, ENTRY_TAG) {
+            Ok(()) => None,
+            Err(FrameReason::Format(stream::FORMAT)) => {
+                let (previous, link) = reader.u64().zip(reader.u64()).ok_or(FrameReason::Truncated)?;
+                Some(Links { previous, link })
+            }
+            Err(reason) => return Err(reason.into()),
+        };
         let count = reader.u32().ok_or(FrameReason::Truncated)? as usize;
         if count.saturating_mul(HEADER_BYTES_MIN) > reader.len() {
             return Err(FrameReason::Count.into());
@@ -161,6 +188,7 @@ impl Entry {
         Ok(Self {
             headers,
             payload: frame.slice(frame.len() - reader.len()..),
+            links,
         })
     }
 
@@ -174,9 +202,29 @@ impl Entry {
         self.payload.len()
     }
 
-    /// Decompresses the bodies.
+    /// Whether the entry can be read only after the entry before it.
+    pub fn continues_stream(&self) -> bool {
+        self.links.is_some_and(|links| !links.is_first())
+    }
+
+    pub(super) fn links(&self) -> Option<Links> {
+        self.links
+    }
+
+    pub(super) fn payload(&self) -> &[u8] {
+        &self.payload
+    }
+
+    pub(super) fn body_bytes(&self) -> usize {
+        self.headers.iter().map(|header| header.body_bytes as usize).sum()
+    }
+
+    /// Decompresses the bodies of an entry that is compressed alone. [`super::EntryReader`] opens every kind.
     pub fn open(&self) -> Result<EntryBody<'_>, Error> {
-        let length: usize = self.headers.iter().map(|header| header.body_bytes as usize).sum();
+        if self.links.is_some() {
+            return Err(FrameReason::Format(stream::FORMAT).into());
+        }
+        let length = self.body_bytes();
         let mut bodies = Vec::with_capacity(length);
         let stream = zstd::stream::read::Decoder::with_buffer(&self.payload[..]);
         let mut stream = stream.map_err(|_| FrameReason::Payload)?;
@@ -189,10 +237,7 @@ impl Entry {
         if bodies.len() != length {
             return Err(FrameReason::Payload.into());
         }
-        Ok(EntryBody {
-            headers: &self.headers,
-            bodies,
-        })
+        Ok(EntryBody::new(&self.headers, bodies))
     }
 }
 
@@ -203,7 +248,11 @@ pub struct EntryBody<'e> {
     bodies: Vec<u8>,
 }
 
-impl EntryBody<'_> {
+impl<'e> EntryBody<'e> {
+    pub(super) fn new(headers: &'e [SubBatchHeader], bodies: Vec<u8>) -> Self {
+        Self { headers, bodies }
+    }
+
     /// Each sub-batch with its header, in the order they were added.
     pub fn sub_batches(&self) -> impl Iterator<Item = Result<(&SubBatchHeader, Contents<'_>), Error>> {
         let mut rest = &self.bodies[..];

@@ -26,6 +26,11 @@ impl SubBatchHeader {
         1 + self.tenant.as_str().len() + 16 + 4 + 8 + 8 + 4
     }
 
+    /// The uncompressed bytes of the header and its body.
+    pub(super) fn entry_bytes(&self) -> usize {
+        self.encoded_len() + self.body_bytes as usize
+    }
+
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         let tenant = self.tenant.as_str().as_bytes();
         // A tenant name has at most 150 bytes: `TenantId` checked it.

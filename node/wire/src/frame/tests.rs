@@ -210,6 +210,67 @@ fn frames_of_every_released_format_still_decode() {
     assert_eq!(found, GOLDEN_FINGERPRINTS);
 }
 
+/// One entry of a stream for each sub-batch.
+fn stream_of(salt: u64, sub_batches: &[SubBatch]) -> Vec<Bytes> {
+    let mut stream = EntryStream::new(salt);
+    let entries = sub_batches.iter().map_while(|sub_batch| {
+        let mut builder = EntryBuilder::default();
+        builder.push(sub_batch.clone()).unwrap();
+        stream.push(&builder)
+    });
+    entries.collect()
+}
+
+fn read_next(reader: &mut EntryReader, frame: &Bytes) -> Option<String> {
+    let entry = Entry::decode(frame).unwrap();
+    let body = reader.advance(&entry).then(|| reader.open(&entry).unwrap())?;
+    let (header, contents) = body.sub_batches().next().unwrap().unwrap();
+    Some(fingerprint(header, &contents))
+}
+
+#[test]
+fn a_stream_is_bounded_and_smaller_than_its_entries_alone() {
+    let all: Vec<SubBatch> = (0..200).flat_map(|seed| sub_batches(seed, 40, "t")).collect();
+    let stream = stream_of(1, &all);
+    let held = &all[..stream.len()];
+    let bytes: usize = held.iter().map(|sub_batch| sub_batch.frame().len()).sum();
+    assert!(bytes.abs_diff(STREAM_BYTES_MAX) < 50_000, "{bytes}");
+    let alone: usize = held.chunks(1).map(|one| entry_of(one).len()).sum();
+    let together: usize = stream.iter().map(Bytes::len).sum();
+    assert!(together < alone * 3 / 4, "{together} against {alone}");
+}
+
+#[test]
+fn an_entry_is_read_only_after_its_own_predecessor() {
+    let all: Vec<SubBatch> = (0..2).flat_map(|seed| sub_batches(seed, 300, "t")).collect();
+    let expected = |at: usize| Some(fingerprint(all[at].header(), &all[at].contents().unwrap()));
+    let (ours, twin, mut reader) = (stream_of(1, &all), stream_of(2, &all), EntryReader::default());
+    assert_eq!(read_next(&mut reader, &ours[1]), None);
+    // Entries that are only passed are decompressed when a later one needs them.
+    assert!(reader.advance(&Entry::decode(&ours[0]).unwrap()));
+    assert_eq!(read_next(&mut reader, &twin[1]), None);
+    assert_eq!(read_next(&mut reader, &ours[2]), None);
+    assert_eq!(read_next(&mut reader, &ours[1]), expected(1));
+    assert_eq!(read_next(&mut reader, &ours[2]), expected(2));
+    assert_eq!(read_next(&mut reader, &entry_of(&all[..1])), expected(0));
+    assert_eq!(read_next(&mut reader, &ours[3]), None, "the stream has ended");
+}
+
+#[test]
+fn a_released_stream_still_decodes() {
+    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("testdata/v2");
+    let files = [0, 1].map(|at| folder.join(format!("entry-{at}.bin")));
+    if std::env::var_os("WRITE_TESTDATA").is_some() && !folder.exists() {
+        let all = [sub_batches(11, 6, "team-a"), sub_batches(12, 3, "team-b")].concat();
+        std::fs::create_dir_all(&folder).unwrap();
+        let entries = files.iter().zip(stream_of(1, &all));
+        entries.for_each(|(file, entry)| std::fs::write(file, entry).unwrap());
+    }
+    let mut reader = EntryReader::default();
+    let found = files.map(|file| read_next(&mut reader, &std::fs::read(file).unwrap().into()).unwrap());
+    assert_eq!(found, GOLDEN_FINGERPRINTS);
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(tag in prop::sample::select(vec![b'S', b'E']), rest in prop::collection::vec(any::<u8>(), 0..300)) {
@@ -220,7 +281,7 @@ proptest! {
     #[test]
     fn damaged_frames_never_panic(offset in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let sub_batches = sub_batches(9, 5, "t");
-        for frame in [sub_batches[0].frame().clone(), entry_of(&sub_batches)] {
+        for frame in [sub_batches[0].frame().clone(), entry_of(&sub_batches), stream_of(1, &sub_batches).remove(0)] {
             let mut frame = frame.to_vec();
             let offset = offset.index(frame.len());
             frame[offset] = byte;
