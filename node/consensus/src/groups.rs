@@ -4,6 +4,7 @@
 //! machine and recovers from its local state. A group whose log is damaged fails to open with [`crate::Kind::Corrupt`]:
 //! it may have lost a vote, so it must not participate again, see [`Groups::delete`].
 
+mod heartbeats;
 mod leadership_transfer;
 
 use std::collections::BTreeMap;
@@ -202,6 +203,7 @@ impl Groups {
             node_budget: inner.budget.clone(),
             closing: AtomicBool::new(false),
             has_resigned: AtomicBool::new(false),
+            hears_leader: AtomicBool::new(false),
         });
         if core.is_sole_voter().await? {
             core.elect().await?;

@@ -190,7 +190,7 @@ impl Node {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             };
-            tokio::join!(writing, groups.replace_silent_leaders())
+            tokio::join!(writing, groups.run_timers())
         }));
         node
     }

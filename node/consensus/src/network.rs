@@ -68,6 +68,12 @@ pub trait PeerNetwork: Debug + Send + Sync + 'static {
         within: Duration,
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>>;
 
+    /// Announces that many [`TrafficClass::Control`] calls are about to be made, which may wait `within` for each other
+    /// in order to share one message for each peer.
+    fn gather_calls(&self, within: Duration) {
+        let _ = within;
+    }
+
     /// Opens a stream of appends. An error ends the responses. Dropping the responses cancels the stream.
     fn stream(
         &self,

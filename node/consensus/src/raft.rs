@@ -71,7 +71,7 @@ pub struct Timing {
     /// Minimum time between the end of a leader's lease and openraft's own election. Must be longer than a heartbeat.
     pub election_min: Duration,
     /// Maximum time between the end of the lease and openraft's own election. Also the length of a leader's lease: a
-    /// leader that is silent for this long is replaced ([`crate::Groups::replace_silent_leaders`]).
+    /// leader that is silent for this long is replaced ([`crate::Groups::run_timers`]).
     pub election_max: Duration,
 }
 
@@ -94,6 +94,8 @@ impl Timing {
         let config = Config {
             cluster_name: cluster,
             heartbeat_interval: millis(self.heartbeat),
+            // Acknowledged entries prove what a heartbeat would.
+            heartbeat_min_interval: Some(millis(self.heartbeat) / 2),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
             // A leader that lost its quorum in a partial partition must fall silent long enough for another to be

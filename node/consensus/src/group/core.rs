@@ -36,6 +36,8 @@ pub(crate) struct Core {
     pub(crate) closing: AtomicBool,
     /// This member never campaigns again.
     pub(crate) has_resigned: AtomicBool,
+    /// Whether this member has heard from its leader within the lease, as of the last check for a silent leader.
+    pub(crate) hears_leader: AtomicBool,
 }
 
 impl Core {

@@ -8,6 +8,7 @@
 //! lease. A slow disk does not silence a leader, because heartbeats need no sync.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -22,18 +23,18 @@ use crate::raft::{Timing, Types};
 
 type Instant = InstantOf<Types>;
 
-const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay between successive candidates: a vote is two messages and a sync, whose p99 is 10 to 60 ms.
 const CANDIDATE_DELAY: Duration = Duration::from_millis(200);
 
 impl Groups {
     /// Starts elections soon after a leader falls silent. Never returns.
-    ///
-    /// Cancel: elections then wait for openraft's timeouts.
-    pub async fn replace_silent_leaders(&self) {
+    pub(super) async fn replace_silent_leaders(&self) {
         let mut next_checks = BTreeMap::<GroupId, Instant>::new();
         loop {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            // A group that is opened meanwhile has a whole lease before its first deadline.
+            let latest = Instant::now() + self.inner.options.timing.election_min;
+            let next = next_checks.values().copied().fold(latest, Instant::min);
+            tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
             let now = Instant::now();
             let checks = self.cores().into_iter().map(|core| {
                 let next = next_checks.get(&core.id).copied().filter(|next| *next > now);
@@ -66,9 +67,12 @@ impl Core {
             follows.then_some(state.vote_last_modified()? + lease + CANDIDATE_DELAY * position)
         });
         let now = Instant::now();
-        match deadline.await {
-            Ok(Some(deadline)) if deadline > now => deadline,
-            Ok(Some(_)) if self.may_campaign() => {
+        let deadline = deadline.await.ok().flatten();
+        let hears_leader = deadline.is_some_and(|deadline| deadline > now);
+        self.hears_leader.store(hears_leader, Ordering::Relaxed);
+        match deadline {
+            Some(deadline) if hears_leader => deadline,
+            Some(_) if self.may_campaign() => {
                 // Fails only if the group has stopped. Without a majority this repeats at the heartbeat interval.
                 let _ = self.raft.trigger().elect(true).await;
                 now + timing.heartbeat

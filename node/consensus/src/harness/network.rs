@@ -42,6 +42,8 @@ struct Topology {
     links: HashMap<(NodeId, NodeId), Link>,
     /// The number of attempted messages and streams.
     attempts: u64,
+    /// The number of requests in streams.
+    appends: u64,
 }
 
 impl MemoryNetwork {
@@ -85,6 +87,11 @@ impl MemoryNetwork {
     /// The number of messages and streams attempted so far, successful or not.
     pub(crate) fn attempts(&self) -> u64 {
         self.topology.lock().attempts
+    }
+
+    /// The number of requests sent in streams so far.
+    pub(crate) fn appends(&self) -> u64 {
+        self.topology.lock().appends
     }
 
     fn link(&self, from: NodeId, to: NodeId) -> Link {
@@ -157,6 +164,7 @@ impl PeerNetwork for NodeNetwork {
             let requests = requests
                 .map(move |request| {
                     let outbound = outbound.clone();
+                    outbound.topology.lock().appends += 1;
                     async move { outbound.pass(from, to.node).await.ok().map(|()| request) }
                 })
                 .buffered(IN_FLIGHT_MAX)

@@ -204,7 +204,12 @@ impl Pipeline {
                 let last = first.entries.last().map(|entry| entry.log_id).or(first.prev_log_id);
                 let outstanding = Arc::new(AtomicUsize::new(1));
                 let sent = outstanding.clone();
-                let rest = input.inspect(move |_| {
+                // A shard's followers only store its entries, so they learn of a commit with the next entry or
+                // heartbeat. This halves the messages. The ring's members wait for their commands to be applied.
+                let is_urgent = move |request: &AppendEntriesRequest<Types>| {
+                    futures::future::ready(to.group == GroupId::Ring || !request.entries.is_empty())
+                };
+                let rest = input.filter(is_urgent).inspect(move |_| {
                     sent.fetch_add(1, Ordering::AcqRel);
                 });
                 let requests = stream::iter([first])

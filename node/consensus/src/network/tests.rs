@@ -697,3 +697,58 @@ async fn t50_an_idle_leader_keeps_its_lease() {
         cluster.stop().await;
     }
 }
+
+impl Cluster {
+    /// Opens a shard's group on every member; the first one leads it.
+    async fn open_shard(&self, shard: u32) -> Vec<Group<JournalMachine>> {
+        let id = GroupId::Shard(model::ShardId(shard), model::Generation(1));
+        let mut groups = Vec::new();
+        for member in &self.members {
+            let machine = JournalMachine(Journal::default());
+            groups.push(member.node.groups.open(id, machine).await.unwrap());
+        }
+        groups[0]
+            .found(&groups.iter().map(Group::node).collect())
+            .await
+            .unwrap();
+        while groups[0].read_index().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        groups
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn t50_a_live_node_does_not_vouch_for_its_dead_group() {
+    let cluster = Cluster::with_timing(Timing::default(), 3).await;
+    let (kept, orphaned, deserted) = tokio::join!(cluster.open_shard(0), cluster.open_shard(1), cluster.open_shard(2));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let term = kept[0].status().leadership.term;
+    cluster.members[0].node.groups.close(orphaned[0].id()).await;
+    for follower in &cluster.members[1..] {
+        follower.node.groups.close(deserted[0].id()).await;
+    }
+    tokio::time::sleep(Duration::from_millis(3_500)).await;
+    assert!(orphaned[1..].iter().any(Group::is_leader), "followers missed the death");
+    assert!(deserted[0].read_index().await.is_err(), "a leader was confirmed");
+    assert_eq!((kept[0].is_leader(), kept[0].status().leadership.term), (true, term));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn t40_an_entry_of_a_shard_is_one_request_to_each_follower() {
+    let cluster = Cluster::with_timing(Timing::default(), 3).await;
+    let shard = cluster.open_shard(0).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let (before, mut last) = (cluster.network.appends(), LogIndex(0));
+    for _ in 0..50 {
+        last = propose(&shard[0], "spans").await.unwrap();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!(cluster.network.appends() - before, 2 * 50);
+    until("the last commit", || {
+        shard.iter().all(|group| group.status().applied == last)
+    })
+    .await;
+    cluster.stop().await;
+}

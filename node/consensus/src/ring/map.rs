@@ -109,6 +109,25 @@ impl ShardMap {
         current.chain(self.sealed.iter().map(|(key, sealed)| (*key, &sealed.members)))
     }
 
+    /// Whether the generation has existed and is neither current nor sealed any more. False for a generation that is
+    /// newer than this map.
+    pub fn has_retired(&self, key: GroupKey) -> bool {
+        self.has_replaced(key) && !self.sealed.contains_key(&key)
+    }
+
+    /// Whether the generation has existed and is no longer current.
+    pub fn has_replaced(&self, key: GroupKey) -> bool {
+        self.newest
+            .get(&key.shard)
+            .is_some_and(|newest| *newest >= key.generation)
+            && self.shards.get(&key.shard).is_none_or(|shard| shard.key() != key)
+    }
+
+    /// A generation number that is higher than any that a shard has used.
+    pub fn unused_generation(&self) -> Generation {
+        Generation(self.newest.values().max().map_or(0, |newest| newest.0) + 1)
+    }
+
     /// Whether the node is a member of a current or sealed generation.
     pub fn uses(&self, node: NodeId) -> bool {
         self.live_generations().any(|(_, members)| members.contains(&node))
