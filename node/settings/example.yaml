@@ -248,11 +248,13 @@ span_metrics:
 
 # Sharding.
 shards:
-  count: 2 # a power of two; raising it splits shards (with listen.peer), lowering it has no effect
+  count: 2 # at bootstrap; a power of two. Without follow_nodes, raising it splits shards (with listen.peer)
+  follow_nodes: true # with listen.peer: one shard for each node, and at least two
 
 # How batches become log entries.
 replication:
-  linger: 10ms
+  linger: 10ms # the wait for more batches while an entry is in flight
+  tick: 100ms # a busy node sends small batches together, once a tick; 0s: at once
   batch_bytes: 1MiB
 
 # The log on disk.

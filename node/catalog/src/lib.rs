@@ -69,10 +69,10 @@ pub struct GroupKey {
 }
 
 impl GroupKey {
-    /// Whether traces of the generation `former` may continue in this one: a later generation of the same shard, or of
-    /// a shard that was split off, which has a higher id and starts at a higher generation. May give false positives.
+    /// Whether traces of the generation `former` may continue in this one. A generation has a higher number than every
+    /// generation whose hashes it takes over, whatever their shards. Gives false positives for other hash ranges.
     pub fn may_follow(self, former: GroupKey) -> bool {
-        self.generation > former.generation && self.shard >= former.shard
+        self.generation > former.generation
     }
 }
 

@@ -56,20 +56,33 @@ section! {
 section! {
     /// Sharding.
     pub struct ShardSettings {
-        /// Number of shards, a power of two. Two suit one node of two to four cores. If the value is raised, a cluster with
-        /// `listen.peer` splits its shards while it runs. Shards are never merged.
+        /// Number of shards at bootstrap, a power of two. Two suit one node of two to four cores. While shards do not
+        /// follow the nodes, a cluster with `listen.peer` splits them until it has this many.
         count: u32 = 2,
+        /// Whether a cluster with `listen.peer` keeps one shard for each active node, and at least two, from feature
+        /// level 2 on.
+        #[serde(skip_serializing_if = "Clone::clone")]
+        follow_nodes: bool = true,
     }
 }
 
 section! {
     /// How batches become log entries.
     pub struct ReplicationSettings {
-        /// How long the leader waits for more batches before it proposes an entry.
+        /// How long the leader waits for more batches while an entry is in flight.
         linger: Period = Period::millis(10),
+        /// The interval at which a busy node forwards and proposes small batches together. 0s: at once.
+        #[serde(skip_serializing_if = "is_default_tick")]
+        tick: Period = TICK,
         /// Uncompressed bytes at which the leader proposes without waiting.
         batch_bytes: ByteSize = ByteSize::mib(1),
     }
+}
+
+const TICK: Period = Period::millis(100);
+
+fn is_default_tick(tick: &Period) -> bool {
+    *tick == TICK
 }
 
 section! {
@@ -162,6 +175,7 @@ impl ShardSettings {
 impl ReplicationSettings {
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at_most("linger", self.linger, Period::secs(1));
+        problems.at_most("tick", self.tick, Period::secs(1));
         problems.between("batch_bytes", self.batch_bytes, ByteSize::kib(1), ByteSize::mib(4));
     }
 }

@@ -123,7 +123,7 @@ fn settings_of(scenario: &Scenario) -> anyhow::Result<settings::NodeSettings> {
         "
 listen: {{otlp_grpc: '127.0.0.1:1', otlp_http: '127.0.0.1:2', http: '127.0.0.1:3', peer: '127.0.0.1:7946'}}
 cluster: {{plaintext: true, voters: {}, replicas: {}}}
-shards: {{count: {}}}
+shards: {{count: {}, follow_nodes: {}}}
 flush: {{tail_age: {}ms}}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}
 memory: {{heads: 64MiB, column_cache: 8MiB, block_cache: 8MiB}}
@@ -132,7 +132,7 @@ retention: {{interval: {collects}, orphan_age: 1h}}
 query: {{threads: 1, share_after: 0s}}
 span_metrics: {{defaults: {{processors: [span-metrics, service-graphs]}}}}
 ",
-        scenario.machines, scenario.replicas, scenario.shards, scenario.flush_millis
+        scenario.machines, scenario.replicas, scenario.shards, scenario.follows_nodes, scenario.flush_millis
     );
     let mut settings = settings::parse(&text).context("settings of the run")?;
     // Below the minimum that the settings allow, so that segments roll over often.
@@ -394,6 +394,7 @@ impl Run {
         let has_jumped = self.scenario.events.iter().any(|(_, event)| is_jump(event));
         !self.scenario.grows_under_load
             && !self.scenario.splits
+            && !self.scenario.follows_nodes
             && self.lost.is_empty()
             && self.corrupted.is_none()
             && !has_jumped

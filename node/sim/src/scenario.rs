@@ -74,6 +74,8 @@ pub(crate) struct Scenario {
     pub(crate) replicas: u32,
     /// Whether `shards.count` doubles when the faults begin; each node applies it at its next start.
     pub(crate) splits: bool,
+    /// Whether shards follow the nodes. They then change in number while the faults go on.
+    pub(crate) follows_nodes: bool,
     /// Whether clients already send while the cluster grows.
     pub(crate) grows_under_load: bool,
     /// Whether garbage collection of orphaned objects is checked at the end.
@@ -107,6 +109,7 @@ impl Scenario {
             merges: rng.per_mille(400),
             replicas: if later.per_mille(500) { 5 } else { 3 },
             splits: later.per_mille(250),
+            follows_nodes: false,
             grows_under_load: rng.per_mille(600),
             collects_orphans: later.per_mille(250),
             // Rarely: it takes as long as several other runs.
@@ -114,6 +117,11 @@ impl Scenario {
             is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
+        let mut following = Rng::of(seed, "following");
+        if !scenario.splits && following.per_mille(400) {
+            scenario.follows_nodes = true;
+            scenario.shards = if following.per_mille(500) { 4 } else { scenario.shards };
+        }
         // Only scenarios with merges run garbage collection often enough.
         scenario.collects_orphans &= scenario.merges && !scenario.has_rules;
         let mut at = rng.between(500, 3_000);

@@ -35,6 +35,17 @@ pub struct Layout {
     /// Whether requests are sent in real time. If so, a request holds the complete traces that ended within one second
     /// at most. If not, requests are full and a trace is spread over many requests.
     pub is_live: bool,
+    /// Requests as this kind of sender makes them, whether live or not.
+    pub sender: Option<Sender>,
+}
+
+/// A kind of sender. Both spread a trace over many requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sender {
+    /// Requests of about 512 spans of many pods.
+    Collector,
+    /// Requests of 6 to 18 spans of one pod.
+    Sdk,
 }
 
 impl Default for Layout {
@@ -45,6 +56,7 @@ impl Default for Layout {
             window_nanos: 4 * SECONDS,
             copies: 1,
             is_live: false,
+            sender: None,
         }
     }
 }
@@ -86,9 +98,9 @@ impl Templates {
         let mut traces = record(&shop, &mut rng, layout.spans);
         assign_starts(&mut traces, &mut rng, layout.window_nanos);
         let trace_count = u32::try_from(traces.len()).expect("a copy has only thousands of traces");
-        let requests = match layout.is_live {
-            true => live_requests(&shop, traces),
-            false => busy_requests(&shop, &mut rng, traces),
+        let requests = match layout.sender {
+            None if layout.is_live => live_requests(&shop, traces),
+            sender => busy_requests(&shop, &mut rng, traces, sender),
         };
         Self::of(requests, layout, trace_count, seed)
     }
@@ -100,7 +112,7 @@ impl Templates {
             spans,
             consumed: Vec::new(),
         });
-        let requests = busy_requests(shop, &mut SeededRng::new(seed), traces.collect());
+        let requests = busy_requests(shop, &mut SeededRng::new(seed), traces.collect(), None);
         Self {
             start_unix_nanos: Some(start_unix_nanos),
             ..Self::of(requests, Layout::default(), trace_count, seed)
@@ -279,7 +291,13 @@ fn assign_starts(traces: &mut [Trace], rng: &mut SeededRng, window_nanos: u64) {
 
 /// Requests in the order in which busy pods would send them. Each pod sends when it has a full batch, and a Collector
 /// merges several batches, so a trace is spread over many requests.
-fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Template> {
+fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>, sender: Option<Sender>) -> Vec<Template> {
+    let (batch_spans, request_spans) = match sender {
+        None => (BATCH_SPANS..=BATCH_SPANS, REQUEST_SPANS),
+        Some(Sender::Collector) => (BATCH_SPANS..=BATCH_SPANS, 512 - BATCH_SPANS / 2),
+        Some(Sender::Sdk) => (6..=18, 1),
+    };
+    let mut batch_spans = batch_spans.cycle().peekable();
     let spans = traces.into_iter().flat_map(|trace| trace.spans);
     let mut sent: Vec<(u64, Recorded)> = spans
         .map(|span| (span.ends + if rng.happens(10) { LATE_DELAY } else { 0 }, span))
@@ -290,7 +308,7 @@ fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Te
     for (_, span) in sent {
         let batch = &mut open[span.pod];
         batch.push(span);
-        if batch.len() == BATCH_SPANS {
+        if batch_spans.next_if(|spans| batch.len() >= *spans).is_some() {
             batches.push(std::mem::take(batch));
         }
     }
@@ -300,7 +318,7 @@ fn busy_requests(shop: &Shop, rng: &mut SeededRng, traces: Vec<Trace>) -> Vec<Te
     for batch in batches {
         spans += batch.len();
         pending.push(batch);
-        if spans >= REQUEST_SPANS {
+        if spans >= request_spans {
             requests.push(into_request(shop, std::mem::take(&mut pending)));
             spans = 0;
         }

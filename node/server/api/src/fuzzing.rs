@@ -37,6 +37,11 @@ use crate::process::cpu::CpuPool;
 
 const NOW: u64 = 1_700_000_000_000_000_000;
 
+/// A message of multiplexed calls between nodes, or of their results.
+pub fn peer_calls(bytes: &[u8]) {
+    crate::peer::multiplex::fuzz(bytes);
+}
+
 /// A path and a query string, separated by the first `?`. A refusal must be a client error with a short message; an
 /// accepted query must respect the limits.
 pub fn http_params(bytes: &[u8]) {

@@ -14,4 +14,6 @@ pub mod app;
 pub mod fuzzing;
 pub mod receiver;
 
-use server_base::{VERSION, access, api_error, backend, context, net, process, revision, span_metrics, telemetry};
+use server_base::{
+    VERSION, access, api_error, backend, context, net, peer, process, revision, span_metrics, telemetry,
+};

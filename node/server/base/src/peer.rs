@@ -6,11 +6,14 @@
 //!
 //! ```text
 //! TCP ─► TLS 1.3, mutual authentication ([`tls`]) ─► hello: cluster, from, to ([`hello`]) ─► HTTP/2
-//!   control:  Call    votes, heartbeats, transfers
-//!   data:     Call    snapshots
-//!             Append  entries, a stream each way per group
-//!             Ask     all requests that are not Raft's ([`request`])
+//!   control:  Calls    votes, heartbeats, transfers of all groups, on one stream ([`multiplex`])
+//!   data:     Call     snapshots
+//!             Append   entries, a stream each way per group
+//!             Forward  writes for all shards, on one compressed stream ([`multiplex`])
+//!             Ask      all other requests ([`request`])
 //! ```
+//! Below [`MULTIPLEX_LEVEL`] each control message is a `Call`, and each write an `Ask`.
+//!
 //! Invariants:
 //! - a message reaches the intended node or fails; a node that restarts with an empty disk is a different node;
 //! - connections are opened on demand and reopened after they break, never in a tight loop: openraft and the other
@@ -23,6 +26,7 @@ pub mod accept;
 pub mod address;
 mod codec;
 pub mod hello;
+pub mod multiplex;
 pub mod request;
 pub mod stream_network;
 #[cfg(test)]
@@ -45,6 +49,7 @@ use hyper_util::rt::TokioIo;
 use model::NodeId;
 use parking_lot::{Mutex, RwLock};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
@@ -52,6 +57,7 @@ use tonic::{Code, Request, Status};
 use self::address::AddressBook;
 use self::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use self::hello::{ConnectionKind, Hello, HelloError, HelloResponder};
+use self::multiplex::{Mode, Multiplexer};
 use self::stream_network::StreamNetwork;
 use self::tls::PeerTls;
 use crate::net::certificates::TlsError;
@@ -59,6 +65,11 @@ use crate::net::certificates::TlsError;
 const CALL: &str = "/vivace.peer.v1.Peer/Call";
 const APPEND: &str = "/vivace.peer.v1.Peer/Append";
 const ASK: &str = "/vivace.peer.v1.Peer/Ask";
+const CALLS: &str = "/vivace.peer.v1.Peer/Calls";
+const FORWARD: &str = "/vivace.peer.v1.Peer/Forward";
+
+/// The feature level from which every node serves [`CALLS`] and [`FORWARD`].
+pub const MULTIPLEX_LEVEL: u32 = 2;
 
 /// Maximum size of an [`APPEND`] message: the log reader caps a run of entries at 2 MiB or one entry.
 const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
@@ -74,6 +85,8 @@ const CONNECTION_WINDOW: u32 = 32 << 20;
 const FRAME_BYTES_MAX: u32 = 1 << 20;
 /// HTTP/2 keep-alive: a connection whose peer does not acknowledge a ping is closed, even if it is idle.
 const PING_AFTER: Duration = Duration::from_secs(5);
+/// The callee pings only to free the connections of vanished callers.
+const CALLEE_PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A bidirectional byte stream.
@@ -115,7 +128,9 @@ struct Inner {
     /// The cluster's feature level.
     feature_level: AtomicU32,
     address_book: AddressBook,
-    links: Mutex<HashMap<NodeId, Link>>,
+    links: Mutex<HashMap<NodeId, Arc<Link>>>,
+    /// Control calls wait for each other until then; see [`PeerNetwork::gather_calls`].
+    gather_until: Mutex<Instant>,
 }
 
 impl std::fmt::Debug for Inner {
@@ -127,10 +142,11 @@ impl std::fmt::Debug for Inner {
 }
 
 /// The two connections to one node, each opened on first use.
-#[derive(Clone)]
 struct Link {
     control: Channel,
     data: Channel,
+    calls: Multiplexer,
+    writes: Multiplexer,
 }
 
 /// Why a connection could not be opened.
@@ -167,6 +183,7 @@ impl PeerTransport {
                 feature_level: AtomicU32::new(0),
                 address_book: AddressBook::default(),
                 links: Mutex::default(),
+                gather_until: Mutex::new(Instant::now()),
             }),
         }
     }
@@ -215,15 +232,22 @@ impl PeerTransport {
         }
     }
 
-    fn link(&self, node: NodeId) -> Link {
+    fn may_multiplex(&self) -> bool {
+        self.inner.feature_level.load(Ordering::Relaxed) >= MULTIPLEX_LEVEL
+    }
+
+    fn link(&self, node: NodeId) -> Arc<Link> {
         let mut links = self.inner.links.lock();
-        links
-            .entry(node)
-            .or_insert_with(|| Link {
-                control: self.channel(node, ConnectionKind::Control),
-                data: self.channel(node, ConnectionKind::Data),
+        let link = links.entry(node).or_insert_with(|| {
+            let [control, data] = [ConnectionKind::Control, ConnectionKind::Data].map(|kind| self.channel(node, kind));
+            Arc::new(Link {
+                calls: Multiplexer::new(control.clone(), Mode::Control),
+                writes: Multiplexer::new(data.clone(), Mode::Forward),
+                control,
+                data,
             })
-            .clone()
+        });
+        Arc::clone(link)
     }
 
     /// Closes the connections to the nodes that `keep` rejects.
@@ -302,7 +326,7 @@ impl PeerTransport {
     ///
     /// Cancel: the peer may still execute the request.
     pub async fn ask(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
-        let channel = self.link(to).data;
+        let channel = self.link(to).data.clone();
         let calling = async move {
             let mut client = client(channel, ASK_BYTES_MAX).await?;
             let response = client
@@ -310,6 +334,22 @@ impl PeerTransport {
                 .await?;
             Ok(response.into_inner())
         };
+        with_timeout(calling, timeout).await
+    }
+
+    /// As [`Self::ask`], for a request with spans and a small response. It is compressed, and waits until `due` for
+    /// others to the same peer.
+    pub async fn forward(
+        &self,
+        to: NodeId,
+        request: Bytes,
+        due: Instant,
+        timeout: Duration,
+    ) -> Result<Bytes, PeerError> {
+        if !self.may_multiplex() {
+            return self.ask(to, request, timeout).await;
+        }
+        let calling = self.link(to).writes.call(request, due);
         with_timeout(calling, timeout).await
     }
 }
@@ -371,14 +411,20 @@ impl PeerNetwork for PeerTransport {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerMessage, PeerError>> {
         let link = self.link(to.node);
-        let (channel, bytes_max) = match class {
-            TrafficClass::Control => (link.control, CONTROL_BYTES_MAX),
-            TrafficClass::Entries => (link.data, APPEND_BYTES_MAX),
-            TrafficClass::Snapshot => (link.data, SNAPSHOT_BYTES_MAX),
-        };
         let envelope = Envelope {
             group: to.group,
             message: request,
+        };
+        if class == TrafficClass::Control && self.may_multiplex() {
+            let due = Instant::now().max(*self.inner.gather_until.lock());
+            let response = link.calls.call(envelope.to_bytes(), due);
+            let calling = async move { Ok(Envelope::decode(response.await?, PartLimit::Whole)?.message) };
+            return with_timeout(calling, timeout).boxed();
+        }
+        let (channel, bytes_max) = match class {
+            TrafficClass::Control => (link.control.clone(), CONTROL_BYTES_MAX),
+            TrafficClass::Entries => (link.data.clone(), APPEND_BYTES_MAX),
+            TrafficClass::Snapshot => (link.data.clone(), SNAPSHOT_BYTES_MAX),
         };
         let calling = async move {
             let mut client = client(channel, bytes_max).await?;
@@ -391,12 +437,16 @@ impl PeerNetwork for PeerTransport {
         with_timeout(calling, timeout).boxed()
     }
 
+    fn gather_calls(&self, within: Duration) {
+        *self.inner.gather_until.lock() = Instant::now() + within;
+    }
+
     fn stream(
         &self,
         to: Peer,
         requests: BoxStream<'static, PeerMessage>,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>> {
-        let channel = self.link(to.node).data;
+        let channel = self.link(to.node).data.clone();
         let envelopes = requests.map(move |message| Envelope {
             group: to.group,
             message,

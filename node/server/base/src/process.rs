@@ -1,5 +1,6 @@
 //! Resources of the process, as the operating system provides them: clocks, CPU and memory.
 
+pub mod batch_queue;
 pub mod clock;
 pub mod cpu;
 pub mod memory;

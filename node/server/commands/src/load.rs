@@ -27,7 +27,8 @@ use template::{Layout, Templates};
 
 #[derive(Debug, Clone, Args)]
 pub struct LoadArgs {
-    /// Receiver to send to, host:port or https://host:port [default: 127.0.0.1:4317, or :4318 with --protocol http]
+    /// Receiver to send to, host:port or https://host:port [default: 127.0.0.1:4317, or :4318 with --protocol http].
+    /// Several, with commas, take the connections in turn
     #[arg(long, value_name = "HOST:PORT")]
     pub endpoint: Option<String>,
     /// OTLP over gRPC, or OTLP over HTTP/1.1 with protobuf
@@ -45,6 +46,9 @@ pub struct LoadArgs {
     /// Stop after this time; with --rate, once all spans due by then are sent [default: 30s, unless --spans is given]
     #[arg(long)]
     pub duration: Option<Period>,
+    /// Batch spans as this kind of sender does [default: some 300 spans a request]
+    #[arg(long, value_enum)]
+    pub sender: Option<Sender>,
     /// Connections
     #[arg(long, default_value_t = 4)]
     pub connections: u32,
@@ -78,6 +82,14 @@ pub enum Protocol {
     Http,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Sender {
+    /// About 512 spans of many pods
+    Collector,
+    /// 6 to 18 spans of one pod
+    Sdk,
+}
+
 /// When to stop.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum LoadEnd {
@@ -107,13 +119,22 @@ pub struct Plan {
 const DRY_SPANS: u64 = 5_000_000;
 
 impl LoadArgs {
-    /// Errors: the endpoint does not resolve, or a numeric argument is out of range.
-    pub fn plan(&self) -> anyhow::Result<Plan> {
+    /// One plan for each endpoint; they differ in nothing else.
+    ///
+    /// Errors: an endpoint does not resolve, or a numeric argument is out of range.
+    pub fn plans(&self) -> anyhow::Result<Vec<Plan>> {
+        match &self.endpoint {
+            Some(endpoints) => endpoints.split(',').map(|one| self.plan(Some(one.trim()))).collect(),
+            None => Ok(vec![self.plan(None)?]),
+        }
+    }
+
+    fn plan(&self, endpoint: Option<&str>) -> anyhow::Result<Plan> {
         let (default, protocol) = match self.protocol {
             Protocol::Grpc => ("127.0.0.1:4317", "h2"),
             Protocol::Http => ("127.0.0.1:4318", "http/1.1"),
         };
-        let endpoint = self.endpoint.as_deref().unwrap_or(default);
+        let endpoint = endpoint.unwrap_or(default);
         let encrypted = endpoint.strip_prefix("https://");
         let name = encrypted.unwrap_or(endpoint.trim_start_matches("http://"));
         let name = name.trim_end_matches('/');
@@ -187,11 +208,19 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         let dry = dry_run(&Templates::new(args.seed), args.spans.unwrap_or(DRY_SPANS));
         return Ok(writeln!(out, "{dry}")?);
     }
-    let (plan, tally) = (args.plan()?, Arc::new(Tally::default()));
-    let reporter = tokio::spawn(report_first_retry(plan.clone(), Arc::clone(&tally)));
+    let (mut plans, tally) = (args.plans()?, Arc::new(Tally::default()));
+    anyhow::ensure!(
+        plans.len() <= args.connections as usize,
+        "--connections must be at least the number of endpoints"
+    );
+    anyhow::ensure!(
+        args.rollout.rollout.is_none() || (plans.len() == 1 && args.sender.is_none()),
+        "--rollout takes one endpoint, and no --sender"
+    );
+    let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
     let report = match args.rollout.rollout {
-        Some(scenario) => rollout::run(scenario, &args, plan, &tally).await,
-        None => run_copies(&args, plan, &tally).await,
+        Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
+        None => run_copies(&args, plans, &tally).await,
     };
     reporter.abort();
     if args.json {
@@ -207,8 +236,13 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
     Ok(())
 }
 
-async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
-    let layout = plan.layout(args.history.duration());
+async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<Tally>) -> Report {
+    let plan = &mut plans[0];
+    let mut layout = plan.layout(args.history.duration());
+    layout.sender = args.sender.map(|sender| match sender {
+        Sender::Collector => template::Sender::Collector,
+        Sender::Sdk => template::Sender::Sdk,
+    });
     let templates = Arc::new(Templates::with_layout(args.seed, layout));
     if let LoadEnd::Spans(spans) = &mut plan.until {
         *spans = layout.copies * templates.spans();
@@ -216,7 +250,7 @@ async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Repo
     let progress = std::io::stderr()
         .is_terminal()
         .then(|| tokio::spawn(show_progress(plan.until, Arc::clone(tally))));
-    let report = run(&plan, templates, tally).await;
+    let report = run_at_each(&plans, templates, tally).await;
     if let Some(progress) = progress {
         progress.abort();
         eprint!("\r\x1b[K");
@@ -226,11 +260,16 @@ async fn run_copies(args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Repo
 
 /// Executes the plan and returns the report. `tally` can be read meanwhile, to show progress.
 pub async fn run(plan: &Plan, templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
+    run_at_each(std::slice::from_ref(plan), templates, tally).await
+}
+
+/// Executes the first plan, with its connections to the endpoints of all plans in turn.
+async fn run_at_each(plans: &[Plan], templates: Arc<Templates>, tally: &Arc<Tally>) -> Report {
     let begun = Instant::now();
     let cpu_begun = crate::process::cpu_time();
-    let schedule = Arc::new(send::Schedule::new(plan, Arc::clone(&templates)));
+    let schedule = Arc::new(send::Schedule::new(&plans[0], Arc::clone(&templates)));
     let mut workers = tokio::task::JoinSet::new();
-    for _ in 0..plan.connections {
+    for plan in plans.iter().cycle().take(plans[0].connections as usize) {
         workers.spawn(send::connection(plan.clone(), Arc::clone(&schedule), Arc::clone(tally)));
     }
     while workers.join_next().await.is_some() {}
@@ -263,9 +302,10 @@ fn dry_run(templates: &Templates, spans: u64) -> String {
 }
 
 /// Prints the reason for the first retry: a wrong address would otherwise go unnoticed until the retries time out.
-async fn report_first_retry(plan: Plan, tally: Arc<Tally>) {
+async fn report_first_retry(plans: Vec<Plan>, tally: Arc<Tally>) {
     let why = tally.first_retry().await;
-    let (endpoint, retry_for) = (plan.endpoint, plan.retry_for);
+    let endpoints: Vec<String> = plans.iter().map(|plan| plan.endpoint.to_string()).collect();
+    let (endpoint, retry_for) = (endpoints.join(" or "), plans[0].retry_for);
     let clear = if std::io::stderr().is_terminal() {
         "\r\x1b[K"
     } else {

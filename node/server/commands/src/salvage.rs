@@ -26,7 +26,7 @@ use settings::Period;
 use shard::command::ShardCommand;
 use wal::Wal;
 use wire::assemble::TraceAssembler;
-use wire::frame::Entry;
+use wire::frame::{Entry, EntryBody, EntryReader};
 
 use crate::access::tenant::TENANT_HEADER;
 use crate::commands::connect::ConnectArgs;
@@ -112,14 +112,26 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
 
 /// Sends the entries of one shard's log above its recorded flush point.
 async fn send_shard_log(wal: &Wal, group: GroupId, sender: &Sender, found: &mut Found) -> anyhow::Result<()> {
-    let mut after = flushed(wal, group)?;
-    let mut tenants = BTreeMap::new();
+    // Flushed entries are read too: later ones may continue their compressed stream.
+    let (mut after, flushed, mut reader) = (LogIndex(0), flushed(wal, group)?, EntryReader::default());
+    let (mut tenants, mut is_damaged) = (BTreeMap::new(), false);
     loop {
         let part = consensus::salvage(wal, group, after, READ_BYTES)?;
-        found.lost += part.lost;
-        for (_, payload) in &part.entries {
+        let unflushed = part.entries.iter().filter(|(at, _)| at.index > flushed).count() as u64;
+        let examined = part
+            .reached
+            .map_or(0, |reached| reached.0.saturating_sub(after.max(flushed).0));
+        found.lost += part.lost.min(examined - unflushed);
+        is_damaged |= part.lost > 0;
+        for (at, payload) in &part.entries {
             if let Ok(ShardCommand::Append { entry, .. }) = ShardCommand::decode(payload.data()) {
-                found.lost += u64::from(add(&entry, &mut tenants).is_err());
+                let is_lost = match Entry::decode(&entry) {
+                    // In an intact log, an entry outside its stream was refused, and its spans were sent again.
+                    Ok(entry) if !reader.advance(&entry) => is_damaged,
+                    Ok(entry) => at.index > flushed && add(reader.open(&entry), &mut tenants).is_err(),
+                    Err(_) => true,
+                };
+                found.lost += u64::from(is_lost && at.index > flushed);
             }
             let is_full = |_: &TenantId, spans: &mut TraceAssembler| spans.bytes() >= REQUEST_BYTES;
             for (tenant, spans) in tenants.extract_if(.., is_full) {
@@ -153,8 +165,11 @@ fn flushed(wal: &Wal, group: GroupId) -> anyhow::Result<LogIndex> {
 }
 
 /// Adds the spans of an entry to those of their tenants.
-fn add(entry: &Bytes, tenants: &mut BTreeMap<TenantId, TraceAssembler>) -> anyhow::Result<()> {
-    for part in Entry::decode(entry)?.open()?.sub_batches() {
+fn add(
+    body: Result<EntryBody<'_>, wire::Error>,
+    tenants: &mut BTreeMap<TenantId, TraceAssembler>,
+) -> anyhow::Result<()> {
+    for part in body?.sub_batches() {
         let (header, contents) = part?;
         let spans = tenants
             .entry(header.tenant.clone())

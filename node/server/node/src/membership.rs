@@ -75,7 +75,7 @@ impl Membership {
                 background.spawn(|stop| certificates::watch("cluster.tls", reload, metrics, notices, stop));
             }
             let groups = groups.clone();
-            background.spawn(|stop| async move { stop.run_until_cancelled(groups.replace_silent_leaders()).await });
+            background.spawn(|stop| async move { stop.run_until_cancelled(groups.run_timers()).await });
         }
         let ring = bootstrap::open_ring(context, &groups, peers.as_ref(), founding, background).await?;
         let wal_driver = platform.wal_driver.clone();
@@ -83,9 +83,13 @@ impl Membership {
         background.spawn(|stop| ring::exit_if_damaged(Arc::clone(&ring), abort, stop));
         let count = u32::try_from(ring.ring_view().state.map.shards.len()).unwrap_or(u32::MAX);
         let configured = settings.shards.count;
-        if count > configured || count < configured && peers.is_none() {
-            let why =
-                "shards.count is ignored: only a cluster of several nodes adds shards, and shards are never merged";
+        let is_ignored = match peers {
+            None => count != configured,
+            Some(_) => count > configured && !settings.shards.follow_nodes,
+        };
+        if is_ignored {
+            let why = "shards.count is ignored: only a cluster of several nodes adds shards, and only shards that follow \
+                       the nodes become fewer";
             tracing::warn!(count, configured, "{why}");
         }
         Ok(Self { groups, ring, peers })

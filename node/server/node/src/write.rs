@@ -1,6 +1,7 @@
 //! The write path: from a request's bytes to committed log entries.
 
 pub(crate) mod importer;
+mod pacer;
 pub(crate) mod proposal_batcher;
 pub(crate) mod router;
 pub(crate) mod state_machine;
@@ -9,7 +10,10 @@ pub(crate) mod writer;
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use self::importer::Importer;
+use self::pacer::Pacer;
 use self::router::Router;
 use self::trace_limits::TraceLimiter;
 use self::writer::Writer;
@@ -41,6 +45,7 @@ impl WritePath {
             router: Arc::clone(&router),
             importer: Importer::new(context, ring, storage),
             heads_max,
+            pacer: Mutex::new(Pacer::of_gateway(context.settings.replication.tick.duration())),
         });
         Self { router, writer }
     }

@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Member {
     folder: TempDir,
-    otlp_grpc: SocketAddr,
+    pub(crate) otlp_grpc: SocketAddr,
     pub(crate) otlp_http: SocketAddr,
     pub(crate) http: SocketAddr,
     pub(crate) admin: SocketAddr,
@@ -54,6 +54,7 @@ pub(crate) struct Shape {
     pub(crate) tail_age: &'static str,
     pub(crate) replicas: u32,
     pub(crate) shards: u32,
+    pub(crate) follow_nodes: bool,
     /// `query.share_after`: when a query is distributed.
     pub(crate) share_after: &'static str,
     /// `retention.interval`: how often expired blocks are deleted.
@@ -67,6 +68,7 @@ pub(crate) const LIVE: Shape = Shape {
     tail_age: "1h",
     replicas: 3,
     shards: 2,
+    follow_nodes: false,
     share_after: "0s",
     retention_interval: "10m",
     limits: "",
@@ -89,6 +91,7 @@ pub(crate) async fn start_with_clock(
         tail_age,
         replicas,
         shards,
+        follow_nodes,
         share_after,
         retention_interval,
         limits,
@@ -98,7 +101,7 @@ pub(crate) async fn start_with_clock(
 listen:
   {{otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0', admin: '127.0.0.1:0', peer: '{peer}', shutdown_grace: 2s}}
 cluster: {{plaintext: true, replicas: {replicas}}}
-shards: {{count: {shards}}}
+shards: {{count: {shards}, follow_nodes: {follow_nodes}}}
 flush: {{tail_age: {tail_age}}}
 retention: {{interval: {retention_interval}}}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}
@@ -228,7 +231,7 @@ async fn search(member: &Member, id: TraceId) -> Option<usize> {
 }
 
 /// Asserts that a search through each node finds every span of a sample of the traces exactly once.
-async fn check_search(members: &[Member], expected: &HashMap<TraceId, usize>) {
+pub(crate) async fn check_search(members: &[Member], expected: &HashMap<TraceId, usize>) {
     for member in members {
         for (id, spans) in expected.iter().take(8) {
             until("a search is complete", async || {
@@ -270,7 +273,7 @@ pub(crate) async fn write(to: &Member, templates: &Arc<Templates>, spans: u64) {
 }
 
 /// Spans of each trace of the first copy of the templates.
-fn expected(templates: &Templates) -> HashMap<TraceId, usize> {
+pub(crate) fn expected(templates: &Templates) -> HashMap<TraceId, usize> {
     let mut expected = HashMap::new();
     for request in 0..templates.len() {
         for (id, count) in count_by_trace(&templates.copy(0, request, 1 << 60)[5..]) {
@@ -281,7 +284,7 @@ fn expected(templates: &Templates) -> HashMap<TraceId, usize> {
 }
 
 /// Asserts that a complete trace lookup through each node has every span exactly once, for a sample of the traces.
-async fn check(members: &[Member], expected: &HashMap<TraceId, usize>) {
+pub(crate) async fn check(members: &[Member], expected: &HashMap<TraceId, usize>) {
     for (id, spans) in expected.iter().take(60) {
         for member in members {
             until(

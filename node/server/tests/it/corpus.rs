@@ -24,6 +24,16 @@ fn http_params() {
 }
 
 #[test]
+fn peer_calls() {
+    replay("peer_calls", fuzzing::peer_calls, 2_000, || {
+        vec![
+            b"\x01\x05\0\0\0\x03abc\0".to_vec(),
+            b"\x01\0\0\x02ok\x01\x05\x04gone".to_vec(),
+        ]
+    });
+}
+
+#[test]
 fn tenant_header() {
     replay("tenant_header", fuzzing::tenant_header, 5_000, || {
         [

@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("receiver", &["access", "api", "context", "net"]),
     ("app", &["access", "api", "context", "net", "receiver", "span_metrics"]),
     ("commands", &["access", "context", "net", "node", "object_store_client"]),
-    ("fuzzing", &["access", "api", "context", "net"]),
+    ("fuzzing", &["access", "api", "context", "net", "peer"]),
 ];
 
 /// The index in [`LAYERS`] of the innermost module that contains `path`.

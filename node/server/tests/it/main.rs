@@ -33,6 +33,7 @@ mod pages;
 mod refused;
 #[path = "../../../fuzz/replay.rs"]
 mod replay;
+mod resharding;
 mod restore;
 mod revision;
 mod single_node;

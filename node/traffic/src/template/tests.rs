@@ -290,7 +290,7 @@ fn other_layouts_have_the_same_complete_traces() {
             spans: 1_000,
             window_nanos: 600 * SECONDS,
             copies: 3,
-            is_live: false,
+            ..Layout::default()
         },
     );
     let shape = |templates: &Templates| {

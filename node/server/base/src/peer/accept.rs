@@ -17,7 +17,7 @@ use bytes::Bytes;
 use consensus::{Groups, PeerError, PeerMessage};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, StreamExt as _, stream};
 use http::Response;
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -33,10 +33,11 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
 use super::hello::{self, ConnectionKind, Hello, HelloError};
+use super::multiplex::{self, Mode};
 use super::stream_network::StreamListener;
 use super::{
-    APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CONNECTION_WINDOW, CONTROL_BYTES_MAX, Duplex, FRAME_BYTES_MAX,
-    PING_AFTER, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
+    APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CALLS, CONNECTION_WINDOW, CONTROL_BYTES_MAX,
+    Duplex, FORWARD, FRAME_BYTES_MAX, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
 };
 use crate::net::certificates::TlsError;
 
@@ -153,7 +154,7 @@ impl PeerListener {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_frame_size(FRAME_BYTES_MAX)
-            .keep_alive_interval(PING_AFTER)
+            .keep_alive_interval(CALLEE_PING_AFTER)
             .keep_alive_timeout(PING_TIMEOUT);
         let mut served = std::pin::pin!(http.serve_connection(TokioIo::new(stream), service));
         tokio::select! {
@@ -182,23 +183,14 @@ impl PeerListener {
                     ConnectionKind::Data => SNAPSHOT_BYTES_MAX,
                 };
                 let groups = self.groups;
-                let call = tower::service_fn(move |request: Request<Envelope>| {
+                let service = tower::service_fn(move |request: Request<Envelope>| {
                     let (groups, envelope) = (groups.clone(), request.into_inner());
-                    async move {
-                        let message = groups
-                            .handle_rpc(envelope.group, envelope.message)
-                            .await
-                            .map_err(status_of)?;
-                        Ok::<_, Status>(tonic::Response::new(Envelope {
-                            group: envelope.group,
-                            message,
-                        }))
-                    }
+                    async move { call(&groups, envelope).await.map(tonic::Response::new) }
                 });
                 let mut grpc = Grpc::new(EnvelopeCodec(PartLimit::Whole))
                     .max_decoding_message_size(bytes_max)
                     .max_encoding_message_size(bytes_max);
-                grpc.unary(call, request).await
+                grpc.unary(service, request).await
             }
             (APPEND, ConnectionKind::Data) => {
                 let groups = self.groups;
@@ -225,9 +217,44 @@ impl PeerListener {
                     .max_encoding_message_size(ASK_BYTES_MAX);
                 grpc.unary(ask, request).await
             }
+            (CALLS, ConnectionKind::Control) => {
+                let groups = self.groups;
+                let handle = move |envelope| {
+                    let groups = groups.clone();
+                    let envelope = Envelope::decode(envelope, PartLimit::Whole);
+                    async move { Ok(call(&groups, envelope?).await?.to_bytes()) }.boxed()
+                };
+                multiplexed(Mode::Control, handle, request).await
+            }
+            (FORWARD, ConnectionKind::Data) => {
+                let handler = self.handler;
+                let handle = move |request| handler.answer(Arc::clone(&caller), request);
+                multiplexed(Mode::Forward, handle, request).await
+            }
             _ => Status::unimplemented("no such call between nodes").into_http(),
         }
     }
+}
+
+/// Passes one Raft message to its group.
+async fn call(groups: &Groups, Envelope { group, message }: Envelope) -> Result<Envelope, Status> {
+    let message = groups.handle_rpc(group, message).await.map_err(status_of)?;
+    Ok(Envelope { group, message })
+}
+
+async fn multiplexed(
+    mode: Mode,
+    handle: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Status>> + Clone + Send + 'static,
+    request: http::Request<Incoming>,
+) -> Response<Body> {
+    let service = tower::service_fn(move |request: Request<Streaming<Bytes>>| {
+        let responses = multiplex::serve(mode, request.into_inner(), handle.clone());
+        std::future::ready(Ok::<_, Status>(tonic::Response::new(responses)))
+    });
+    let mut grpc = Grpc::new(Raw)
+        .max_decoding_message_size(mode.message_bytes_max())
+        .max_encoding_message_size(mode.message_bytes_max());
+    grpc.streaming(service, request).await
 }
 
 /// Serves a stream of appends to one group. An undecodable message ends the stream, with the error as its last

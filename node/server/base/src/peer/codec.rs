@@ -85,7 +85,13 @@ impl Envelope {
         out.put_u32_le(crc as u32);
     }
 
-    fn decode(mut bytes: Bytes, limit: PartLimit) -> Result<Self, EnvelopeError> {
+    pub(super) fn to_bytes(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        self.encode(&mut bytes);
+        bytes.freeze()
+    }
+
+    pub(super) fn decode(mut bytes: Bytes, limit: PartLimit) -> Result<Self, EnvelopeError> {
         let length = bytes.len().checked_sub(CRC_BYTES).ok_or(EnvelopeError::Malformed)?;
         if length < FIXED_BYTES {
             return Err(EnvelopeError::Malformed);
@@ -162,9 +168,7 @@ impl Encoder for EnvelopeCodec {
     type Error = Status;
 
     fn encode(&mut self, envelope: Envelope, out: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        let mut bytes = BytesMut::new();
-        envelope.encode(&mut bytes);
-        out.put(bytes);
+        out.put(envelope.to_bytes());
         Ok(())
     }
 }

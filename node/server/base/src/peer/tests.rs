@@ -1,7 +1,10 @@
 //! Tests of the peer transport over loopback: replication, size limits, and the refusal of unauthorized peers.
 
 use std::collections::BTreeSet;
+use std::io;
+use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::atomic::AtomicUsize;
 
 use consensus::{
     Applied, Group, GroupId, Groups, GroupsOptions, Machine, MachineError, MachineSnapshot, Payload, SnapshotPoint,
@@ -11,6 +14,7 @@ use model::LogIndex;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use settings::PeerTlsSettings;
 use tempfile::TempDir;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -18,7 +22,7 @@ use wal::{SimVfs, Vfs, Wal, WalOptions};
 
 use super::accept::{PeerListener, RequestHandler};
 use super::hello::HelloRefusal;
-use super::stream_network::Tcp;
+use super::stream_network::{StreamListener, Tcp};
 use super::*;
 
 const NAME: &str = "peers.vivace.internal";
@@ -115,8 +119,58 @@ fn tls(settings: &PeerTlsSettings) -> Security {
     Security::Tls(Arc::new(PeerTls::load(settings).unwrap()))
 }
 
+/// TCP that counts the bytes and packets that a node sends as a caller.
+#[derive(Default)]
+struct Sent {
+    bytes: AtomicUsize,
+    packets: AtomicUsize,
+}
+
+impl Sent {
+    /// The bytes and packets since the last call.
+    fn take(&self) -> (usize, usize) {
+        (
+            self.bytes.swap(0, Ordering::Relaxed),
+            self.packets.swap(0, Ordering::Relaxed),
+        )
+    }
+}
+
+impl StreamNetwork for Arc<Sent> {
+    fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>> {
+        let sent = Arc::clone(self);
+        async move {
+            let (mut from_peer, mut to_peer) = tokio::io::split(Tcp.connect(address).await?);
+            let (near, far) = tokio::io::duplex(1 << 20);
+            let (mut from_caller, mut to_caller) = tokio::io::split(far);
+            let sending = async move {
+                let mut packet = vec![0; 1 << 20];
+                while let bytes @ 1.. = from_caller.read(&mut packet).await? {
+                    sent.bytes.fetch_add(bytes, Ordering::Relaxed);
+                    sent.packets.fetch_add(1, Ordering::Relaxed);
+                    to_peer.write_all(&packet[..bytes]).await?;
+                }
+                io::Result::Ok(())
+            };
+            tokio::spawn(async move {
+                tokio::select! {
+                    _ = sending => {}
+                    _ = tokio::io::copy(&mut from_peer, &mut to_caller) => {}
+                }
+            });
+            Ok(Box::new(near) as Box<dyn Duplex>)
+        }
+        .boxed()
+    }
+
+    fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>> {
+        Tcp.listen(address)
+    }
+}
+
 struct TestNode {
     transport: PeerTransport,
+    sent: Arc<Sent>,
     groups: Groups,
     stop: CancellationToken,
     tasks: TaskTracker,
@@ -132,9 +186,11 @@ impl TestNode {
         let identity = PeerIdentity {
             node: NodeId(id),
             address: listener.local_addr().unwrap().to_string().into(),
-            feature_level: 1,
+            feature_level: MULTIPLEX_LEVEL,
         };
-        let transport = PeerTransport::new(Arc::new(Tcp), identity, cluster, security, Duration::from_secs(5));
+        let sent = Arc::new(Sent::default());
+        let network = Arc::new(Arc::clone(&sent));
+        let transport = PeerTransport::new(network, identity, cluster, security, Duration::from_secs(5));
         let vfs: Arc<dyn Vfs> = Arc::new(SimVfs::new(id));
         let options = WalOptions {
             segment_bytes: 16 << 20,
@@ -155,6 +211,7 @@ impl TestNode {
         tasks.spawn(server.serve(Box::new(listener), stop.clone(), tasks.clone()));
         Self {
             transport,
+            sent,
             groups,
             stop,
             tasks,
@@ -259,6 +316,62 @@ async fn a_group_of_three_replicates_in_plaintext_mode() {
     replicate(three_nodes(|_| Security::Plaintext).await).await;
 }
 
+async fn multiplexing_nodes() -> Vec<TestNode> {
+    let nodes = three_nodes(|_| Security::Plaintext).await;
+    nodes
+        .iter()
+        .for_each(|node| node.transport.set_feature_level(MULTIPLEX_LEVEL));
+    nodes
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_of_three_replicates_with_multiplexed_calls() {
+    replicate(multiplexing_nodes().await).await;
+}
+
+#[tokio::test]
+async fn calls_of_many_groups_share_a_packet_and_are_refused_one_by_one() {
+    let nodes = multiplexing_nodes().await;
+    let call = |shard| {
+        let group = GroupId::Shard(model::ShardId(shard), model::Generation(1));
+        let (head, parts) = (Bytes::new(), Vec::new());
+        let (to, message) = (Peer { node: NodeId(2), group }, PeerMessage { head, parts });
+        nodes[0].transport.call(to, TrafficClass::Control, message, TIMEOUT)
+    };
+    call(0).await.unwrap_err();
+    nodes[0].sent.take();
+    nodes[0].transport.gather_calls(Duration::from_millis(500));
+    let mut calls = Vec::new();
+    for shard in 0..100 {
+        calls.push(tokio::spawn(call(shard)));
+        tokio::task::yield_now().await;
+    }
+    for (shard, call) in calls.into_iter().enumerate() {
+        let error = crate::telemetry::error_chain(&call.await.unwrap().unwrap_err());
+        assert!(error.contains(&format!("shard-{shard}-1")), "{error}");
+    }
+    // HTTP/2's own frames may add some.
+    assert!(nodes[0].sent.take().1 <= 4);
+}
+
+#[tokio::test]
+async fn forwarded_writes_are_compressed_with_their_history() {
+    let nodes = multiplexing_nodes().await;
+    let forward = async |request: Bytes| {
+        let forwarding = nodes[0]
+            .transport
+            .forward(NodeId(2), request.clone(), Instant::now(), TIMEOUT);
+        assert!(forwarding.await.unwrap()[8..] == request);
+        nodes[0].sent.take().0
+    };
+    let noise = |bytes| Bytes::from_iter((0..bytes).map(|_| rand::random::<u8>()));
+    let small = noise(10_000);
+    assert!(forward(small.clone()).await > 10_000);
+    // A large write has a stream of its own, so it does not push the history out.
+    assert!(forward(noise(2 << 20)).await > 2 << 20);
+    assert!(forward(small).await < 500);
+}
+
 async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes, String> {
     let result = from
         .transport
@@ -320,9 +433,9 @@ async fn a_message_for_a_former_node_does_not_reach_its_successor_at_the_address
 #[tokio::test]
 async fn a_program_below_the_clusters_feature_level_is_refused() {
     let nodes = three_nodes(|_| Security::Plaintext).await;
-    nodes[1].transport.set_feature_level(2);
+    nodes[1].transport.set_feature_level(3);
     let error = ask(&nodes[0], &nodes[1], "hello").await.unwrap_err();
-    let refusal = HelloRefusal::TooOld { level: 2 };
+    let refusal = HelloRefusal::TooOld { level: 3 };
     assert!(error.contains(&refusal.to_string()), "{error}");
 }
 

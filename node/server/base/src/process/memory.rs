@@ -16,6 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Polling interval; in this time two cores decode some tens of megabytes.
 const POLL: Duration = Duration::from_millis(50);
+/// The interval while no query holds memory and their whole budget would leave half of the limit free.
+const IDLE_POLL: Duration = Duration::from_secs(1);
 /// Percentage of the memory limit above which the queries' budget shrinks linearly.
 const PRESSURE_PERCENT: u64 = 75;
 /// Percentage at which the queries' budget reaches [`QUERY_BYTES_MIN`].
@@ -152,7 +154,8 @@ pub async fn keep_queries_within(
                 );
             }
         }
-        if !sleep_unless_stopped(POLL, &stop).await {
+        let is_idle = queries.held() == 0 && taken.saturating_add(budget.bytes()) < available.bytes() / 2;
+        if !sleep_unless_stopped(if is_idle { IDLE_POLL } else { POLL }, &stop).await {
             return;
         }
     }

@@ -152,6 +152,7 @@ impl Collector for Gauges {
             ),
         ];
         let counters = [
+            ("wal_syncs", "Syncs of the log", load(&self.wal.metrics().syncs)),
             (
                 "compaction_merges",
                 "Merges committed to the catalog",

@@ -130,6 +130,7 @@ pub(crate) async fn open_ring(
             replicas: settings.cluster.replicas,
             voters: settings.cluster.voters,
             shards: settings.shards.count,
+            follow_nodes: settings.shards.follow_nodes,
         };
         background.spawn(|stop| members::announce(Arc::clone(&ring), transport.clone(), info, stop));
         background.spawn(|stop| members::run(Arc::clone(&ring), transport, wanted, stop));

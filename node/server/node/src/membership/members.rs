@@ -10,16 +10,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError, RingView};
-use consensus::{Group, Machine};
+use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError, RingView, ShardRecord};
+use consensus::{Group, GroupStatus, Machine};
 use model::{LogIndex, NodeId};
 use settings::NodeSettings;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use wal::{Level, Wal};
 
 use super::disk_watchdog::stalled_nodes;
 use super::placement;
 use super::ring::RingClient;
+use crate::node::SCALE_OUT_LEVEL;
 use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
@@ -30,6 +32,10 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
 const JOIN_PAUSE: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const ADD_LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Shards follow the nodes once these have been the same for this long, so that nodes which come together cost one change.
+const STABLE_FOR: Duration = Duration::from_secs(5);
+/// A node that has not answered the ring's leader for this long may be down.
+const SILENT_MAX: Duration = Duration::from_secs(2);
 /// A member whose log lacks at most this many entries of the ring may vote.
 const READY_ENTRIES: u64 = 100;
 /// How long a leader waits before it transfers leadership to the preferred node.
@@ -194,14 +200,45 @@ pub(crate) struct DesiredSettings {
     pub(crate) replicas: u32,
     /// The number of ring voters; `None` derives it from the number of nodes.
     pub(crate) voters: Option<u32>,
-    /// The minimum number of shards.
+    /// The minimum number of shards, unless they follow the nodes.
     pub(crate) shards: u32,
+    pub(crate) follow_nodes: bool,
+}
+
+/// The active nodes, and since when this node has seen just these.
+struct ActiveNodes {
+    ids: Vec<NodeId>,
+    since: Instant,
+}
+
+impl ActiveNodes {
+    fn observe(&mut self, view: &RingView) {
+        let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
+        let ids: Vec<NodeId> = active.map(|node| node.id).collect();
+        if ids != self.ids {
+            (self.ids, self.since) = (ids, Instant::now());
+        }
+    }
+
+    /// Whether all shards may be placed anew. A new group might lack its majority if any node were down.
+    fn are_settled(&self, view: &RingView, status: &GroupStatus) -> bool {
+        let answers = |node: &NodeId| {
+            status.leadership.leader == Some(*node)
+                || status.silent.get(node).is_some_and(|silent| *silent < SILENT_MAX)
+        };
+        self.since.elapsed() >= STABLE_FOR
+            && self.ids.iter().all(answers)
+            && restarting_nodes(view).is_empty()
+            && stalled_nodes(view).is_empty()
+    }
 }
 
 /// Copies peer addresses from the ring to the address book, and runs the leader's duties while this node leads the
 /// ring.
 pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: DesiredSettings, stop: CancellationToken) {
     let mut views = ring.views();
+    let (ids, since) = (Vec::new(), Instant::now());
+    let mut active = ActiveNodes { ids, since };
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -209,6 +246,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
             () = tokio::time::sleep(POLL) => {}
         }
         let view = ring.ring_view();
+        active.observe(&view);
         for node in view.state.nodes.values() {
             peers.address_book().record(node.id, &node.address);
         }
@@ -216,7 +254,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
             peers.set_feature_level(view.state.feature_level);
         }
         if ring.group().is_leader()
-            && let Err(error) = leader_step(&ring, wanted).await
+            && let Err(error) = leader_step(&ring, wanted, &active).await
         {
             tracing::warn!(
                 error = format!("{error:#}"),
@@ -227,7 +265,7 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
 }
 
 /// Takes the next membership or placement step, if one is due.
-async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Result<()> {
+async fn leader_step(ring: &RingClient, wanted: DesiredSettings, active: &ActiveNodes) -> anyhow::Result<()> {
     let view = ring.ring_view();
     let status = ring.group().status();
     if !status.voters.contains(&ring.node()) {
@@ -277,8 +315,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
         tracing::info!(node = %lost.id, "removed a lost node that no shard refers to");
         return Ok(());
     }
-    let moved = placement::shard_map(&view.state, wanted.replicas);
-    if let Some(shards) = moved.or_else(|| placement::split(&view.state, wanted.shards)) {
+    if let Some(shards) = next_map(&view, wanted, active.are_settled(&view, &status)) {
         let epoch = view.state.map.epoch;
         match ring.command(Body::SetShardMap { epoch, shards }).await? {
             Ok(_) => tracing::info!(epoch = epoch + 1, "the shard map has changed"),
@@ -287,6 +324,19 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings) -> anyhow::Resu
         }
     }
     Ok(())
+}
+
+/// The next shard map, if one is due. Until the nodes have settled, single moves restore replicas.
+fn next_map(view: &RingView, wanted: DesiredSettings, are_settled: bool) -> Option<Vec<ShardRecord>> {
+    let (state, replicas) = (&view.state, wanted.replicas);
+    if !wanted.follow_nodes || state.feature_level < SCALE_OUT_LEVEL {
+        return placement::shard_map(state, replicas).or_else(|| placement::split(state, wanted.shards));
+    }
+    if placement::follows_nodes(state, replicas) {
+        return None;
+    }
+    let whole = are_settled.then(|| placement::repartition(state, replicas));
+    whole.flatten().or_else(|| placement::shard_map(state, replicas))
 }
 
 /// Transfers leaderships to their preferred nodes once those have caught up, one at a time. A node whose disk is full

@@ -223,7 +223,7 @@ mod tests {
     async fn a_write_to_a_sealed_generation_is_refused_and_stored_once_in_the_next() {
         let folder = tempfile::tempdir().unwrap();
         let bucket = folder.path().join("bucket");
-        let text = "{listen: {peer: '127.0.0.1:0'}, cluster: {plaintext: true}, shards: {count: 1}, wal: {quota_bytes: 512MiB}}";
+        let text = "{listen: {peer: '127.0.0.1:0'}, cluster: {plaintext: true}, shards: {count: 1, follow_nodes: false}, wal: {quota_bytes: 512MiB}}";
         let mut settings = settings::parse(text).unwrap();
         settings.node.data_dir = folder.path().join("data");
         settings.storage.filesystem = Some(FilesystemSettings {

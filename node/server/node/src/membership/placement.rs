@@ -7,16 +7,20 @@
 //! - the replicas of a shard are spread over as many zones as possible;
 //! - with too few nodes for the replication factor, a group that has lost a member is left unchanged while it has a
 //!   majority, unless fewer replicas would tolerate more losses: two replicas that are both needed are safer than one;
-//! - at most [`MOVES_MAX`] generations are being retired at once, not counting those that have permanently lost their
-//!   majority.
+//! - no shard moves while [`MOVES_MAX`] generations are being retired, not counting those that have permanently lost
+//!   their majority.
 //!
 //! Out of scope: executing a plan ([`super::members`]).
+
+mod repartition;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use catalog::GroupKey;
 use consensus::ring::{HashRange, NodeRecord, NodeState, RingState, ShardMap, ShardRecord};
 use model::{Generation, NodeId, ShardId};
+
+pub(crate) use self::repartition::{follows_nodes, repartition};
 
 /// No further shard is moved while this many generations wait for their last flush: each move forces an early flush.
 const MOVES_MAX: usize = 2;
@@ -90,25 +94,31 @@ pub(crate) fn voters_step(now: &BTreeSet<NodeId>, wanted: &BTreeSet<NodeId>, lea
     VotersStep::TransferTo(successors)
 }
 
+fn active_nodes(state: &RingState) -> Vec<&NodeRecord> {
+    let nodes = state.nodes.values();
+    nodes.filter(|node| node.state == NodeState::Active).collect()
+}
+
+/// The number of `members` that are not lost.
+fn remaining(state: &RingState, members: &BTreeSet<NodeId>) -> usize {
+    let is_not_lost = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
+    members.iter().filter(is_not_lost).count()
+}
+
+/// How many more shards may move now; `None` for none. Generations without a majority do not count as moving: only an
+/// operator can end them, and they would block all other moves.
+fn free_moves(state: &RingState) -> Option<usize> {
+    let sealed = state.map.sealed.values();
+    let moving = sealed.filter(|sealed| 2 * remaining(state, &sealed.members) > sealed.members.len());
+    MOVES_MAX.checked_sub(moving.count()).filter(|moves| *moves > 0)
+}
+
 /// The next shard map; `None` if no change is needed or enough shards are already moving.
 pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRecord>> {
-    let active: Vec<&NodeRecord> = state
-        .nodes
-        .values()
-        .filter(|node| node.state == NodeState::Active)
-        .collect();
+    let active = active_nodes(state);
     let count = odd_replica_count(replicas as usize, active.len());
     let are_too_few = count < odd_replica_count(replicas as usize, usize::MAX);
-    let left = |members: &BTreeSet<NodeId>| {
-        let is_not_lost = |node: &&NodeId| state.nodes.get(*node).is_some_and(|node| node.state != NodeState::Lost);
-        members.iter().filter(is_not_lost).count()
-    };
-    // Generations without a majority do not count as moving: only an operator can end them, and they would block all
-    // other moves.
-    let has_majority = |members: &BTreeSet<NodeId>| 2 * left(members) > members.len();
-    let sealed = state.map.sealed.values();
-    let moving = sealed.filter(|sealed| has_majority(&sealed.members)).count();
-    let mut moves = MOVES_MAX.checked_sub(moving).filter(|moves| *moves > 0)?;
+    let mut moves = free_moves(state)?;
     if count == 0 {
         return None;
     }
@@ -121,7 +131,7 @@ pub(crate) fn shard_map(state: &RingState, replicas: u32) -> Option<Vec<ShardRec
         let kept = record.members.iter().filter(|member| is_active(member)).count();
         // A shard loses replicas only when nodes have left; a lowered replication factor takes effect at its next move.
         let is_under_replicated = kept < record.members.len() || kept < count;
-        let waits = are_too_few && is_safer_to_keep(record.members.len(), left(&record.members), count);
+        let waits = are_too_few && is_safer_to_keep(record.members.len(), remaining(state, &record.members), count);
         if is_under_replicated && !waits && moves > 0 {
             let members = place(record, &active, count, &load);
             if members != record.members {
@@ -285,10 +295,17 @@ fn rebalance_one<'a>(
 }
 
 fn reopen(next: &mut BTreeMap<ShardId, ShardRecord>, old: &ShardRecord, members: BTreeSet<NodeId>) {
+    // The leader stays, or its replacement leads, so that every node goes on leading as many shards.
     let preferred = members
         .iter()
         .copied()
-        .min_by_key(|node| rendezvous(old.id, *node))
+        .min_by_key(|node| {
+            (
+                *node != old.preferred,
+                old.members.contains(node),
+                rendezvous(old.id, *node),
+            )
+        })
         .unwrap_or(old.preferred);
     let record = ShardRecord {
         generation: Generation(old.generation.0 + 1),
@@ -354,7 +371,7 @@ mod tests {
 
     use super::*;
 
-    fn node(id: u64, zone: &str, state: NodeState) -> NodeRecord {
+    pub(super) fn node(id: u64, zone: &str, state: NodeState) -> NodeRecord {
         NodeRecord {
             id: NodeId(id),
             pod: format!("node-{id}").into(),
@@ -366,7 +383,7 @@ mod tests {
         }
     }
 
-    fn founded(count: u32) -> RingState {
+    pub(super) fn founded(count: u32) -> RingState {
         let mut state = RingState::default();
         let shard = |index| ShardRecord {
             id: ShardId(index),
@@ -406,7 +423,7 @@ mod tests {
         assert_eq!(step(&[1, 2], &[2]), VotersStep::TransferTo(ids(&[2])));
     }
 
-    fn put(state: &mut RingState, record: NodeRecord) {
+    pub(super) fn put(state: &mut RingState, record: NodeRecord) {
         state.apply(RingCommand::new(1, Body::PutNode(record))).unwrap();
     }
 
@@ -429,7 +446,7 @@ mod tests {
         panic!("placement does not converge");
     }
 
-    fn copies(state: &RingState) -> BTreeMap<u64, usize> {
+    pub(super) fn copies(state: &RingState) -> BTreeMap<u64, usize> {
         let mut copies = BTreeMap::new();
         for member in state.map.shards.values().flat_map(|record| &record.members) {
             *copies.entry(member.0).or_default() += 1;
@@ -515,7 +532,7 @@ mod tests {
         ranges.sort_unstable_by_key(|range| range.first);
         let equal: Vec<_> = (0..8).map(|index| HashRange::of_shard(index, 8)).collect();
         assert_eq!(ranges, equal);
-        assert!(split(&state, 4).is_none(), "shards are never merged");
+        assert!(split(&state, 4).is_none(), "splitting never merges");
     }
 
     #[test]

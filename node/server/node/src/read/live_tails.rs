@@ -454,7 +454,8 @@ impl LiveTails {
             });
         }
         let reading = tokio::task::spawn_blocking(move || {
-            let (entries, reached) = replica.group.committed_entries(after, upto, PAGE_BYTES)?;
+            let start = replica.shard.replay_start(after);
+            let (entries, reached) = replica.group.committed_entries(start, upto, PAGE_BYTES)?;
             let entries: Vec<TailEntry> = entries
                 .into_iter()
                 .map(|(at, payload)| TailEntry {

@@ -38,6 +38,8 @@ const SPOOLED_MAX: usize = 64;
 /// the later one records that, and two concurrent uploads would both miss it. With more blocks the leader uploads
 /// anyway, because the former generation may never finish.
 const WAIT_FOR_FORMER: usize = 3;
+/// Half of the default `live_traces_max`. Traces of one or two spans would reach that limit before any other cut is due.
+const CUT_TRACES: usize = 50_000;
 const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of the error in a notice; cloud providers return whole pages of text.
 const NOTICE_CHARS: usize = 800;
@@ -149,9 +151,15 @@ impl FlushContext {
 
     fn is_due(&self) -> bool {
         let shard = &self.flusher.shard;
+        let tenants = (shard.head().spans() >= CUT_TRACES).then(|| shard.head().tenants());
+        let traces = tenants
+            .iter()
+            .flatten()
+            .map(|tenant| shard.head().live_traces(tenant).count);
         let unflushed = Unflushed {
             tail: shard.tail(),
             heap_bytes: shard.head().heap_bytes(),
+            traces: traces.max().unwrap_or(0),
             spooled_blocks: shard.head().spooled_blocks(),
             log_is_damaged: shard
                 .tail()
@@ -248,6 +256,8 @@ fn has_unflushed_predecessor(map: &ShardMap, key: GroupKey, is_sealed: bool) -> 
 struct Unflushed {
     tail: TailSize,
     heap_bytes: usize,
+    /// The live traces of the tenant with the most.
+    traces: usize,
     spooled_blocks: usize,
     /// The log may be unable to replay spans whose only other copy is in memory.
     log_is_damaged: bool,
@@ -262,6 +272,7 @@ fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize
         && (unflushed.tail.log_bytes >= settings.tail_bytes.bytes()
             || now.saturating_sub(since) >= settings.tail_age.duration()
             || unflushed.heap_bytes >= cut_heap_bytes
+            || unflushed.traces >= CUT_TRACES
             || unflushed.log_is_damaged
             || level != Level::Normal)
 }
@@ -285,6 +296,7 @@ mod tests {
                 since: Some(NOW),
             },
             heap_bytes: 1,
+            traces: 1,
             spooled_blocks: 0,
             log_is_damaged: false,
         }
@@ -315,6 +327,13 @@ mod tests {
             let mut unflushed = nothing_due();
             unflushed.tail.since = Some(NOW - age);
             assert_eq!(due(&unflushed, Level::Normal), expected, "{age:?}");
+        }
+        for (traces, expected) in [(CUT_TRACES - 1, false), (CUT_TRACES, true)] {
+            let unflushed = Unflushed {
+                traces,
+                ..nothing_due()
+            };
+            assert_eq!(due(&unflushed, Level::Normal), expected, "{traces} traces");
         }
         for (heap_bytes, expected) in [(HEADS_HIGH - 1, false), (HEADS_HIGH, true), (HEADS_HIGH + 1, true)] {
             let unflushed = Unflushed {

@@ -10,8 +10,8 @@
 //! | reconcile | opens and closes replicas as the map changes | [`Shards::run`] | stop token |
 //! | repair | replaces copies that are damaged here ([`repair`]) | [`Shards::run_repair`] | stop token |
 //!
-//! Invariants: a replica is deleted only if the ring's view lists a newer generation of the same shard and no longer
-//! this one; a view older than the local disk therefore deletes nothing.
+//! Invariants: a replica is deleted only if the ring's view has known its generation and no longer lists it; a view
+//! older than the local disk therefore deletes nothing.
 //!
 //! Out of scope: when a replica may be read ([`crate::node::read::live_tails`]).
 
@@ -168,11 +168,8 @@ impl Shards {
                 tracing::error!(shard = %key, error, "a generation cannot be opened");
             }
         }
-        let is_retired = |key: GroupKey| {
-            let current = map.shards.get(&key.shard);
-            current.is_some_and(|record| record.generation > key.generation)
-                && (!assigned.iter().any(|(live, _)| *live == key) || seeded_bugs::is(SeededBug::ForgetSealed))
-        };
+        let is_retired =
+            |key| map.has_retired(key) || seeded_bugs::is(SeededBug::ForgetSealed) && map.has_replaced(key);
         for group in self.shared.groups.on_disk() {
             let GroupId::Shard(shard, generation) = group else {
                 continue;
@@ -259,13 +256,8 @@ impl Shards {
             Arc::clone(&shared.ring),
             stop.clone(),
         ));
-        let batcher = ProposalBatcher::open(
-            group.clone(),
-            &shared.context.settings.replication,
-            Arc::clone(&shared.context.clock),
-            shared.context.cpu.clone(),
-            &tasks,
-        );
+        let ring = Arc::clone(&shared.ring);
+        let batcher = ProposalBatcher::open(group.clone(), members.len(), &shared.context, ring, &tasks);
         let replica = Replica {
             key,
             shard,
@@ -278,10 +270,14 @@ impl Shards {
         Ok(())
     }
 
-    /// The memory limit of one shard's live spans, in bytes.
+    /// The memory limit of one shard's live spans, in bytes. The node may come to lead every shard that it holds. One
+    /// that has just joined holds few, and will get the average.
     fn live_bytes_max(&self) -> usize {
-        let shards = self.shared.ring.ring_view().state.map.shards.len();
-        self.shared.heads_max / shards.max(1)
+        let (view, me) = (self.shared.ring.ring_view(), self.shared.ring.node());
+        let copies = || view.state.map.shards.values().flat_map(|record| &record.members);
+        let average = copies().count().div_ceil(view.state.nodes.len().max(1));
+        let held = copies().filter(|member| **member == me).count();
+        self.shared.heads_max / held.max(average).max(1)
     }
 
     fn shard_options(&self) -> ShardOptions {

@@ -1,38 +1,50 @@
-//! Batches one shard's sub-batches into Raft entries and proposes them.
+//! Batches one shard's sub-batches into Raft entries and proposes them (group commit).
 //!
-//! Owns [`ProposalBatcher`]. Batching makes entries large and syncs few. It adds no latency when idle: with no entry in
-//! flight, a sub-batch is proposed at once; otherwise the next entry grows until it is large enough, old enough, or the
-//! previous one is done.
+//! Owns [`ProposalBatcher`]. Batching makes entries large, and messages and syncs few. A sub-batch waits for others:
+//!
+//! | while | until |
+//! |---|---|
+//! | the shard is idle | not at all |
+//! | an entry is in flight | `replication.linger` has passed, or another sub-batch finds none in flight |
+//! | the shard is busy with small sub-batches ([`Pacer`]) | the next tick, or the entry is worth its cost |
+//!
+//! Invariants: entries are compressed and submitted one after the other, because the small ones of a replicated shard
+//! continue a stream ([`EntryStream`]); any failure ends that stream.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use consensus::{ConsensusError, Group, Payload};
+use bytes::Bytes;
+use consensus::{ConsensusError, Group, Payload, Submitted};
 use model::{Clock, NodeId};
-use settings::node::ReplicationSettings;
+use parking_lot::Mutex;
 use shard::command::ShardCommand;
-use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
-use wire::frame::{EntryBuilder, SubBatch};
+use wire::frame::{EntryBuilder, EntryStream, SubBatch};
 
+use super::pacer::Pacer;
 use super::state_machine::ShardMachine;
+use super::writer::INLINE_BYTES_MAX;
 use crate::api_error::{ApiError, Kind};
+use crate::context::NodeContext;
+use crate::node::SCALE_OUT_LEVEL;
+use crate::node::membership::ring::RingClient;
+use crate::process::batch_queue::BatchQueue;
 use crate::process::cpu::CpuPool;
 
-/// Sub-batches waiting to be gathered. Their bytes are in the receiver's in-flight budget.
-const QUEUE_CAPACITY: usize = 1024;
 /// Entries in flight at once: enough to overlap compressing with syncing.
 const IN_FLIGHT_MAX: usize = 4;
-
+/// For each member, the uncompressed bytes from which an entry's spans cost more than its message and its sync.
+const WORTH_PROPOSING_BYTES: usize = 96 << 10;
+/// The log is not purged inside a stream, so a slow one ends early.
+const STREAM_AGE_MAX: Duration = Duration::from_secs(10);
 /// Commit timeout. Without a majority an entry may never commit; the caller then retries elsewhere.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One sub-batch and the channel for its result.
-struct Submission {
-    sub_batch: SubBatch,
-    done: oneshot::Sender<Result<(), WriteError>>,
-}
+type Queue = BatchQueue<SubBatch, Result<(), WriteError>>;
 
 /// Why a sub-batch is not known to be stored. A retry is safe, because it is deduplicated.
 #[derive(Debug, Clone)]
@@ -57,61 +69,92 @@ impl From<ConsensusError> for WriteError {
     }
 }
 
-/// The handle for submitting sub-batches. Dropping all handles ends the task.
-#[derive(Debug)]
+/// The handle for submitting sub-batches. Dropping it ends the task.
 pub(crate) struct ProposalBatcher {
-    queue: mpsc::Sender<Submission>,
-    stop: CancellationToken,
+    /// The sub-batches' bytes are in the in-flight budget of their receiver or of forwarded writes.
+    queue: Arc<Queue>,
+    in_flight: Arc<Semaphore>,
+    pacer: Mutex<Pacer>,
+    clock: Arc<dyn Clock>,
+    linger: Duration,
+    worth_bytes: usize,
 }
 
 struct Task {
+    queue: Arc<Queue>,
     group: Group<ShardMachine>,
-    linger: Duration,
-    batch_bytes: usize,
+    ring: Arc<RingClient>,
+    is_replicated: bool,
     clock: Arc<dyn Clock>,
     cpu: CpuPool,
     in_flight: Arc<Semaphore>,
     tasks: TaskTracker,
+    stream: Option<OpenStream>,
+}
+
+struct OpenStream {
+    entries: EntryStream,
+    begun: Instant,
+    has_failed: Arc<AtomicBool>,
 }
 
 impl ProposalBatcher {
     pub(crate) fn open(
         group: Group<ShardMachine>,
-        settings: &ReplicationSettings,
-        clock: Arc<dyn Clock>,
-        cpu: CpuPool,
+        members: usize,
+        context: &NodeContext,
+        ring: Arc<RingClient>,
         tasks: &TaskTracker,
     ) -> Self {
-        let (queue, submissions) = mpsc::channel(QUEUE_CAPACITY);
-        let stop = CancellationToken::new();
+        let settings = &context.settings.replication;
+        let queue = Arc::new(Queue::new(settings.batch_bytes.as_usize()));
+        let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let task = Task {
+            queue: Arc::clone(&queue),
             group,
-            linger: settings.linger.duration(),
-            batch_bytes: settings.batch_bytes.as_usize(),
-            clock,
-            cpu,
-            in_flight: Arc::new(Semaphore::new(IN_FLIGHT_MAX)),
+            ring,
+            is_replicated: members > 1,
+            clock: Arc::clone(&context.clock),
+            cpu: context.cpu.clone(),
+            in_flight: Arc::clone(&in_flight),
             tasks: tasks.clone(),
+            stream: None,
         };
-        tasks.spawn(task.run(submissions, stop.clone()));
-        Self { queue, stop }
+        tasks.spawn(task.run());
+        Self {
+            queue,
+            in_flight,
+            pacer: Mutex::new(Pacer::of_leader(settings.tick.duration())),
+            clock: Arc::clone(&context.clock),
+            linger: settings.linger.duration(),
+            worth_bytes: members * WORTH_PROPOSING_BYTES,
+        }
     }
 
     /// Resolves when the sub-batch is committed.
     ///
     /// Cancel: the sub-batch may still be committed.
     pub(crate) async fn submit(&self, sub_batch: SubBatch) -> Result<(), WriteError> {
-        let (done, outcome) = oneshot::channel();
-        self.queue
-            .send(Submission { sub_batch, done })
-            .await
-            .map_err(|_| stopping())?;
-        outcome.await.map_err(|_| stopping())?
+        let bytes = sub_batch.body().len();
+        let queued = self.queue.push(sub_batch, bytes, |queued_bytes| {
+            let is_idle = self.in_flight.available_permits() == IN_FLIGHT_MAX;
+            let linger = if is_idle { Duration::ZERO } else { self.linger };
+            let hold = self.pacer.lock().hold(self.clock.unix_nanos());
+            let is_held = queued_bytes < self.worth_bytes && !hold.is_zero();
+            Instant::now() + if is_held { hold } else { linger }
+        });
+        queued.map_err(|_| stopping())?.await.map_err(|_| stopping())?
     }
 
     /// Ends the task once the queued sub-batches are proposed.
     pub(crate) fn close(&self) {
-        self.stop.cancel();
+        self.queue.close();
+    }
+}
+
+impl Drop for ProposalBatcher {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 
@@ -120,32 +163,22 @@ fn stopping() -> WriteError {
 }
 
 impl Task {
-    async fn run(self, mut submissions: mpsc::Receiver<Submission>, stop: CancellationToken) {
-        let mut left_over = None;
-        loop {
-            let first = match left_over.take() {
-                Some(first) => first,
-                None => tokio::select! {
-                    biased;
-                    submission = submissions.recv() => match submission {
-                        Some(submission) => submission,
-                        None => return,
-                    },
-                    () = stop.cancelled() => return,
-                },
-            };
-            let mut gathered = vec![first];
-            left_over = self.gather(&mut gathered, &mut submissions).await;
+    async fn run(mut self) {
+        while self.queue.wait().await {
             let Ok(permit) = Arc::clone(&self.in_flight).acquire_owned().await else {
                 return;
             };
-            let (group, clock, cpu) = (self.group.clone(), Arc::clone(&self.clock), self.cpu.clone());
+            let (sub_batches, waiting) = self.queue.take();
+            if sub_batches.is_empty() {
+                continue;
+            }
+            let submitted = self.submit(sub_batches).await;
+            let has_failed = self.stream.as_ref().map(|stream| Arc::clone(&stream.has_failed));
             self.tasks.spawn(async move {
-                let (sub_batches, waiting): (Vec<_>, Vec<_>) = gathered
-                    .into_iter()
-                    .map(|submission| (submission.sub_batch, submission.done))
-                    .unzip();
-                let outcome = propose(&group, &*clock, &cpu, sub_batches).await;
+                let outcome = async { committed(submitted?).await }.await;
+                if let (Err(_), Some(has_failed)) = (&outcome, has_failed) {
+                    has_failed.store(true, Ordering::Relaxed);
+                }
                 drop(permit);
                 for done in waiting {
                     // The caller may have been cancelled.
@@ -155,61 +188,63 @@ impl Task {
         }
     }
 
-    /// Adds submissions to `gathered` until the deadline or the size limit; returns the one that did not fit.
-    async fn gather(
-        &self,
-        gathered: &mut Vec<Submission>,
-        submissions: &mut mpsc::Receiver<Submission>,
-    ) -> Option<Submission> {
-        let deadline = tokio::time::Instant::now() + self.linger;
-        let mut bytes: usize = gathered
-            .iter()
-            .map(|submission| submission.sub_batch.body().len())
-            .sum();
-        while bytes < self.batch_bytes {
-            let next = match submissions.try_recv() {
-                Ok(next) => next,
-                Err(_) if self.in_flight.available_permits() == IN_FLIGHT_MAX => break,
-                Err(_) => match tokio::time::timeout_at(deadline, submissions.recv()).await {
-                    Ok(Some(next)) => next,
-                    Ok(None) | Err(_) => break,
-                },
-            };
-            if bytes + next.sub_batch.body().len() > self.batch_bytes {
-                return Some(next);
-            }
-            bytes += next.sub_batch.body().len();
-            gathered.push(next);
-        }
-        None
-    }
-}
-
-async fn propose(
-    group: &Group<ShardMachine>,
-    clock: &dyn Clock,
-    cpu: &CpuPool,
-    sub_batches: Vec<SubBatch>,
-) -> Result<(), WriteError> {
-    let stamped_unix_nanos = clock.unix_nanos();
-    let build = move || {
+    async fn submit(&mut self, sub_batches: Vec<SubBatch>) -> Result<Submitted<ShardMachine>, WriteError> {
+        let stamped_unix_nanos = self.clock.unix_nanos();
         let mut builder = EntryBuilder::default();
         for sub_batch in &sub_batches {
             if builder.push(sub_batch.clone()).is_err() {
-                return Err(ApiError::new(Kind::TooLarge, "the batch does not fit in one log entry"));
+                let refusal = ApiError::new(Kind::TooLarge, "the batch does not fit in one log entry");
+                return Err(WriteError::Refused(refusal));
             }
         }
-        let command = ShardCommand::Append {
-            stamped_unix_nanos,
-            entry: builder.finish(),
+        let encode = move |entry| {
+            let command = ShardCommand::Append {
+                stamped_unix_nanos,
+                entry,
+            };
+            command.encode()
         };
-        Ok((command.encode(), Arc::new(sub_batches)))
-    };
-    let built = cpu.run(build).await.map_err(WriteError::Refused)?;
-    let (data, hint) = built.map_err(WriteError::Refused)?;
-    let proposed = tokio::time::timeout(COMMIT_TIMEOUT, group.propose(Payload::with_hint(data, hint))).await;
-    match proposed {
+        let data = match self.continue_stream(&builder, stamped_unix_nanos) {
+            Some(entry) => encode(entry),
+            None if builder.body_bytes() <= INLINE_BYTES_MAX => encode(builder.finish()),
+            None => {
+                let built = self.cpu.run(move || encode(builder.finish())).await;
+                built.map_err(WriteError::Refused)?
+            }
+        };
+        let payload = Payload::with_hint(data, Arc::new(sub_batches));
+        let submitted = tokio::time::timeout(COMMIT_TIMEOUT, self.group.submit(payload)).await;
+        Ok(submitted.map_err(|_| stopping())??)
+    }
+
+    /// The entry as part of a stream; `None` if it is better compressed alone. A large entry gains little from a
+    /// history, and a single copy would lose a whole stream to one damaged record.
+    fn continue_stream(&mut self, builder: &EntryBuilder, salt: u64) -> Option<Bytes> {
+        let former = self.stream.take();
+        let is_known_to_all = self.ring.ring_view().state.feature_level >= SCALE_OUT_LEVEL;
+        if !self.is_replicated || !is_known_to_all || builder.body_bytes() > INLINE_BYTES_MAX {
+            return None;
+        }
+        let is_usable =
+            |stream: &OpenStream| stream.begun.elapsed() < STREAM_AGE_MAX && !stream.has_failed.load(Ordering::Relaxed);
+        let new = std::iter::once_with(|| OpenStream {
+            entries: EntryStream::new(salt),
+            begun: Instant::now(),
+            has_failed: Arc::default(),
+        });
+        former.filter(is_usable).into_iter().chain(new).find_map(|mut stream| {
+            let entry = stream.entries.push(builder)?;
+            self.stream = Some(stream);
+            Some(entry)
+        })
+    }
+}
+
+async fn committed(submitted: Submitted<ShardMachine>) -> Result<(), WriteError> {
+    match tokio::time::timeout(COMMIT_TIMEOUT, submitted.outcome()).await {
         Ok(Ok((_, appended))) if appended.is_sealed => Err(WriteError::Sealed),
+        // A flush or another leader has ended the stream. The router sends the sub-batches again.
+        Ok(Ok((_, appended))) if appended.is_out_of_stream => Err(WriteError::NotLeader(None)),
         Ok(Ok(_)) => Ok(()),
         Ok(Err(error)) => Err(error.into()),
         Err(_) => Err(WriteError::NotLeader(None)),

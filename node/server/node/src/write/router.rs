@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 use settings::ByteSize;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use wire::frame::SubBatch;
 use wire::ingest::TraceExcess;
 
@@ -86,30 +87,26 @@ impl Router {
         }
     }
 
-    /// Resolves when the sub-batch is committed, with the spans that the leader dropped.
+    /// Resolves when the sub-batch is committed, with the spans that the leader dropped; `None` if the shard no longer
+    /// owns `range`, so that the caller must split these spans again. If it is forwarded, it waits for others until `due`.
     ///
-    /// Cancel: the sub-batch may still be committed. Errors: [`Kind::Unavailable`] also when the shard no longer owns
-    /// `range`; the caller must then split the batch again.
+    /// Cancel: the sub-batch may still be committed.
     pub(crate) async fn store(
         &self,
         shard: ShardId,
         range: HashRange,
         sub_batch: SubBatch,
-    ) -> Result<TraceExcess, ApiError> {
+        due: Instant,
+    ) -> Result<Option<TraceExcess>, ApiError> {
         let storing = async {
             let mut pause = PAUSE_FIRST;
             let mut tries = 0_usize;
             loop {
                 let view = self.ring.ring_view();
-                let Some(record) = view.state.map.shards.get(&shard) else {
-                    return Err(ApiError::new(
-                        Kind::Internal,
-                        "a span was routed to a shard that does not exist",
-                    ));
+                let owns = |record: &&ShardRecord| record.range == range || seeded_bugs::is(SeededBug::StoresByOldMap);
+                let Some(record) = view.state.map.shards.get(&shard).filter(owns) else {
+                    return Ok(None);
                 };
-                if record.range != range && !seeded_bugs::is(SeededBug::StoresByOldMap) {
-                    return Err(ApiError::new(Kind::Unavailable, "the shard was split just now"));
-                }
                 let epoch = view.state.map.epoch;
                 let key = record.key();
                 let target = self.target(record, tries);
@@ -117,7 +114,7 @@ impl Router {
                     self.store_locally(key, sub_batch.clone()).await
                 } else {
                     tokio::select! {
-                        outcome = self.forward(target, key, &sub_batch) => outcome,
+                        outcome = self.forward(target, key, &sub_batch, due) => outcome,
                         // The hanging node may still have stored the sub-batch.
                         leader = self.shards.other_leader(key, target) => Err(WriteError::NotLeader(Some(leader))),
                     }
@@ -125,7 +122,7 @@ impl Router {
                 match outcome {
                     Ok(left_out) => {
                         self.cache_leader(key, Some(target));
-                        return Ok(left_out);
+                        return Ok(Some(left_out));
                     }
                     Err(WriteError::Refused(refusal)) => return Err(refusal),
                     // Ignore a hint that points back to the node that gave it.
@@ -226,14 +223,20 @@ impl Router {
         Ok(left_out)
     }
 
-    async fn forward(&self, node: NodeId, key: GroupKey, sub_batch: &SubBatch) -> Result<TraceExcess, WriteError> {
+    async fn forward(
+        &self,
+        node: NodeId,
+        key: GroupKey,
+        sub_batch: &SubBatch,
+        due: Instant,
+    ) -> Result<TraceExcess, WriteError> {
         let Some(peers) = &self.peers else {
             return Err(WriteError::NotLeader(None));
         };
         let (group, frame) = (key, sub_batch.frame().clone());
         let request = PeerRequest::StoreLimited { group, frame };
-        let mut response = peers.ask(node, request.encode(), REQUEST_TIMEOUT).await;
-        if let Err(PeerError::Refused(_)) = response {
+        let mut response = peers.forward(node, request.encode(), due, REQUEST_TIMEOUT).await;
+        if matches!(response, Err(PeerError::Refused(_))) && self.ring.ring_view().state.feature_level == 0 {
             // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
             let (group, frame) = (key, sub_batch.frame().clone());
             let request = PeerRequest::Store { group, frame };
@@ -310,14 +313,8 @@ impl Router {
                     }
                 },
             },
-            None => {
-                let view = self.ring.ring_view();
-                let current = view.state.map.shards.get(&key.shard);
-                match current {
-                    Some(record) if record.generation > key.generation => Err(WriteError::Sealed),
-                    _ => Err(WriteError::NotLeader(None)),
-                }
-            }
+            None if self.ring.ring_view().state.map.has_replaced(key) => Err(WriteError::Sealed),
+            None => Err(WriteError::NotLeader(None)),
         }
     }
 }
