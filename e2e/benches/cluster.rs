@@ -11,25 +11,19 @@
 //! `VIVACE_BENCH_SPANS` sets the number of spans. `VIVACE_BIN` names the binary (default: the newest build, which
 //! should be a release build). No result is asserted.
 
-#[path = "../tests/it/cluster/authority.rs"]
-#[allow(clippy::unwrap_used, reason = "shared with the tests, which panic on a failed step")]
-mod authority;
+#[path = "cluster/nodes.rs"]
+mod nodes;
 
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde_json::{Value, json};
-use vivace_e2e::cpu_time::cpu_seconds;
-use vivace_e2e::process::{Node, NodeOptions, Scratch, free_addr, vivace_bin};
+use vivace_e2e::process::{Node, vivace_bin};
 
-use authority::Authority;
+use nodes::{Cluster, SETTLE_MAX, number};
 
 const NODES: usize = 3;
-const SHARDS: u64 = 8;
-/// Longest wait for shard placement to settle, and for the last block.
-const SETTLE_MAX: Duration = Duration::from_secs(120);
 /// Spans per second while gaps are measured: a fraction of the machine's capacity.
 const STEADY_RATE: &str = "10000";
 const STEADY_FOR: Duration = Duration::from_secs(20);
@@ -45,16 +39,16 @@ fn main() -> anyhow::Result<()> {
 
 async fn run(spans: u64) -> anyhow::Result<()> {
     let bin = vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?;
-    println!("{}, {spans} spans at {NODES} nodes with {SHARDS} shards", bin.display());
+    println!("{}, {spans} spans at {NODES} nodes", bin.display());
     println!(
         "{:<8}{:>10}{:>12}{:>12}{:>12}   CPU s per million spans: all nodes, each",
         "copies", "spans/s", "ack p50 ms", "ack p99 ms", "ack max ms"
     );
-    let single = Cluster::start(&bin, 1).await?;
+    let single = start(&bin, 1).await?;
     let unreplicated = single.run_at_max_rate(spans).await?;
     unreplicated.print(1);
     single.stop().await?;
-    let mut cluster = Cluster::start(&bin, 3).await?;
+    let mut cluster = start(&bin, 3).await?;
     let replicated = cluster.run_at_max_rate(spans).await?;
     replicated.print(3);
     println!(
@@ -76,6 +70,11 @@ async fn run(spans: u64) -> anyhow::Result<()> {
         .await?;
     println!("longest time to an acknowledgement while all shards of a node move: {gap:.0} ms");
     cluster.stop().await
+}
+
+async fn start(bin: &Path, copies: u64) -> anyhow::Result<Cluster> {
+    let settings = json!({"shards": {"count": 8}, "flush": {"tail_age": "5s"}, "compaction": {"enabled": false}});
+    Cluster::start(bin, NODES, copies, settings).await
 }
 
 /// The disruption applied during the load.
@@ -113,130 +112,7 @@ impl Measurement {
     }
 }
 
-struct Cluster {
-    options: Vec<NodeOptions>,
-    admins: Vec<SocketAddr>,
-    /// `None` for a node that was killed.
-    nodes: Vec<Option<Node>>,
-    /// The nodes' peer addresses.
-    peers: Vec<SocketAddr>,
-    authority: Authority,
-    copies: u64,
-    bin: PathBuf,
-    scratch: Scratch,
-}
-
 impl Cluster {
-    async fn start(bin: &Path, copies: u64) -> anyhow::Result<Self> {
-        let scratch = Scratch::new(&format!("bench-cluster-{copies}"))?;
-        let authority = Authority::new(scratch.dir("secrets")?);
-        let mut cluster = Self {
-            options: Vec::new(),
-            admins: Vec::new(),
-            nodes: Vec::new(),
-            peers: Vec::new(),
-            authority,
-            copies,
-            bin: bin.to_owned(),
-            scratch,
-        };
-        for _ in 0..NODES {
-            cluster.grow().await?;
-        }
-        cluster.settled().await?;
-        Ok(cluster)
-    }
-
-    /// Adds a node to the cluster.
-    async fn grow(&mut self) -> anyhow::Result<()> {
-        let number = self.nodes.len();
-        let (peer, admin) = (free_addr()?, free_addr()?);
-        let settings = json!({
-            "listen": {"peer": peer, "admin": admin},
-            "cluster": {
-                "name": format!("node-{number}"),
-                "zone": format!("zone-{number}"),
-                "join": self.peers,
-                "replicas": self.copies,
-                "tls": self.authority.sign(number),
-            },
-            "storage": {"filesystem": {"path": self.scratch.path().join("bucket")}},
-            "shards": {"count": SHARDS},
-            "flush": {"tail_age": "5s"},
-            "compaction": {"enabled": false},
-        });
-        let options = NodeOptions {
-            bin: self.bin.clone(),
-            data_dir: self.scratch.dir(&format!("node-{number}/data"))?,
-            log_dir: self.scratch.dir(&format!("node-{number}/log"))?,
-            settings,
-        };
-        self.nodes.push(Some(Node::start(&options).await?));
-        self.options.push(options);
-        self.admins.push(admin);
-        self.peers.push(peer);
-        Ok(())
-    }
-
-    async fn stop(self) -> anyhow::Result<()> {
-        for node in self.nodes.into_iter().flatten() {
-            node.stop().await?;
-        }
-        Ok(())
-    }
-
-    async fn restart(&mut self, number: usize) -> anyhow::Result<()> {
-        self.nodes[number] = Some(Node::start(&self.options[number]).await?);
-        Ok(())
-    }
-
-    fn node(&self, number: usize) -> anyhow::Result<&Node> {
-        self.nodes[number].as_ref().context("the node was killed")
-    }
-
-    fn client(&self, number: usize) -> (reqwest::Client, String) {
-        let at = SocketAddr::new(self.admins[number].ip(), 0);
-        let url = format!("https://localhost:{}/admin/v1", self.admins[number].port());
-        (self.authority.client(at), url)
-    }
-
-    /// The ring's leader and its status.
-    async fn leader(&self) -> anyhow::Result<(usize, Value)> {
-        for number in (0..self.nodes.len()).filter(|number| self.nodes[*number].is_some()) {
-            let (client, url) = self.client(number);
-            let Ok(response) = client.get(format!("{url}/status")).send().await else {
-                continue;
-            };
-            let status: Value = response.json().await?;
-            if status["view"]["hasQuorum"] == true {
-                return Ok((number, status));
-            }
-        }
-        anyhow::bail!("the ring has no leader")
-    }
-
-    /// Waits until every shard has all its replicas and no shard is moving.
-    async fn settled(&self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + SETTLE_MAX;
-        loop {
-            if let Ok((_, status)) = self.leader().await {
-                let view = &status["view"];
-                let members = view["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-                let held: u64 = members.iter().filter_map(|member| member["shards"].as_u64()).sum();
-                let shards = &view["shards"];
-                if members.len() == self.nodes.len()
-                    && shards["moving"] == 0
-                    && shards["healthy"] == shards["total"]
-                    && Some(held) == shards["total"].as_u64().map(|total| total * self.copies)
-                {
-                    return Ok(());
-                }
-            }
-            anyhow::ensure!(Instant::now() < deadline, "the shards did not settle");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    }
-
     /// Sends spans at the maximum rate, an equal share to each node, and waits until all are flushed to blocks.
     async fn run_at_max_rate(&self, spans: u64) -> anyhow::Result<Measurement> {
         let before = self.cpu_seconds()?;
@@ -256,24 +132,16 @@ impl Cluster {
         })
     }
 
-    async fn load(&self, number: usize, extra_args: &[&str]) -> anyhow::Result<Value> {
-        let seed = (number + 7).to_string();
-        let load = tokio::process::Command::new(&self.options[number].bin)
-            .args(["load", "--json", "--seed", &seed])
-            .args(["--endpoint", &self.node(number)?.otlp_grpc.to_string()])
-            .args(extra_args)
-            .output()
-            .await?;
-        let stderr = String::from_utf8_lossy(&load.stderr);
-        anyhow::ensure!(load.status.success(), "vivace load failed: {stderr}");
-        serde_json::from_slice(&load.stdout).context("the report of vivace load")
+    async fn restart(&mut self, number: usize) -> anyhow::Result<()> {
+        self.nodes[number] = Some(Node::start(&self.options[number]).await?);
+        Ok(())
     }
 
-    /// User and system time of each node so far.
-    fn cpu_seconds(&self) -> anyhow::Result<Vec<f64>> {
-        let nodes = self.nodes.iter().flatten();
-        let pids = nodes.map(|node| node.process.id().context("a node has exited"));
-        pids.map(|pid| Ok(cpu_seconds(pid?)?.iter().sum())).collect()
+    async fn load(&self, number: usize, extra_args: &[&str]) -> anyhow::Result<Value> {
+        let node = self.nodes[number].as_ref().context("the node was killed")?;
+        let (seed, endpoint) = ((number + 7).to_string(), node.otlp_grpc.to_string());
+        let args = [&["--seed", &seed, "--endpoint", &endpoint], extra_args].concat();
+        nodes::load(&self.options[number].bin, &args).await
     }
 
     /// Waits until no node has spans outside of blocks.
@@ -325,8 +193,4 @@ impl Cluster {
         disrupted?;
         Ok(number(&report?, "ack_max_ms"))
     }
-}
-
-fn number(report: &Value, key: &str) -> f64 {
-    report.get(key).and_then(Value::as_f64).unwrap_or_default()
 }
