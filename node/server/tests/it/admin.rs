@@ -14,7 +14,7 @@ use server::node::{AdminCommand, Node};
 use server::process::clock::SystemClock;
 use tempfile::TempDir;
 
-use crate::strict;
+use crate::{cluster, strict};
 
 const STATUS: &str = include_str!("../../testdata/admin/status.json");
 const COMMANDS: &str = include_str!("../../testdata/admin/commands.json");
@@ -129,6 +129,39 @@ async fn the_status_is_the_document_that_the_operator_reads() {
         "{status:#}"
     );
     admin.close().await;
+}
+
+/// The operator polls every node, and would otherwise read n² members.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn in_a_brief_status_only_the_leader_lists_all_members() {
+    let bucket = tempfile::tempdir().unwrap();
+    let start = async |join: &[Arc<str>]| {
+        let folder = tempfile::tempdir().unwrap();
+        cluster::start_with(folder, bucket.path(), join, "127.0.0.1:0", cluster::LIVE).await
+    };
+    let mut members = vec![start(&[]).await];
+    let join = [Arc::clone(&members[0].peer)];
+    members.push(start(&join).await);
+    members.push(start(&join).await);
+    for (query, wanted) in [("", [3, 3, 3]), ("?brief", [1, 1, 3])] {
+        cluster::until("each node lists its members, with the leader", async || {
+            let mut listed = Vec::new();
+            for member in &members {
+                let url = format!("http://{}/admin/v1/status{query}", member.admin);
+                let text = strict::get(url).await.unwrap().text().await.unwrap();
+                let view = serde_json::from_str::<Value>(&text).unwrap()["view"].take();
+                let members = view["members"].as_array().unwrap();
+                let has_leader = members.iter().any(|member| member["raftId"] == view["leader"]);
+                listed.extend(has_leader.then_some(members.len()));
+            }
+            listed.sort_unstable();
+            listed == wanted
+        })
+        .await;
+    }
+    for member in members {
+        member.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -87,7 +87,10 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
 async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
-        ("/admin/v1/status", &Method::GET) => response(StatusCode::OK, JSON, admin.status().await.to_string()),
+        ("/admin/v1/status", &Method::GET) => {
+            let is_brief = head.uri.query() == Some("brief");
+            response(StatusCode::OK, JSON, admin.status(is_brief).await.to_string())
+        }
         ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
             Ok(settings) => text_response(StatusCode::OK, settings),
             Err(why) => text_response(StatusCode::CONFLICT, why),

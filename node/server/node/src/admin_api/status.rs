@@ -31,8 +31,9 @@ pub(super) fn incarnation(node: NodeId) -> String {
 }
 
 impl Admin {
-    /// The body of `GET /admin/v1/status`.
-    pub(super) async fn status(&self) -> Value {
+    /// The body of `GET /admin/v1/status`. With `?brief`, a follower lists only the ring's leader among the members,
+    /// because the operator polls every node.
+    pub(super) async fn status(&self, is_brief: bool) -> Value {
         let view = self.ring.ring_view();
         let group = self.ring.group().status();
         let cluster = view
@@ -57,7 +58,7 @@ impl Admin {
             "drain": self.drain_state(&view),
             "formats": FEATURE_LEVEL,
             "storage": storage,
-            "view": self.ring_view(&view, &group).await,
+            "view": self.ring_view(&view, &group, is_brief).await,
             "signals": self.signals(),
             "spanMetrics": self.context.span_counters.is_used().then(|| self.remote_write.status()),
             "limits": self.limits_hash(),
@@ -95,7 +96,7 @@ impl Admin {
         }
     }
 
-    async fn ring_view(&self, view: &RingView, group: &GroupStatus) -> Value {
+    async fn ring_view(&self, view: &RingView, group: &GroupStatus, is_brief: bool) -> Value {
         let is_leader = group.leadership.is_leader;
         let confirmed = async { is_leader && self.ring.group().read_index().await.is_ok() };
         let has_quorum = tokio::time::timeout(CONFIRM_TIMEOUT, confirmed).await.unwrap_or(false);
@@ -112,6 +113,7 @@ impl Admin {
             let [copies, behind] = [&copies, &behind].map(|counts| counts.get(&node.id).copied().unwrap_or_default());
             self.member(node, group, reachable.contains(&node.id), copies, behind)
         };
+        let is_listed = |node: &&NodeRecord| !is_brief || is_leader || group.leadership.leader == Some(node.id);
         json!({
             "term": group.leadership.term,
             "commitIndex": group.committed.0,
@@ -119,7 +121,7 @@ impl Admin {
             "leader": group.leadership.leader.map(|leader| leader.0),
             "hasQuorum": has_quorum,
             "format": view.state.feature_level,
-            "members": nodes.values().map(member).collect::<Vec<_>>(),
+            "members": nodes.values().filter(is_listed).map(member).collect::<Vec<_>>(),
             "tenants": self.stored_tenants(is_leader),
             "shards": shards(view, self.replication_factor(), |node| reachable.contains(&node)),
         })
