@@ -30,6 +30,9 @@ impl fmt::Display for RaftId {
     }
 }
 
+/// The feature level from which the ring's leader makes the number of shards follow the number of nodes.
+pub const SCALE_OUT_LEVEL: u32 = 2;
+
 /// A node's report on itself, its bucket and its view of the ring.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -222,6 +225,7 @@ pub struct RingView {
     /// The enabled format level.
     #[serde(default)]
     pub format: u32,
+    /// Complete only in the leader's own view; other nodes may list just the leader.
     pub members: Vec<Member>,
     #[serde(default)]
     pub shards: Shards,

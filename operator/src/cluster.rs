@@ -68,6 +68,8 @@ pub struct Lookups {
     pub conflicting_cluster: Option<String>,
     /// Capacity of the smallest volume in use; `None` if there is none yet.
     pub smallest_volume: Option<u64>,
+    /// Whether a clustered node is too old to choose the number of shards itself.
+    pub needs_shard_count: bool,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
     /// Whether client TLS must be deferred because nodes could not start with it yet.
@@ -137,7 +139,10 @@ pub struct Cluster {
     pub replicas: u32,
     pub replication_factor: u32,
     pub voters: u32,
-    pub shards: u32,
+    /// `shards.count` of a cluster that has had nodes below feature level 2; other clusters choose the count themselves.
+    pub shards: Option<u32>,
+    /// Whether the ingest Service keeps senders in their zone.
+    pub prefers_same_zone: bool,
     pub version: String,
     pub image: String,
     pub resources: ResourceRequirements,

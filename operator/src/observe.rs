@@ -71,6 +71,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let has_ring = !cluster.is_single && observed.saved.bootstrapped;
     observed.nodes = nodes::poll(cluster, &nodes, &observed.pods, has_ring).await;
     observed.lookups.smallest_volume = observed.smallest_volume();
+    observed.lookups.needs_shard_count = observed.needs_shard_count();
     observed.lookups.stored_tenants = observed.stored_tenants();
     observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();

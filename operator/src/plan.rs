@@ -270,7 +270,6 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
     }
     if saved.groups.is_empty() {
         saved.groups = bootstrap::groups(&view);
-        saved.shards = saved.shards.or(Some(cluster.shards));
         saved.begin(OperationKind::Bootstrap, None, now);
         return save_only(saved, "adopting existing pods and volumes".to_owned());
     }

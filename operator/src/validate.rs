@@ -9,6 +9,7 @@ mod settings_of;
 
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
+use crds::cluster::exposure::ZonePreference;
 use crds::cluster::storage::StorageType;
 use crds::{TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
@@ -16,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
 use settings::NodeSettings;
 
+use crate::admin::SCALE_OUT_LEVEL;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{Cluster, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
@@ -24,6 +26,8 @@ use crate::quantity::{millis, units};
 use crate::version::supports_access_control;
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
+/// The only label by which Kubernetes keeps the traffic of a Service in a zone.
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// The cluster that a resource describes, or all of its problems.
 pub fn validate(
@@ -50,6 +54,7 @@ pub fn validate(
     }
 
     let credential_keys = lookups.credential_keys.as_ref();
+    let shards = shards(resource, lookups);
     let mut cluster = Cluster {
         uid: resource.uid().unwrap_or_default(),
         generation: resource.metadata.generation.unwrap_or_default(),
@@ -62,7 +67,8 @@ pub fn validate(
         replication_factor: counts.replication_factor,
         voters: counts.voters,
         is_single: counts.is_single,
-        shards: shards(resource),
+        shards,
+        prefers_same_zone: prefers_same_zone(resource, shards),
         image: image(spec, &version, environment),
         version,
         resources: compute.resources,
@@ -200,12 +206,27 @@ fn prefix(name: &str, namespace: &str, spec: &TracingClusterSpec, problems: &mut
     prefix
 }
 
-/// The shard count never falls: a larger `spec.size` splits shards, and nothing merges them.
-fn shards(resource: &TracingCluster) -> u32 {
+/// `shards.count`, if the cluster has had nodes that need it. Those never merge shards, so the count never falls. It
+/// stays in the settings after an upgrade, because removing it would restart every node.
+fn shards(resource: &TracingCluster, lookups: &Lookups) -> Option<u32> {
     let status = resource.status.as_ref();
     let saved = status.and_then(|status| u32::try_from(status.shards?).ok());
     let saved = saved.filter(|shards| shards.is_power_of_two());
-    saved.unwrap_or(0).max(sizes::of(resource.spec.size).shards)
+    let by_size = sizes::fixed_shards(resource.spec.size);
+    (saved.is_some() || lookups.needs_shard_count).then(|| saved.unwrap_or(0).max(by_size))
+}
+
+/// Resolves `spec.exposure.preferSameZone`. `Auto` needs an equal share of the nodes in each zone that kube-proxy
+/// knows, and changes nothing for an upgraded cluster until it is finalized.
+fn prefers_same_zone(resource: &TracingCluster, shards: Option<u32>) -> bool {
+    let topology = &resource.spec.topology;
+    let level = resource.status.as_ref().and_then(|status| status.format_version);
+    let scales_out = shards.is_none() || level.is_some_and(|level| i64::from(level) >= SCALE_OUT_LEVEL.into());
+    match resource.spec.exposure.prefer_same_zone {
+        ZonePreference::Auto => scales_out && topology.zones.len() > 1 && topology.zone_key == ZONE_LABEL,
+        ZonePreference::Always => true,
+        ZonePreference::Never => false,
+    }
 }
 
 /// Leaves out the parts of `spec.clientTls` with which a node could not start yet.

@@ -84,6 +84,9 @@ section! {
     pub struct Exposure {
         /// The Service that clients use, named after the cluster.
         service: ClientService = ClientService::default(),
+        /// Whether the ingest Service leads a sender to a node of its own zone, while one is ready there. Write Never if most
+        /// senders are in one zone. Change: live, for new connections.
+        prefer_same_zone: ZonePreference = ZonePreference::Auto,
         /// An Ingress to queries and OTLP/HTTP.
         ingress: IngressExposure = IngressExposure::default(),
         /// Routes of the Gateway API to queries, OTLP/HTTP and OTLP/gRPC.
@@ -93,6 +96,18 @@ section! {
         /// Ingress and egress rules of the nodes.
         network_policy: NetworkPolicyExposure = NetworkPolicyExposure::default(),
     }
+}
+
+/// Whether senders stay in their zone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
+pub enum ZonePreference {
+    /// With several topology.zones under the default zoneKey, from feature level 2 on.
+    #[default]
+    Auto,
+    /// Regardless of topology.
+    Always,
+    /// Senders reach the nodes of all zones.
+    Never,
 }
 
 /// Kind of Service.

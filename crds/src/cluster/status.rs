@@ -88,7 +88,7 @@ part! {
         /// Desired pod count of each zone; changes only under an operation.
         #[schemars(length(max = 10), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         groups: Vec<GroupStatus>,
-        /// Shard count at creation.
+        /// Fixed shard count of a cluster that has had nodes below feature level 2; ring.shards is the current count.
         shards: Option<i32>,
         /// The Raft group for cluster membership.
         raft: Option<RaftStatus>,

@@ -31,8 +31,10 @@ impl HttpAdmin {
         Self { port, ..self }
     }
 
+    /// With `brief`, followers list only the leader, so that a poll of n nodes reads 2n members and not n². Older nodes
+    /// ignore the parameter.
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (http, url) = self.endpoint(node, "status")?;
+        let (http, url) = self.endpoint(node, "status?brief")?;
         let response = http.get(url).send().await;
         let response = response
             .and_then(reqwest::Response::error_for_status)

@@ -443,14 +443,11 @@ impl Session {
             futures::future::try_join_all(all).await?;
             return Ok(String::new());
         }
-        let mut logs = Vec::new();
-        for pod in found {
-            match pods.logs(&pod, &params).await {
-                Ok(text) => logs.push((pod, text)),
-                // One unreadable log must not hide the others.
-                Err(error) => eprintln!("{pod}: {error}"),
-            }
-        }
+        let logs = plugin::logs::read(found, |pod| {
+            let (pods, params) = (&pods, &params);
+            async move { pods.logs(&pod, params).await }
+        })
+        .await;
         Ok(plugin::logs::merged(&logs))
     }
 

@@ -20,17 +20,25 @@ pub(crate) struct Sizes {
     pub(crate) memory: &'static str,
     pub(crate) memory_limit: &'static str,
     pub(crate) volume: &'static str,
-    /// Minimum shard count: about two per CPU of the preset's replicas, rounded to a power of two.
-    pub(crate) shards: u32,
 }
 
 #[rustfmt::skip]
 pub(crate) fn of(size: ClusterSize) -> Sizes {
     match size {
-        ClusterSize::Demo   => Sizes { replicas: 1,  replication_factor: 1, voters: 1, cpu: "250m", memory: "512Mi", memory_limit: "1Gi", volume: "10Gi",  shards: 2 },
-        ClusterSize::Small  => Sizes { replicas: 3,  replication_factor: 3, voters: 3, cpu: "1",    memory: "2Gi",   memory_limit: "2Gi", volume: "20Gi",  shards: 8 },
-        ClusterSize::Medium => Sizes { replicas: 6,  replication_factor: 3, voters: 3, cpu: "2",    memory: "4Gi",   memory_limit: "4Gi", volume: "50Gi",  shards: 32 },
-        ClusterSize::Large  => Sizes { replicas: 12, replication_factor: 3, voters: 5, cpu: "4",    memory: "8Gi",   memory_limit: "8Gi", volume: "100Gi", shards: 128 },
+        ClusterSize::Demo   => Sizes { replicas: 1,  replication_factor: 1, voters: 1, cpu: "250m", memory: "512Mi", memory_limit: "1Gi", volume: "10Gi" },
+        ClusterSize::Small  => Sizes { replicas: 3,  replication_factor: 3, voters: 3, cpu: "1",    memory: "2Gi",   memory_limit: "2Gi", volume: "20Gi" },
+        ClusterSize::Medium => Sizes { replicas: 6,  replication_factor: 3, voters: 3, cpu: "2",    memory: "4Gi",   memory_limit: "4Gi", volume: "50Gi" },
+        ClusterSize::Large  => Sizes { replicas: 12, replication_factor: 3, voters: 5, cpu: "4",    memory: "8Gi",   memory_limit: "8Gi", volume: "100Gi" },
+    }
+}
+
+/// The shard count for nodes that do not choose it themselves: about two per CPU of the preset's replicas.
+pub(crate) fn fixed_shards(size: ClusterSize) -> u32 {
+    match size {
+        ClusterSize::Demo => 2,
+        ClusterSize::Small => 8,
+        ClusterSize::Medium => 32,
+        ClusterSize::Large => 128,
     }
 }
 

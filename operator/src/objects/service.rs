@@ -124,10 +124,15 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
         spec.publish_not_ready_addresses = Some(true);
     }
     let ingest = with_protocols(cluster, ingest_ports(cluster), ports::receiver_ports(cluster));
+    let mut ingest = service(cluster, &names::ingest(&cluster.name), ingest);
+    if let Some(spec) = &mut ingest.spec {
+        // Kubernetes 1.33 does not accept the newer name of this value, PreferSameZone.
+        spec.traffic_distribution = cluster.prefers_same_zone.then(|| "PreferClose".to_owned());
+    }
     let query = with_protocols(cluster, query_ports(cluster).into(), ports::query_ports(cluster));
     vec![
         clients,
-        service(cluster, &names::ingest(&cluster.name), ingest),
+        ingest,
         service(cluster, &names::query(&cluster.name), query),
         peers,
     ]

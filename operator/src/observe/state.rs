@@ -11,7 +11,7 @@ use crds::cluster::status::{AutoscalingStatus, GroupStatus, Operation, Operation
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::admin::{AccessView, NodeStatus, RaftId};
+use crate::admin::{AccessView, NodeStatus, RaftId, SCALE_OUT_LEVEL};
 use crate::cluster::Lookups;
 use crate::cluster::adoption::StoredTenants;
 use crate::objects::DiscoveredKinds;
@@ -30,6 +30,7 @@ pub struct SavedState {
     /// The ring has been formed and its id observed. Only this distinguishes nodes that never existed from nodes that
     /// are unreachable.
     pub bootstrapped: bool,
+    /// Set for good once the cluster has had nodes that need `shards.count`.
     pub shards: Option<u32>,
     /// Desired pod count of each group. Changes only under an operation.
     pub groups: BTreeMap<String, u32>,
@@ -262,6 +263,12 @@ impl Observed {
     pub fn smallest_volume(&self) -> Option<u64> {
         let used = self.claims.values().filter(|claim| claim.retired.is_none());
         used.filter_map(ObservedClaim::usable_bytes).min()
+    }
+
+    /// Whether a clustered node is too old to choose the number of shards itself.
+    pub fn needs_shard_count(&self) -> bool {
+        let mut nodes = self.nodes.values();
+        nodes.any(|node| node.view.is_some() && node.formats < SCALE_OUT_LEVEL)
     }
 
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.

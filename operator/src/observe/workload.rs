@@ -3,7 +3,7 @@
 //! Owns [`read`] and the translation of each kind. **Always holds:** a failed list call fails the run and is never
 //! treated as absence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -48,12 +48,11 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
         Some(claim) => expandable(client, claim).await,
         None => None,
     };
+    let mut causes = pending(client, namespace, &found_claims.items, now).await;
     let mut claims = BTreeMap::new();
     for claim in &found_claims.items {
         let mut observed = observed_claim(claim);
-        if !observed.has_volume {
-            observed.pending = pending(client, claim, now).await;
-        }
+        observed.pending = causes.remove(&claim.name_any());
         claims.insert(claim.name_any(), observed);
     }
     let pods = found_pods.items.iter();
@@ -65,7 +64,8 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
         let is_missing = |ordinal: u32| !pods.contains_key(&format!("{name}-{ordinal}"));
         if (0..observed.replicas).any(is_missing) {
             // Quota, pod security and missing-account failures appear only in events.
-            observed.refusal = latest_event_message(client, namespace, "StatefulSet", &name, "FailedCreate", now).await;
+            let mut refusals = latest_event_messages(client, namespace, "StatefulSet", "FailedCreate", now).await;
+            observed.refusal = refusals.remove(&name);
         }
         sets.insert(name, observed);
     }
@@ -80,7 +80,7 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
 /// Whether a claim's storage class allows expansion; `None` if it cannot be read. The claim names its class even if the
 /// spec does not.
 async fn expandable(client: &Client, claim: &PersistentVolumeClaim) -> Option<bool> {
-    let name = claim.spec.as_ref()?.storage_class_name.as_deref()?;
+    let name = class_name(claim)?;
     let class = Api::<StorageClass>::all(client.clone()).get_opt(name).await.ok()??;
     Some(class.allow_volume_expansion.unwrap_or(false))
 }
@@ -90,22 +90,42 @@ fn has_volume(claim: &PersistentVolumeClaim) -> bool {
     volume.is_some_and(|name| !name.is_empty())
 }
 
-/// Why a claim has no volume: its class does not exist, or its latest event. `None` if it only waits for its pod.
-async fn pending(client: &Client, claim: &PersistentVolumeClaim, now: Timestamp) -> Option<Pending> {
-    let class = claim.spec.as_ref().and_then(|spec| spec.storage_class_name.as_deref());
-    if let Some(class) = class.filter(|class| !class.is_empty())
-        && let Ok(None) = Api::<StorageClass>::all(client.clone()).get_opt(class).await
-    {
-        return Some(Pending::NoClass(class.to_owned()));
-    }
-    let (namespace, name) = (claim.namespace().unwrap_or_default(), claim.name_any());
-    for reason in ["ProvisioningFailed", "FailedBinding"] {
-        let message = latest_event_message(client, &namespace, "PersistentVolumeClaim", &name, reason, now).await;
-        if let Some(message) = message {
-            return Some(Pending::Provisioner(message));
+fn class_name(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let class = claim.spec.as_ref()?.storage_class_name.as_deref();
+    class.filter(|class| !class.is_empty())
+}
+
+/// Why claims have no volume, by name: their class does not exist, or their latest event. A claim that only waits for
+/// its pod is absent. The number of requests does not depend on the number of claims.
+async fn pending(
+    client: &Client,
+    namespace: &str,
+    claims: &[PersistentVolumeClaim],
+    now: Timestamp,
+) -> BTreeMap<String, Pending> {
+    let mut unexplained: Vec<_> = claims.iter().filter(|claim| !has_volume(claim)).collect();
+    let mut causes = BTreeMap::new();
+    let classes: BTreeSet<&str> = unexplained.iter().copied().filter_map(class_name).collect();
+    for class in classes {
+        if let Ok(None) = Api::<StorageClass>::all(client.clone()).get_opt(class).await {
+            let of_class = unexplained.extract_if(.., |claim| class_name(claim) == Some(class));
+            causes.extend(of_class.map(|claim| (claim.name_any(), Pending::NoClass(class.to_owned()))));
         }
     }
-    None
+    for reason in ["ProvisioningFailed", "FailedBinding"] {
+        if unexplained.is_empty() {
+            break;
+        }
+        let mut messages = latest_event_messages(client, namespace, "PersistentVolumeClaim", reason, now).await;
+        unexplained.retain(|claim| {
+            let Some((name, message)) = messages.remove_entry(&claim.name_any()) else {
+                return true;
+            };
+            causes.insert(name, Pending::Provisioner(message));
+            false
+        });
+    }
+    causes
 }
 
 fn observed_set(set: &StatefulSet) -> ObservedSet {
@@ -131,22 +151,30 @@ fn observed_set(set: &StatefulSet) -> ObservedSet {
 /// Slightly more than Kubernetes' longest backoff for creating a pod; older events are obsolete.
 const EVENT_AGE_MAX: SignedDuration = SignedDuration::from_mins(20);
 
-/// The message of an object's latest event with this reason.
-async fn latest_event_message(
+/// The message of the latest event with this reason, by the name of its object. Empty if events cannot be read.
+async fn latest_event_messages(
     client: &Client,
     namespace: &str,
     kind: &str,
-    name: &str,
     reason: &str,
     now: Timestamp,
-) -> Option<String> {
+) -> BTreeMap<String, String> {
     let events = Api::<Event>::namespaced(client.clone(), namespace);
-    let about = format!("involvedObject.kind={kind},involvedObject.name={name},reason={reason}");
-    let found = events.list(&ListParams::default().fields(&about)).await.ok()?;
-    let messages = found.items.into_iter();
-    let messages = messages.filter_map(|event| Some((event.last_timestamp?.0, event.message?)));
-    let (at, message) = messages.max()?;
-    (now.duration_since(at) < EVENT_AGE_MAX).then(|| truncated(&message))
+    let about = format!("involvedObject.kind={kind},reason={reason}");
+    let found = events.list(&ListParams::default().fields(&about)).await;
+    let mut recent: Vec<(Timestamp, String, String)> = found
+        .into_iter()
+        .flat_map(|list| list.items)
+        .filter_map(|event| Some((event.last_timestamp?.0, event.involved_object.name?, event.message?)))
+        .filter(|(at, ..)| now.duration_since(*at) < EVENT_AGE_MAX)
+        .collect();
+    // Later events replace earlier ones in the map.
+    recent.sort();
+    let mut messages = BTreeMap::new();
+    for (_, name, message) in recent {
+        messages.insert(name, truncated(&message));
+    }
+    messages
 }
 
 fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {

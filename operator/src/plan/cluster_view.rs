@@ -214,7 +214,8 @@ impl<'a> ClusterView<'a> {
         self.pod(pod).is_some_and(|pod| pod.is_volume_lost) || self.claim(pod).is_some_and(|claim| claim.is_lost)
     }
 
-    /// The saved state, updated with the times at which volumes were lost and the autoscaling recommendation.
+    /// The saved state, updated with the times at which volumes were lost, the autoscaling recommendation, and the shard
+    /// count and finalized version if it has none yet.
     pub(super) fn updated_state(&self) -> SavedState {
         let mut saved = self.observed.saved.clone();
         let now = self.observed.now;
@@ -228,10 +229,19 @@ impl<'a> ClusterView<'a> {
             }
         }
         saved.lost_since = lost;
+        saved.shards = saved.shards.or(self.cluster.shards);
+        saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());
         if self.autoscaling.is_some() {
             saved.autoscaling.clone_from(&self.autoscaling);
         }
         saved
+    }
+
+    /// The leader's version, if the newest feature level of that version is enabled. A new cluster starts that way, and
+    /// cannot roll back although it was never finalized.
+    fn version_at_enabled_level(&self) -> Option<String> {
+        let leader = self.node(self.leader()?)?;
+        (leader.formats > 0 && self.ring?.format == leader.formats).then(|| leader.version.clone())
     }
 
     /// Whether every pod is ready and up to date, and every node is a caught-up member.

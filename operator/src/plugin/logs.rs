@@ -1,6 +1,28 @@
-//! `kubectl tracing logs`: merges the logs of several nodes by time. Pure.
+//! `kubectl tracing logs`: reads the logs of several nodes and merges them by time.
 
+use std::fmt::Display;
+
+use futures::StreamExt as _;
 use jiff::Timestamp;
+
+/// Logs that are read at the same time, each through the API server.
+const READS_MAX: usize = 16;
+
+/// Each pod with its log. An unreadable log is reported on stderr and does not hide the others.
+pub async fn read<E: Display, F: Future<Output = Result<String, E>>>(
+    pods: Vec<String>,
+    log_of: impl Fn(String) -> F,
+) -> Vec<(String, String)> {
+    let mut texts = futures::stream::iter(pods.clone()).map(log_of).buffered(READS_MAX);
+    let mut logs = Vec::new();
+    for pod in pods {
+        match texts.next().await.expect("one result for each pod") {
+            Ok(text) => logs.push((pod, text)),
+            Err(error) => eprintln!("{pod}: {error}"),
+        }
+    }
+    logs
+}
 
 /// Merges the pods' log lines by timestamp, and prefixes each with its pod's name. Lines in `logs` begin with the
 /// timestamp that the API server adds; a line without one takes the time of the line before it.
@@ -26,9 +48,27 @@ pub fn merged(logs: &[(String, String)]) -> String {
 
 #[cfg(test)]
 mod tests {
-    //! Tests of log merging.
+    //! Tests of reading and merging logs.
+
+    use std::cell::Cell;
 
     use super::*;
+
+    #[tokio::test]
+    async fn logs_are_read_concurrently_and_one_failure_hides_no_other() {
+        let (running, most) = (&Cell::new(0), &Cell::new(0));
+        let pods = (0..100).map(|ordinal| ordinal.to_string()).collect();
+        let logs = read(pods, |pod| async move {
+            running.set(running.get() + 1);
+            most.set(most.get().max(running.get()));
+            tokio::task::yield_now().await;
+            running.set(running.get() - 1);
+            if pod == "7" { Err("gone") } else { Ok(pod) }
+        })
+        .await;
+        assert_eq!((logs.len(), most.get()), (99, READS_MAX));
+        assert!(logs.iter().all(|(pod, text)| pod == text));
+    }
 
     #[test]
     fn lines_are_merged_by_timestamp() {

@@ -90,7 +90,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
     settings.span_metrics = cluster.span_metrics.settings.clone();
-    settings.shards.count = cluster.shards;
+    settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(
         "spec.retention.deleteGrace",
         &spec.retention.delete_grace,

@@ -132,18 +132,47 @@ fn the_image_is_composed_from_spec_and_defaults() {
 }
 
 #[test]
-fn the_shard_count_grows_with_the_size_and_never_shrinks() {
-    let shards = |spec: &str, status: &str| {
-        validate(&cluster(spec, status), &Lookups::default(), &environment())
-            .unwrap()
-            .settings
-            .shards
-            .count
-    };
-    assert_eq!(shards("size: small", "{}"), 8);
-    assert_eq!(shards("size: large", "{shards: 8}"), 128);
-    assert_eq!(shards("size: small", "{shards: 128}"), 128);
-    assert_eq!(shards("size: small, config: {shards: {count: 32}}", "{shards: 8}"), 32);
+fn only_clusters_with_older_nodes_get_a_shard_count() {
+    for (spec, status, needs_shard_count, count) in [
+        ("size: small", "{}", false, 2),
+        ("size: large", "{}", false, 2),
+        ("size: large, config: {shards: {count: 32}}", "{}", false, 32),
+        ("size: medium", "{}", true, 32),
+        // A saved count grows with the size, never shrinks, and survives the upgrade.
+        ("size: large", "{shards: 8}", false, 128),
+        ("size: small", "{shards: 128}", false, 128),
+        ("size: small", "{shards: 8, formatVersion: 2}", false, 8),
+        ("size: small, config: {shards: {count: 32}}", "{shards: 8}", true, 32),
+    ] {
+        let lookups = Lookups {
+            needs_shard_count,
+            ..Lookups::default()
+        };
+        let cluster = validate(&cluster(spec, status), &lookups, &environment()).unwrap();
+        assert_eq!(cluster.settings.shards.count, count, "{spec} {status}");
+    }
+}
+
+#[test]
+fn senders_stay_in_their_zone_where_nodes_are_spread_evenly() {
+    const ZONES: &str = "topology: {zones: [a, b, c]}";
+    for (spec, status, prefers) in [
+        (ZONES, "{}", true),
+        ("size: large", "{}", false),
+        ("topology: {zones: [a]}", "{}", false),
+        ("topology: {zones: [a, b, c], zoneKey: rack}", "{}", false),
+        (ZONES, "{shards: 8, formatVersion: 1}", false),
+        (ZONES, "{shards: 8, formatVersion: 2}", true),
+        ("exposure: {preferSameZone: Always}", "{shards: 8}", true),
+        (
+            "exposure: {preferSameZone: Never}, topology: {zones: [a, b, c]}",
+            "{}",
+            false,
+        ),
+    ] {
+        let cluster = validate(&cluster(spec, status), &Lookups::default(), &environment()).unwrap();
+        assert_eq!(cluster.prefers_same_zone, prefers, "{spec} {status}");
+    }
 }
 
 #[test]

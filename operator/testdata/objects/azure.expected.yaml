@@ -64,8 +64,6 @@ data:
       data_dir: /var/lib/vivace
     retention:
       delete_grace: 6h
-    shards:
-      count: 8
     storage:
       azure:
         account: traces

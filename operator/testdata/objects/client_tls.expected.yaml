@@ -67,8 +67,6 @@ data:
       data_dir: /var/lib/vivace
     retention:
       delete_grace: 6h
-    shards:
-      count: 8
     storage:
       prefix: tracing/main
       s3:

@@ -65,8 +65,6 @@ data:
       data_dir: /var/lib/vivace
     retention:
       delete_grace: 6h
-    shards:
-      count: 8
     span_metrics:
       defaults:
         histograms: both

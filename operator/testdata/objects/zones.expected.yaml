@@ -72,8 +72,6 @@ data:
       data_dir: /var/lib/vivace
     retention:
       delete_grace: 6h
-    shards:
-      count: 32
     storage:
       prefix: traces/main
       s3:
@@ -212,6 +210,7 @@ spec:
     app.kubernetes.io/component: storage
     app.kubernetes.io/instance: main
     app.kubernetes.io/name: tracing
+  trafficDistribution: PreferClose
   type: ClusterIP
 ---
 apiVersion: v1

@@ -28,6 +28,7 @@ struct Store {
     events: Vec<Value>,
     /// Write counter, from which uids, resource versions and timestamps are derived.
     count: u64,
+    requests: u64,
     /// Resources that the operator is forbidden to list.
     forbidden: BTreeSet<String>,
 }
@@ -173,6 +174,7 @@ impl Store {
         is_apply: bool,
         body: &str,
     ) -> (StatusCode, String) {
+        self.requests += 1;
         let Target { mut key, is_status } = target;
         let mut sent: Value = serde_json::from_str(body).unwrap_or_default();
         if *method == Method::POST {
@@ -340,6 +342,10 @@ impl Kubernetes {
     /// The recorded events.
     pub(crate) fn events(&self) -> Vec<Value> {
         self.store.lock().unwrap().events.clone()
+    }
+
+    pub(crate) fn requests(&self) -> u64 {
+        self.store.lock().unwrap().requests
     }
 
     pub(crate) fn writes(&self) -> u64 {

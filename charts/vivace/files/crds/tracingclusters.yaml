@@ -1155,6 +1155,14 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                     type: object
+                  preferSameZone:
+                    default: Auto
+                    description: "Whether the ingest Service leads a sender to a node of its own zone, while one is ready there. Write Never if most senders are in one zone. Default: Auto. Change: live, for new connections."
+                    enum:
+                    - Auto
+                    - Always
+                    - Never
+                    type: string
                   route:
                     description: Routes of OpenShift to queries, OTLP/HTTP and OTLP/gRPC.
                     properties:
@@ -3301,7 +3309,9 @@ spec:
                 maxLength: 1024
                 type: string
               shards:
-                description: Shard count at creation.
+                description: >-
+                  Fixed shard count of a cluster that has had nodes below feature level 2;
+                  ring.shards is the current count.
                 format: int32
                 type: integer
               spanMetrics:

@@ -1,0 +1,110 @@
+//! Feature levels: when the operator enables one, which rollbacks it refuses afterwards, and which clusters it gives a
+//! fixed shard count.
+
+use crds::cluster::status::OperationKind;
+use crds::cluster::upgrade::Finalize;
+use serde_json::json;
+use vivace_operator::admin::Command;
+use vivace_operator::names;
+use vivace_operator::observe::state::Observed;
+use vivace_operator::plan::{Decision, PlannedAction, decide};
+
+use crate::kubernetes::Kubernetes;
+use crate::sim::converged;
+
+/// Makes every node support `supported`, with `enabled` switched on in the ring.
+fn set_levels(observed: &mut Observed, supported: u32, enabled: u32) {
+    for node in observed.nodes.values_mut() {
+        node.formats = supported;
+        node.view.as_mut().unwrap().format = enabled;
+    }
+}
+
+fn finalized_level(decision: &Decision) -> Option<u32> {
+    match &decision.action {
+        Some(PlannedAction::SendCommand {
+            command: Command::Finalize { format },
+            ..
+        }) => Some(*format),
+        _ => None,
+    }
+}
+
+#[test]
+fn level_two_is_enabled_once_every_node_supports_it() {
+    let (mut cluster, hashes, mut observed) = converged();
+    observed.saved.finalized_version = Some("0.3.0".to_owned());
+    set_levels(&mut observed, 2, 1);
+    let decision = decide(&cluster, &observed, &hashes);
+    assert_eq!(finalized_level(&decision), Some(2));
+    assert_eq!(decision.saved.finalized_version.as_deref(), Some("0.4.1"));
+
+    let mut mixed = observed.clone();
+    mixed.nodes.values_mut().next().unwrap().formats = 1;
+    assert_eq!(finalized_level(&decide(&cluster, &mixed, &hashes)), None);
+
+    cluster.spec.upgrade.finalize = Finalize::Manual;
+    for (approved, level) in [("0.3.0", None), ("0.4.1", Some(2))] {
+        let annotation = (names::FINALIZE.to_owned(), approved.to_owned());
+        cluster.annotations.extend([annotation]);
+        assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), level);
+    }
+}
+
+#[test]
+fn a_cluster_that_began_at_level_two_is_not_rolled_back() {
+    for (enabled, is_refused) in [(2, true), (1, false)] {
+        let (mut cluster, mut hashes, mut observed) = converged();
+        cluster.spec.upgrade.finalize = Finalize::Manual;
+        observed.saved.finalized_version = None;
+        set_levels(&mut observed, 2, enabled);
+        observed.saved = decide(&cluster, &observed, &hashes).saved;
+        cluster.version = "0.3.0".to_owned();
+        hashes.values_mut().for_each(|hash| hash.push('x'));
+        let decision = decide(&cluster, &observed, &hashes);
+        let reason = decision.stalled.map(|stall| stall.reason);
+        assert_eq!(reason, is_refused.then_some("UpgradeBlocked"));
+        assert_eq!(decision.saved.operation.kind == OperationKind::Upgrade, !is_refused);
+    }
+}
+
+/// Older nodes may be down at the next reconciliation, and the count must not vanish from the settings then.
+#[test]
+fn a_shard_count_is_saved_once_nodes_need_it() {
+    let (mut cluster, hashes, mut observed) = converged();
+    set_levels(&mut observed, 2, 2);
+    assert!(!observed.needs_shard_count());
+    assert_eq!(decide(&cluster, &observed, &hashes).saved.shards, None);
+    set_levels(&mut observed, 1, 1);
+    assert!(observed.needs_shard_count());
+    cluster.shards = Some(8);
+    assert_eq!(decide(&cluster, &observed, &hashes).saved.shards, Some(8));
+}
+
+#[tokio::test]
+async fn finalizing_keeps_senders_in_their_zone_and_restarts_no_node() {
+    const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/shop";
+    let kubernetes = Kubernetes::new().await;
+    let spec = json!({
+        "size": "large",
+        "topology": {"zones": ["a", "b", "c"]},
+        "storage": {"type": "S3", "s3": {"bucket": "traces"}, "credentials": {"mode": "NodeIdentity"}},
+    });
+    let status = json!({"shards": 128, "formatVersion": 1});
+    let (api_version, kind) = ("tracing.vivace.dev/v1alpha1", "TracingCluster");
+    let resource = json!({"apiVersion": api_version, "kind": kind, "spec": spec, "status": status});
+    kubernetes.put(CLUSTER, resource);
+    kubernetes.runs("a", "shop", 8).await;
+    let get = |path: &str| kubernetes.get(path).unwrap();
+    let distribution = |service: &str| get(&format!("v1/a/services/{service}"))["spec"]["trafficDistribution"].take();
+    let of_nodes = || [get("apps/v1/a/statefulsets/shop-a"), get("v1/a/configmaps/shop-config")];
+    let before = of_nodes();
+    assert!(before[1].to_string().contains("count: 128"), "{}", before[1]);
+    assert_eq!(distribution("shop-ingest"), json!(null));
+
+    kubernetes.put(CLUSTER, json!({"status": {"formatVersion": 2}}));
+    kubernetes.runs("a", "shop", 3).await;
+    assert_eq!(of_nodes(), before);
+    assert_eq!(distribution("shop-ingest"), "PreferClose");
+    assert_eq!(distribution("shop-query"), json!(null));
+}
