@@ -5,7 +5,7 @@
 //! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once. The
 //! summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
-//! Memory: the compressed bytes of one row group per input (about 4 MB each) and one decoded batch
+//! Memory: the compressed bytes of one row group per input and three more (about 4 MB each), and one decoded batch
 //! ([`MergeOptions::batch_rows`], about 350 bytes per row), regardless of the size of the inputs. A merge is CPU-bound
 //! and may run for seconds without yielding, so run it on a blocking thread.
 
@@ -79,6 +79,7 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
             input.open_next_if_empty().await?;
         }
         let limit = inputs.iter().filter_map(Input::unread_from).min();
+        let limit = read_ahead(&mut inputs, limit, target).await?;
         let bound = choose_bound(&inputs, limit, target);
         if inputs.iter().all(|input| input.rows_below(bound) == 0) {
             // No trace is complete yet: the first one continues in the next row group of the inputs at the limit.
@@ -100,6 +101,27 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
 
 /// An exclusive upper bound on trace ids; `None` is unbounded.
 type Bound = Option<TraceId>;
+
+/// Row groups that a batch fetches beyond one per input. The bound matters where values are huge and row groups short.
+const READ_AHEAD_MAX: usize = 3;
+
+/// Fetches further row groups until about two row groups of rows lie below the limit, and returns that limit.
+///
+/// The inputs' row groups end at unrelated trace ids, so a batch up to the nearest end would often be short. Row groups
+/// would then be half full, and a scan of the block would take twice the requests.
+async fn read_ahead(inputs: &mut [Input<'_>], mut limit: Bound, target: u64) -> Result<Bound> {
+    let wanted = target.min(2 * u64::from(ROW_GROUP_ROWS));
+    for _ in 0..READ_AHEAD_MAX {
+        let rows: u64 = inputs.iter().map(|input| input.rows_below(limit)).sum();
+        let nearest = inputs.iter_mut().find(|input| input.unread_from() == limit);
+        let Some(nearest) = nearest.filter(|_| limit.is_some() && rows < wanted) else {
+            break;
+        };
+        nearest.open_next().await?;
+        limit = inputs.iter().filter_map(Input::unread_from).min();
+    }
+    Ok(limit)
+}
 
 /// The largest bound that keeps a batch within `target` rows and does not exceed `limit`. Includes at least one trace.
 fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {

@@ -57,6 +57,27 @@ fn batches_do_not_leave_small_row_groups() {
     assert_eq!(wait(opened.trace(&trace)).unwrap()[0].len(), 10);
 }
 
+/// A scan takes a request for each row group, so their number is the cost of a cold query.
+#[test]
+fn row_groups_are_full_although_those_of_the_inputs_end_at_different_traces() {
+    let tenant = tenant("t");
+    let spans = sample_spans(240_000);
+    // Each input has traces from the whole range of ids, and its first row group ends at another one.
+    let input_of = |trace: usize| usize::from(trace % 24 >= 9) + usize::from(trace % 24 >= 17);
+    let input = |number: usize| {
+        let traces = spans
+            .chunks(10)
+            .enumerate()
+            .filter(|(trace, _)| input_of(*trace) == number);
+        let own: Vec<_> = traces.flat_map(|(_, spans)| spans).cloned().collect();
+        write(&[(&tenant, &[&table(&own)])])
+    };
+    let (bytes, block) = merged(&[0, 1, 2].map(input), MergeOptions::default().batch_rows);
+    let opened = open(&bytes, &block, 0).unwrap();
+    let sizes: Vec<u32> = opened.index().fences().iter().map(|fence| fence.rows).collect();
+    assert_eq!((sizes.len(), sizes.iter().sum::<u32>()), (4, 240_000), "{sizes:?}");
+}
+
 #[test]
 fn rows_deferred_to_the_next_batch_are_not_lost() {
     let tenant = tenant("t");
