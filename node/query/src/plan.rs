@@ -202,7 +202,12 @@ impl Plan {
 
     /// False only if no complete trace of the chunk can match.
     pub(crate) fn may_match(&self, chunk: &dyn Chunk) -> bool {
-        may_pass_first(&self.steps, &|leaf| self.leaves[leaf].may_match(chunk))
+        self.may_pass(|leaf| self.leaves[leaf].may_match(chunk))
+    }
+
+    /// Whether the first step may keep a span, given which filters (by index in [`Plan::leaves`]) may keep one.
+    pub(crate) fn may_pass(&self, may_keep: impl Fn(usize) -> bool) -> bool {
+        may_pass_first(&self.steps, &may_keep)
     }
 
     /// The filters of the first step, which are evaluated over all spans.
@@ -278,7 +283,7 @@ impl SearchPlan {
 
     /// Whether a split trace may match, given the combined marks of all its parts.
     pub fn may_join(&self, marks: Marks) -> bool {
-        may_pass_first(&self.plan.steps, &|leaf| marks.has(leaf))
+        self.plan.may_pass(|leaf| marks.has(leaf))
     }
 
     /// The sort order of the results.

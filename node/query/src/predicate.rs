@@ -11,6 +11,7 @@ use model::{Scope, TraceId};
 
 use crate::ast::{Expr, LogicOp};
 use crate::check::references_span;
+use crate::engine::filter::may_satisfy;
 use crate::engine::row_expr::{self, Program};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, Type};
@@ -94,10 +95,18 @@ impl Predicate {
             Predicate::Or(parts) => parts.iter().any(|part| part.may_match(chunk)),
             Predicate::Match(field, matcher) => {
                 match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
-                    (Some(values), Some(columns)) => values
-                        .iter()
-                        .any(|value| columns.iter().any(|column| chunk.may_contain(column, value))),
-                    _ => true,
+                    (Some(values), Some(columns)) => columns.iter().any(|column| {
+                        let may_contain = |value: &Static| {
+                            // Filters and lists hold text; for numbers only their range is known.
+                            let is_text = matches!(value, Static::Str(_));
+                            chunk.may_contain(column, value) && (is_text || may_satisfy(chunk, column, matcher))
+                        };
+                        values.iter().any(may_contain)
+                    }),
+                    // A span without a value for one of these intrinsics counts as having the empty string.
+                    (None, Some(_)) if matches!(field.name, Name::Intrinsic(..)) && matcher.accepts_str("") => true,
+                    (None, Some(columns)) => columns.iter().any(|column| may_satisfy(chunk, column, matcher)),
+                    (_, None) => true,
                 }
             }
             _ => true,

@@ -81,6 +81,8 @@ pub enum Distinct<'a> {
 pub struct Expected {
     /// The columns to be read; may contain duplicates.
     pub columns: Vec<ColumnRef>,
+    /// Whether a filter will classify the durations with [`Chunk::sort_rows`].
+    pub filters_durations: bool,
     /// Whether [`Chunk::traces`] or [`Chunk::trace_starts`] will be read.
     pub traces: bool,
     /// Whether [`Chunk::preorder`] will be read.
@@ -128,6 +130,11 @@ pub trait Chunk: Send + Sync {
 
     /// Which trace each row belongs to.
     fn traces(&self) -> Result<TraceRows<'_>>;
+
+    /// The number of traces. Storage that knows it without reading [`Chunk::traces`] overrides this.
+    fn trace_count(&self) -> Result<usize> {
+        Ok(self.traces()?.ids.len())
+    }
 
     /// The tree structure; None unless [`TraceRows::in_preorder`], and for rows ordered by an earlier rule. Trees are then
     /// built from ids.
@@ -187,6 +194,13 @@ pub trait Chunk: Send + Sync {
     /// is called before anything is read. Values are text, integers, trace ids and span ids as hex text.
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         let _ = (column, value);
+        true
+    }
+
+    /// False only if `accepts` refuses sets that together hold every value of the column. Must be cheap, like
+    /// [`Chunk::may_contain`], which it complements for patterns and comparisons.
+    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+        let _ = (column, accepts);
         true
     }
 

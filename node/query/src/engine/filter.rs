@@ -19,7 +19,7 @@ use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::matcher::Matcher;
 use crate::predicate::Predicate;
 use crate::rowset::RowSet;
-use crate::source::{ColumnRef, Distinct};
+use crate::source::{Chunk, ColumnRef, Distinct};
 use crate::value::{CompareOp, Static};
 
 /// The rows of `within` that satisfy `predicate`.
@@ -82,6 +82,25 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
     ctx.budget.spend_spans(ctx.rows)?;
     found.intersect_with(within);
     Ok(found)
+}
+
+/// False only if the chunk's metadata shows that the matcher accepts no value of a column of text or attribute values.
+pub(crate) fn may_satisfy(chunk: &dyn Chunk, column: &ColumnRef, matcher: &Matcher) -> bool {
+    chunk.may_satisfy(column, &|distinct| match distinct {
+        Distinct::Values(DictView::Bytes { offsets, bytes }) => {
+            (0..offsets.len().saturating_sub(1)).any(|id| matcher.accepts_bytes(slice_at(offsets, bytes, id)))
+        }
+        Distinct::Values(DictView::Values(values)) => values.iter().flatten().any(|value| match value {
+            Value::String(text) => matcher.accepts_str(text),
+            value => !matches!(
+                verdict(matcher, &plain_value(value), true),
+                Verdict::Absent | Verdict::No
+            ),
+        }),
+        Distinct::Ranges(ranges) => ranges
+            .iter()
+            .any(|(first, last)| matcher.accepts_range(*first, *last) != column::Verdict::No),
+    })
 }
 
 /// The evaluation order: most expensive last.

@@ -149,6 +149,12 @@ impl<'p, 'c> Run<'p, 'c> {
         }
     }
 
+    /// False only if the filters' results rule out every trace that is complete in the chunk. Reads nothing.
+    pub(crate) fn may_have_candidates(&self) -> bool {
+        let may_keep = |leaf: usize| self.leaves[leaf].get().is_none_or(|rows| !rows.is_empty());
+        self.plan.may_pass(may_keep)
+    }
+
     /// Ordinals of traces that are complete in the chunk and may match, ascending.
     pub(crate) fn candidates(&self) -> Result<Vec<u32>> {
         let whole = match (self.first_rows()?, self.plan.steps.first()) {

@@ -5,7 +5,7 @@
 //! depend on the surviving rows are announced once those are known.
 
 use super::read::intrinsic_column;
-use crate::field::{Field, Name};
+use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, Expected};
 
@@ -28,11 +28,15 @@ impl Expected {
         let mut fields = Vec::new();
         predicate.fields(&mut fields);
         self.fields(&fields);
+        self.filters_durations |= fields
+            .iter()
+            .any(|field| matches!(field.name, Name::Intrinsic(Intrinsic::Duration, _)));
         self.structure |= predicate.needs_roots();
     }
 
     pub(crate) fn add(&mut self, other: Expected) {
         self.columns.extend(other.columns);
+        self.filters_durations |= other.filters_durations;
         self.traces |= other.traces;
         self.structure |= other.structure;
         self.seconds |= other.seconds;

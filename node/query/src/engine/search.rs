@@ -158,8 +158,13 @@ pub(crate) fn find(
         return Ok(finds);
     }
     let run = Run::new(ctx, &search.plan);
+    // Traces that sort after the floor are not filtered at all. This needs a bound from one part of a split trace,
+    // which exists only for the start: the joined trace starts no later than the part, but it may be arbitrarily
+    // longer.
+    let start_floor = floor.filter(|_| search.order == Order::Newest);
+    // Without such a floor, trace ids and starts are read only once a filter has matched.
     let mut expected = Expected {
-        traces: true,
+        traces: start_floor.is_some(),
         ..Expected::default()
     };
     search
@@ -168,23 +173,21 @@ pub(crate) fn find(
         .iter()
         .for_each(|filter| expected.filter(filter));
     chunk.expect(&expected)?;
-    let (traces, trace_starts) = (ctx.traces()?, ctx.trace_starts()?);
     finds.inspected = Inspected {
         spans: ctx.rows as u64,
-        traces: traces.ids.len() as u64,
+        traces: chunk.trace_count()? as u64,
     };
-    let place_of = |ordinal: u32| Place::new(trace_starts[ordinal as usize], traces.ids[ordinal as usize]);
-    // Traces that sort after the floor are not filtered at all. This needs a bound from one part of a split trace,
-    // which exists only for the start: the joined trace starts no later than the part, but it may be arbitrarily
-    // longer.
-    let wanted = floor
-        .filter(|_| search.order == Order::Newest)
-        .map(|floor| RowSet::from_fn(traces.ids.len(), |ordinal| place_of(ordinal as u32) <= floor));
+    let wanted = start_floor.map(|floor| traces_up_to(ctx, floor)).transpose()?;
     if wanted.as_ref().is_some_and(RowSet::is_empty) {
         return Ok(finds);
     }
     let is_wanted = |ordinal: u32| wanted.as_ref().is_none_or(|wanted| wanted.contains(ordinal));
     let split = run.evaluate_filters(Some(is_split), wanted.as_ref())?;
+    if split.is_empty() && !run.may_have_candidates() {
+        return Ok(finds);
+    }
+    let (traces, trace_starts) = (ctx.traces()?, ctx.trace_starts()?);
+    let place_of = |ordinal: u32| Place::new(trace_starts[ordinal as usize], traces.ids[ordinal as usize]);
     let whole = run.candidates()?;
 
     for (ordinal, marks) in split.into_iter().filter(|(ordinal, _)| is_wanted(*ordinal)) {
@@ -233,6 +236,14 @@ pub(crate) fn find(
         }
     }
     Ok(finds)
+}
+
+/// The ordinals of the traces that, newest first, do not sort after `floor`.
+fn traces_up_to(ctx: &Context<'_>, floor: Place) -> Result<RowSet> {
+    let (ids, starts) = (ctx.traces()?.ids, ctx.trace_starts()?);
+    Ok(RowSet::from_fn(ids.len(), |ordinal| {
+        Place::new(starts[ordinal], ids[ordinal]) <= floor
+    }))
 }
 
 /// Nanoseconds from the first start to the last end of a trace's spans.

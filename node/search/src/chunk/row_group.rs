@@ -488,6 +488,10 @@ impl Chunk for RowGroupChunk {
         })
     }
 
+    fn trace_count(&self) -> query::Result<usize> {
+        Ok(self.fence().map_or(0, |fence| fence.traces as usize))
+    }
+
     fn preorder(&self) -> query::Result<Option<Preorder<'_>>> {
         if self.trees.get().is_none() {
             let loaded = match self.cached(&Part::Trees)? {
@@ -581,6 +585,10 @@ impl Chunk for RowGroupChunk {
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         self.may_hold(column, value)
+    }
+
+    fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+        self.index_allows(column, accepts)
     }
 
     fn listed_values(&self, column: &ColumnRef) -> Option<Vec<Static>> {

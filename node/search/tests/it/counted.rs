@@ -25,7 +25,7 @@ use crate::fixture::{Fixture, NOW, SECOND, span, text};
 
 /// An in-memory store that counts reads and writes.
 #[derive(Debug, Default)]
-struct CountingStore {
+pub(crate) struct CountingStore {
     inner: InMemory,
     requests: AtomicU64,
     bytes: AtomicU64,
@@ -40,7 +40,7 @@ impl fmt::Display for CountingStore {
 
 impl CountingStore {
     /// Read requests and bytes since the last call.
-    fn take(&self) -> (u64, u64) {
+    pub(crate) fn take(&self) -> (u64, u64) {
         let take = |counter: &AtomicU64| counter.swap(0, Ordering::Relaxed);
         (take(&self.requests), take(&self.bytes))
     }

@@ -155,7 +155,7 @@ async fn a_query_that_is_too_large_is_refused_before_it_has_read_much() {
     fill(&fixture, 5_000, DAY / 50);
     count_reads(&mut fixture);
     let budget = Budget::new(Limits {
-        bytes_max: 1_000_000,
+        bytes_max: 100_000,
         ..Limits::default()
     });
     let request = SearchRequest {
@@ -172,5 +172,5 @@ async fn a_query_that_is_too_large_is_refused_before_it_has_read_much() {
         refused.starts_with("query would exceed query_bytes_max: it needs about "),
         "{refused}"
     );
-    assert!(budget.bytes_spent() < 1_000_000);
+    assert!(budget.bytes_spent() < 100_000);
 }

@@ -1,11 +1,13 @@
-//! Attribute names of a row group and attribute values of its owners (resources and scopes), cached per open block.
+//! Attribute names of a row group, listed strings, and attribute values of resources and scopes, cached per open block.
 
 use std::sync::{Arc, Weak};
 
+use block::AttributeKey;
 use hashbrown::HashMap;
-use model::Scope;
 use model::column::Dict;
+use model::{Scope, ValueType};
 use parking_lot::Mutex;
+use query::source::ColumnRef;
 
 use super::{RowGroupChunk, read_error};
 use crate::caches::names::{CachedList, NameList};
@@ -21,12 +23,24 @@ type CachedKeys = HashMap<(usize, Scope), Weak<CachedList>>;
 const OWNER_KEYS_MAX: usize = 256;
 /// Maximum number of values cached per block, 32 bytes or more each. A block may have as many resources as spans.
 const OWNER_VALUES_MAX: usize = 64 * 1024;
+/// Maximum number of lists of strings cached per block; the index bounds each to 64 KiB.
+const LISTS_MAX: usize = 8;
 
 /// Attached to an open block, and shared by all its row groups.
 #[derive(Debug, Default)]
 struct AttributeCache {
     owner_values: Mutex<OwnerValues>,
+    listed_texts: Mutex<HashMap<ColumnRef, Option<Arc<Dict>>>>,
     keys: Mutex<CachedKeys>,
+}
+
+fn dictionary(texts: &[Box<[u8]>]) -> Arc<Dict> {
+    let (mut offsets, mut bytes) = (vec![0], Vec::new());
+    for text in texts {
+        bytes.extend_from_slice(text);
+        offsets.push(bytes.len() as u32);
+    }
+    Arc::new(Dict::Bytes { offsets, bytes })
 }
 
 impl RowGroupChunk {
@@ -57,6 +71,28 @@ impl RowGroupChunk {
         }
         known.insert((scope, Arc::clone(key)), values.clone());
         Ok(values)
+    }
+
+    /// The block's span names, or the strings of a span attribute, decoded once; `None` if the index lists none.
+    pub(super) fn listed_texts(&self, column: &ColumnRef) -> Option<Arc<Dict>> {
+        let mut known = self.attribute_cache().listed_texts.lock();
+        if let Some(texts) = known.get(column) {
+            return texts.clone();
+        }
+        let index = self.block.index();
+        let texts = match column {
+            ColumnRef::Name => index.names().map(dictionary),
+            ColumnRef::Attribute(Scope::Span, key) => {
+                let entry = index.catalogue_entry(&AttributeKey::new(key.as_bytes(), ValueType::String));
+                entry.and_then(|(_, entry)| entry.listed.as_deref().map(dictionary))
+            }
+            _ => None,
+        };
+        if known.len() >= LISTS_MAX {
+            known.clear();
+        }
+        known.insert(column.clone(), texts.clone());
+        texts
     }
 
     /// The sorted attribute keys of a scope in a row group, if they are cached.

@@ -95,6 +95,11 @@ impl RowGroupChunk {
         }
         columns.sort_unstable();
         columns.dedup();
+        // The buckets lie beside the durations, so they cost no request now and one later. A lone filter on durations
+        // is not prefetched: its buckets often decide every row.
+        if expected.filters_durations && columns.len() > 1 && columns.contains(&Field::Duration.ordinal()) {
+            columns.push(Field::DurationBucket.ordinal());
+        }
         let prefetched = self.prefetched.lock();
         columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
         Ok(columns)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use block::{AttributeKey, RowGroup};
 use model::column::Dict;
 use model::{Scope, TraceId, Value, ValueType};
-use query::source::ColumnRef;
+use query::source::{ColumnRef, Distinct};
 use query::value::Static;
 
 use super::RowGroupChunk;
@@ -56,6 +56,44 @@ impl RowGroupChunk {
             (ColumnRef::Name, Static::Str(text)) => index
                 .names()
                 .is_none_or(|names| names.binary_search_by(|name| (**name).cmp(text.as_bytes())).is_ok()),
+            _ => true,
+        }
+    }
+
+    /// See [`query::source::Chunk::may_satisfy`].
+    pub(super) fn index_allows(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
+        let index = self.block.index();
+        let accepts_listed = || {
+            let listed = self.listed_texts(column);
+            listed.is_none_or(|texts| accepts(Distinct::Values(texts.view())))
+        };
+        match column {
+            ColumnRef::Name => accepts_listed(),
+            ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key) => !self.lacks_nested(*scope, key),
+            ColumnRef::Attribute(scope @ (Scope::Resource | Scope::Instrumentation), key) => {
+                match self.owner_values(*scope, key) {
+                    Ok(values) => values.is_some_and(|values| accepts(Distinct::Values(values.view()))),
+                    // The scan reports the error.
+                    Err(_) => true,
+                }
+            }
+            ColumnRef::Attribute(Scope::Span, key) => {
+                use ValueType::{Bool, Double, Int, Raw, String};
+                [String, Int, Double, Bool, Raw].into_iter().any(|value_type| {
+                    let attribute = AttributeKey::new(key.as_bytes(), value_type);
+                    let is_in_tail = index.tail_may_hold(self.group, &attribute);
+                    match value_type {
+                        _ if !is_in_tail && index.attribute_column(&attribute).is_none() => false,
+                        String => accepts_listed(),
+                        // The range covers only the attribute's own column.
+                        Int if !is_in_tail => {
+                            let range = index.catalogue_entry(&attribute).and_then(|(_, entry)| entry.range);
+                            range.is_none_or(|(low, high)| accepts(Distinct::Ranges(&[(low as i64, high as i64)])))
+                        }
+                        Int | Double | Bool | Raw => true,
+                    }
+                })
+            }
             _ => true,
         }
     }
