@@ -15,9 +15,9 @@ fn sim(args: &[&str]) -> (bool, String) {
 #[test]
 fn a_seed_passes_and_is_deterministic() {
     let (passed, output) = sim(&["--seed", "2", "--twice"]);
-    let is_random = output.contains("addresses are random") && !output.contains("BROKEN");
-    // Determinism is not required in a sandbox that forbids disabling ASLR.
-    assert!(passed || is_random, "{output}");
+    // Where a sandbox forbids disabling ASLR, two runs may differ, but the seed must still pass.
+    let may_differ = output.contains("addresses are random") && output.contains("is not deterministic");
+    assert!(passed || (may_differ && sim(&["--seed", "2"]).0), "{output}");
 }
 
 #[cfg(feature = "seeded-bugs")]

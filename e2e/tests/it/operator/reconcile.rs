@@ -81,13 +81,9 @@ async fn the_service_selects_the_pod(harness: &Harness) {
 pub(super) async fn a_settled_cluster_is_not_written_to(harness: &Harness) {
     // After Ready, the operator still has to see its limits on the node.
     harness.wait("main", "TenantsSynced", "True").await;
-    let mut before = (harness.versions().await, harness.counter("writes_total").await);
     // Let writes that were in flight when the condition appeared finish.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    let settled = (harness.versions().await, harness.counter("writes_total").await);
-    if before != settled {
-        before = settled;
-    }
+    let mut before = (harness.versions().await, harness.counter("writes_total").await);
     let runs = harness.counter("reconcile_total").await;
     // Extra reconciliations must not change the result.
     for number in 0..3 {

@@ -114,11 +114,10 @@ proptest! {
         let v2 = v2::Request::decode(&*write(Version::V2, &series)).unwrap();
         prop_assert_eq!(v2.symbols.first().map(String::as_str), Some(""));
         for (input, written) in series.iter().zip(&v2.timeseries) {
-            let start = match &input.point {
-                Point::Sample(_) => written.samples[0].start_timestamp,
-                Point::Native(_) => written.histograms[0].start_timestamp,
-            };
-            prop_assert!(start == 5 || start == 7);
+            match &input.point {
+                Point::Sample(_) => prop_assert_eq!(written.samples[0].start_timestamp, 5),
+                Point::Native(_) => prop_assert_eq!(written.histograms[0].start_timestamp, 7),
+            }
         }
         prop_assert_eq!(v2.into_v1().encode_to_vec(), expected.encode_to_vec());
     }
