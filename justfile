@@ -52,11 +52,11 @@ seeded-bugs SEEDS="200":
 # three nodes under load and a series of faults, for this many minutes: just soak 120
 soak MINUTES="60":
     cargo build --release -p vivace-server
-    VIVACE_BIN=target/release/vivace VIVACE_CHAOS_MINUTES={{MINUTES}} cargo test -p vivace-e2e --test e2e cluster::chaos -- --nocapture
+    VIVACE_BIN=target/release/vivace VIVACE_CHAOS_MINUTES={{MINUTES}} cargo test -p vivace-e2e --test e2e cluster::chaos -- --ignored --nocapture
 
-# the full check that every change must pass
-ci:
-    bash .ci/run
+# the check that every change must pass; before a release: just ci full
+ci *ARGS:
+    bash .ci/run {{ARGS}}
 
 doc:
     cargo doc --workspace --no-deps

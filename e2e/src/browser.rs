@@ -12,7 +12,6 @@ use reqwest::{Client, Method};
 use serde_json::{Value, json};
 
 use crate::process::{Process, START_TIMEOUT, free_addr};
-use crate::skip::Unavailable;
 
 /// How long a page may take to reach an awaited state, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -50,10 +49,10 @@ pub struct Browser {
 }
 
 /// Checks that Chromium and its driver are installed.
-pub fn installed() -> Result<(), Unavailable> {
+pub fn installed() -> anyhow::Result<()> {
     for program in ["chromium", "chromedriver"] {
         let found = Command::new(program).arg("--version").output();
-        found.map_err(|error| Unavailable::because(&format!("{program} of Debian's chromium-driver"), error))?;
+        found.with_context(|| format!("cannot run {program}: install Debian's chromium-driver"))?;
     }
     Ok(())
 }

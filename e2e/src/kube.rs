@@ -21,8 +21,7 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::base64;
-use crate::process::target_dir;
-use crate::skip::Unavailable;
+use crate::process::find_binary;
 
 /// Environment variable: the `vivace-operator` binary to test.
 pub const OPERATOR_BIN: &str = "VIVACE_OPERATOR_BIN";
@@ -35,16 +34,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 const FIELD_MANAGER: &str = "person";
 
 /// The operator binary that [`OPERATOR_BIN`] names, or the newest build.
-pub fn operator_bin() -> Result<PathBuf, Unavailable> {
-    if let Some(named) = std::env::var_os(OPERATOR_BIN) {
-        return Ok(PathBuf::from(named));
-    }
-    let builds = ["release", "debug"].map(|profile| target_dir().join(profile).join("vivace-operator"));
-    let age = |path: &PathBuf| path.metadata().and_then(|meta| meta.modified()).ok();
-    let newest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
-    newest.ok_or_else(|| {
-        Unavailable("no vivace-operator binary; build one with `cargo build --bin vivace-operator`".to_owned())
-    })
+pub fn operator_bin() -> anyhow::Result<PathBuf> {
+    find_binary(OPERATOR_BIN, "vivace-operator")
 }
 
 /// A Kubernetes API client that authenticates with a bearer token.

@@ -16,7 +16,6 @@
 //! | [`browser`], [`shop`] | a headless Chromium and sample traces, for the web UI |
 //! | [`cpu_time`] | CPU time of a process |
 //! | [`scratch`] | a temporary directory per test |
-//! | [`skip`] | reporting of skipped tests |
 //!
 //! The node and the operator are not linked here: tests reach them through their sockets and files, as users do. All
 //! traffic stays on loopback.
@@ -33,7 +32,6 @@ pub mod process;
 pub mod s3;
 pub mod scratch;
 pub mod shop;
-pub mod skip;
 pub mod spans;
 pub mod stores;
 pub mod strict;

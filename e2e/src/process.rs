@@ -18,12 +18,13 @@ use tokio::process::{Child, Command};
 use tokio::sync::watch;
 
 use crate::client::http_client;
-use crate::skip::Unavailable;
 
 pub use crate::scratch::{Scratch, target_dir};
 
-/// Environment variable: the `vivace` binary to test; `none` skips every test that needs one.
+/// Environment variable: the `vivace` binary to test.
 pub const VIVACE_BIN: &str = "VIVACE_BIN";
+/// Environment variable: the `vivace` binary of the last release.
+pub const FORMER_BIN: &str = "VIVACE_FORMER_BIN";
 
 /// How long a child may take to become ready on a busy machine.
 pub const START_TIMEOUT: Duration = Duration::from_secs(240);
@@ -379,31 +380,29 @@ pub fn listening(line: &str, name: &str) -> Option<SocketAddr> {
 }
 
 /// Finds the binary to test: the one that [`VIVACE_BIN`] names, else the workspace's newest build.
-///
-/// # Panics
-/// If `VIVACE_BIN` names a missing file: a run must not pass without the binary that the user requested.
-pub fn vivace_bin() -> Result<PathBuf, Unavailable> {
-    if let Some(named) = std::env::var_os(VIVACE_BIN) {
-        if named == "none" {
-            return Err(Unavailable(format!("{VIVACE_BIN}=none")));
-        }
-        let named = PathBuf::from(named);
-        assert!(
-            named.is_file(),
-            "{VIVACE_BIN} names {}, which does not exist",
-            named.display()
-        );
-        return Ok(named);
-    }
-    let target = target_dir();
-    let builds = ["release", "debug"].map(|profile| target.join(profile).join("vivace"));
+pub fn vivace_bin() -> anyhow::Result<PathBuf> {
+    find_binary(VIVACE_BIN, "vivace")
+}
+
+/// The released `vivace` binary from which the upgrade tests start.
+pub fn former_bin() -> anyhow::Result<PathBuf> {
+    named_binary(FORMER_BIN)?.with_context(|| format!("set {FORMER_BIN} to a `vivace` binary of the last release"))
+}
+
+/// The file that `variable` names, else the workspace's newest build of the program.
+pub(crate) fn find_binary(variable: &str, program: &str) -> anyhow::Result<PathBuf> {
+    let builds = ["release", "debug"].map(|profile| target_dir().join(profile).join(program));
     let age = |path: &PathBuf| path.metadata().and_then(|meta| meta.modified()).ok();
     let newest = builds.into_iter().filter(|path| path.is_file()).max_by_key(age);
-    newest.ok_or_else(|| {
-        Unavailable(format!(
-            "no vivace binary; build one with `cargo build --bin vivace` or set {VIVACE_BIN}"
-        ))
-    })
+    let found = named_binary(variable)?.or(newest);
+    found.with_context(|| format!("no {program} binary: run `cargo build --bin {program}`, or set {variable}"))
+}
+
+fn named_binary(variable: &str) -> anyhow::Result<Option<PathBuf>> {
+    match std::env::var_os(variable).map(PathBuf::from) {
+        Some(named) if !named.is_file() => bail!("{variable} names {}, which does not exist", named.display()),
+        named => Ok(named),
+    }
 }
 
 #[cfg(test)]

@@ -23,7 +23,6 @@ use crate::client::http_client;
 use crate::gcs_proxy::GcsProxy;
 use crate::process::{Process, START_TIMEOUT, free_addr};
 use crate::s3::{ACCESS_KEY, Dialect, REGION, S3Server, SECRET_KEY, client_builder};
-use crate::skip::Unavailable;
 use crate::tools::Tool;
 
 /// The bucket or container of every store. Some stores refuse names under three characters.
@@ -106,10 +105,7 @@ impl Kind {
 }
 
 /// Starts a store with an empty bucket; its files and its log go to `scratch`.
-///
-/// # Errors
-/// The outer error, [`Unavailable`], if the program is not installed; the inner error if it fails to start.
-pub async fn start(kind: Kind, scratch: &Path) -> Result<anyhow::Result<Store>, Unavailable> {
+pub async fn start(kind: Kind, scratch: &Path) -> anyhow::Result<Store> {
     let program = kind.tool().obtain()?;
     let started = match kind {
         Kind::Minio => minio(&program, scratch).await,
@@ -117,7 +113,7 @@ pub async fn start(kind: Kind, scratch: &Path) -> Result<anyhow::Result<Store>, 
         Kind::Azurite => azurite(&program, scratch).await,
         Kind::FakeGcs => fake_gcs(&program, scratch).await,
     };
-    Ok(started.with_context(|| format!("{} did not start", kind.tool().name())))
+    started.with_context(|| format!("{} did not start", kind.tool().name()))
 }
 
 async fn minio(program: &Path, scratch: &Path) -> anyhow::Result<Store> {

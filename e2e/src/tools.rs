@@ -1,12 +1,10 @@
-//! Third-party programs for the tests, at pinned versions, installed once into a cache outside the repository.
+//! Third-party programs for the tests, installed once into a cache outside the repository.
 //!
-//! The cache is `$XDG_CACHE_HOME/vivace` (or `~/.cache/vivace`), one folder per tool and version, complete when it
-//! holds [`COMPLETE`]. Installing takes minutes of both cores, so a test never starts it by itself: it uses an
-//! installed tool and is skipped otherwise. `cargo run --bin tools` installs everything, as `.ci/run` does; with
-//! [`INSTALL`]`=1` in the environment a test installs missing tools.
+//! The cache is `$XDG_CACHE_HOME/vivace` (or `~/.cache/vivace`), one folder per [`Package`] and version, complete when it
+//! holds [`COMPLETE`]. `cargo run --bin tools` fills it; a test only looks there, and fails if its tool is missing.
 //!
-//! Only package registries are used, through their ordinary clients. A tool that its registry lacks is [`Unavailable`],
-//! not an error. The module `go` builds the programs written in Go.
+//! Ready builds from Debian and conda-forge are used wherever they exist; the module `go` compiles the rest. Only package
+//! registries are used, through their ordinary clients.
 
 mod go;
 
@@ -16,19 +14,15 @@ use std::process::Command;
 
 use anyhow::{Context as _, bail};
 
-use crate::skip::Unavailable;
-
-/// Environment variable: install a missing tool on first use.
-pub const INSTALL: &str = "VIVACE_E2E_INSTALL";
 /// The marker file of a complete installation.
 pub const COMPLETE: &str = "complete";
 
 /// Longer than the slowest installation on two busy cores.
 const INSTALL_SECONDS_MAX: &str = "1500";
 
-/// Debian packages that a Kubernetes node needs, with libraries that the host may lack. They are unpacked, not
-/// installed.
+/// Debian packages that a Kubernetes node needs, with libraries that the host may lack.
 const NODE_PACKAGES: &[&str] = &[
+    "containerd",
     "runc",
     "containernetworking-plugins",
     "nftables",
@@ -68,35 +62,67 @@ pub enum Tool {
     /// The container runtime; its shim and `ctr` are in the same directory.
     Containerd,
     CoreDns,
-    /// runc, the CNI plugins and nft, as Debian packages them, unpacked; the path is runc's.
+    /// runc, the CNI plugins and nft; the path is runc's.
     NodePrograms,
     /// Debian's Prometheus, which supports only remote write 1.0.
     PackagedPrometheus,
     /// Prometheus without service discovery.
     Prometheus,
+    /// Checks the dependencies against `deny.toml`.
+    CargoDeny,
+}
+
+/// A unit of installation, which several tools may share.
+#[derive(Debug, Clone, Copy)]
+pub struct Package {
+    pub name: &'static str,
+    /// The pinned version, which is also the cache key. Debian's packages have the distribution's version.
+    pub version: &'static str,
+    source: Source,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Source {
+    /// These packages, unpacked and not installed.
+    Debian(&'static [&'static str]),
+    /// This package of conda-forge, in `env`.
+    Conda(&'static str),
+    /// These requirements, in `venv`.
+    Python(&'static [&'static str]),
+    /// The npm package of the same name.
+    Npm,
+    /// This Go module's main package, compiled into `bin`.
+    Go { module: &'static str, folder: &'static str },
+    /// Compiled by the Collector's own builder.
+    CollectorBuilder,
 }
 
 impl Tool {
-    /// All tools, those that install quickly first.
-    pub const ALL: [Self; 19] = [
-        Self::PackagedPrometheus,
-        Self::Readers,
-        Self::Moto,
-        Self::Azurite,
-        Self::FakeGcs,
-        Self::Telemetrygen,
-        Self::Collector,
-        Self::Minio,
+    /// The tools of `.ci/run`: ready builds, which install in about two minutes.
+    pub const DEFAULT: [Self; 13] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
-        Self::Helm,
         Self::KubeScheduler,
         Self::Kubelet,
         Self::KubeProxy,
         Self::Containerd,
         Self::CoreDns,
         Self::NodePrograms,
+        Self::Helm,
+        Self::Minio,
+        Self::PackagedPrometheus,
+        Self::Readers,
+    ];
+
+    /// The further tools of `.ci/run full`. The last four are compiled, for minutes each.
+    pub const FULL: [Self; 7] = [
+        Self::CargoDeny,
+        Self::Moto,
+        Self::Azurite,
+        Self::FakeGcs,
+        Self::Telemetrygen,
+        Self::Collector,
         Self::Prometheus,
     ];
 
@@ -122,152 +148,134 @@ impl Tool {
             Self::NodePrograms => "node-programs",
             Self::PackagedPrometheus => "packaged-prometheus",
             Self::Prometheus => "prometheus",
+            Self::CargoDeny => "cargo-deny",
         }
     }
 
-    /// The pinned version, which is also the cache key. These versions install with the toolchains named in the manual;
-    /// try a newer version before pinning it.
-    pub fn version(self) -> &'static str {
-        match self {
-            // The number after the plus counts changes to the list of components.
-            Self::Collector => "0.161.0+4",
-            Self::Azurite => "3.37.0",
-            Self::Moto => "5.2.5",
-            Self::Readers => "pyarrow-26.0.1-duckdb-2.0.0",
-            // The distribution's versions suffice: no recent features of runc or CNI are used.
-            Self::NodePrograms | Self::PackagedPrometheus => "packaged",
-            _ => go::version(self),
-        }
-    }
-
-    /// The program to start, installing it first if it is not cached and that is allowed.
-    pub fn obtain(self) -> Result<PathBuf, Unavailable> {
-        let dir = self.dir()?;
-        if dir.join(COMPLETE).is_file() {
-            return Ok(dir.join(self.program()));
-        }
-        if std::env::var_os(INSTALL).is_none_or(|value| value != "1") {
-            return Err(Unavailable(format!(
-                "{} {} is not installed; `cargo run --bin tools` installs it",
-                self.name(),
-                self.version()
-            )));
-        }
-        self.install()
-    }
-
-    /// Whether the tool is compiled locally. That takes minutes, and less for several at once
-    /// ([`Tool::build_together`]).
-    pub fn is_built_here(self) -> bool {
-        go::is_program(self)
-    }
-
-    /// Builds those of `tools` that are missing.
-    ///
-    /// Errors: the first failure; [`Tool::install`] retries each missing tool on its own.
-    pub fn build_together(tools: &[Self]) -> anyhow::Result<()> {
-        let mut missing = Vec::new();
-        for tool in tools.iter().filter(|tool| tool.is_built_here()) {
-            let dir = tool.dir()?;
-            if !dir.join(COMPLETE).is_file() {
-                missing.push((*tool, dir));
+    /// The package that contains the tool. Try a newer version before pinning it.
+    pub fn package(self) -> Package {
+        let go = |module, folder| Source::Go { module, folder };
+        let mut name = self.name();
+        let (version, source) = match self {
+            Self::KubeApiserver | Self::KubeControllers | Self::KubeScheduler | Self::Kubelet | Self::KubeProxy => {
+                name = "kubernetes";
+                ("1.34.3", Source::Conda("kubernetes-server"))
             }
-        }
-        if missing.is_empty() {
-            return Ok(());
-        }
-        go::install(&missing)
+            Self::Containerd | Self::NodePrograms => {
+                name = "container-runtime";
+                ("packaged", Source::Debian(NODE_PACKAGES))
+            }
+            Self::Etcd => ("packaged", Source::Debian(&["etcd-server"])),
+            Self::PackagedPrometheus => ("packaged", Source::Debian(&["prometheus"])),
+            Self::Helm => ("4.2.0", Source::Conda("kubernetes-helm")),
+            Self::CoreDns => ("1.8.4", Source::Conda("coredns")),
+            Self::Minio => ("2025.01.20.14.49.07", Source::Conda("minio-server")),
+            Self::CargoDeny => ("0.19.0", Source::Conda("cargo-deny")),
+            Self::Azurite => ("3.37.0", Source::Npm),
+            Self::Moto => ("5.2.5", Source::Python(&["moto[s3,server]==5.2.5"])),
+            Self::Readers => (
+                "pyarrow-26.0.1-duckdb-2.0.0",
+                Source::Python(&["pyarrow==26.0.1", "duckdb==2.0.0"]),
+            ),
+            // The number after the plus counts changes to the list of components.
+            Self::Collector => ("0.161.0+4", Source::CollectorBuilder),
+            Self::Telemetrygen => (
+                go::COLLECTOR,
+                go(
+                    "github.com/open-telemetry/opentelemetry-collector-contrib/cmd/telemetrygen",
+                    "",
+                ),
+            ),
+            Self::FakeGcs => ("1.56.1", go("github.com/fsouza/fake-gcs-server", "")),
+            // Prometheus 3.N has module version 0.3NN.
+            Self::Prometheus => ("0.314.0", go("github.com/prometheus/prometheus", "/cmd/prometheus")),
+        };
+        Package { name, version, source }
     }
 
-    /// Installs the tool under a file lock unless it is cached, and returns the path of its program.
-    pub fn install(self) -> Result<PathBuf, Unavailable> {
-        let dir = self.dir()?;
-        let what = format!("{} {}", self.name(), self.version());
-        self.install_into(&dir)
-            .map_err(|error| Unavailable::because(&what, error))?;
+    /// The program to start.
+    ///
+    /// Errors: it is not in the cache; the message has the command that installs it.
+    pub fn obtain(self) -> anyhow::Result<PathBuf> {
+        let dir = self.package().dir()?;
+        if !dir.join(COMPLETE).is_file() {
+            bail!("{0} is not installed: run `cargo run --bin tools -- {0}`", self.name());
+        }
         Ok(dir.join(self.program()))
     }
 
-    fn dir(self) -> Result<PathBuf, Unavailable> {
-        Ok(cache_root()?.join(self.name()).join(self.version()))
+    /// Installs the tool's package under a file lock unless it is cached, and returns the path of the program.
+    pub fn install(self) -> anyhow::Result<PathBuf> {
+        let package = self.package();
+        let dir = package.dir()?;
+        fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+        let lock = File::create(dir.join("lock"))?;
+        lock.lock().context("cannot lock the cache")?;
+        let program = dir.join(self.program());
+        if !dir.join(COMPLETE).is_file() {
+            package.install_into(&dir)?;
+            if !program.exists() {
+                bail!("the installation succeeded but {} is missing", program.display());
+            }
+            fs::write(dir.join(COMPLETE), package.version)?;
+        }
+        Ok(program)
     }
 
-    fn program(self) -> &'static str {
-        match self {
-            Self::Collector => "build/otelcol",
-            Self::Telemetrygen => "bin/telemetrygen",
-            Self::Azurite => "node_modules/azurite/dist/src/blob/main.js",
-            Self::Moto | Self::Readers => "venv/bin/python",
-            Self::Minio => "bin/minio",
-            Self::FakeGcs => "bin/fake-gcs-server",
-            Self::Etcd => "bin/etcd",
-            Self::KubeApiserver => "bin/kube-apiserver",
-            Self::KubeControllers => "bin/kube-controller-manager",
-            Self::Helm => "bin/helm",
-            Self::KubeScheduler => "bin/kube-scheduler",
-            Self::Kubelet => "bin/kubelet",
-            Self::KubeProxy => "bin/kube-proxy",
-            Self::Containerd => "bin/containerd",
-            Self::CoreDns => "bin/coredns",
-            Self::NodePrograms => "usr/sbin/runc",
-            Self::PackagedPrometheus => "usr/bin/prometheus",
-            Self::Prometheus => "bin/prometheus",
+    fn program(self) -> PathBuf {
+        let name = self.name();
+        match (self, self.package().source) {
+            (Self::NodePrograms, _) => "usr/sbin/runc".into(),
+            (Self::PackagedPrometheus, _) => "usr/bin/prometheus".into(),
+            (_, Source::Debian(_)) => Path::new("usr/bin").join(name),
+            (_, Source::Conda(_)) => Path::new("env/bin").join(name),
+            (_, Source::Python(_)) => "venv/bin/python".into(),
+            (_, Source::Npm) => "node_modules/azurite/dist/src/blob/main.js".into(),
+            (_, Source::Go { .. }) => Path::new("bin").join(name),
+            (_, Source::CollectorBuilder) => Path::new("build").join(name),
         }
+    }
+}
+
+impl Package {
+    fn dir(self) -> anyhow::Result<PathBuf> {
+        Ok(cache_root()?.join(self.name).join(self.version))
     }
 
     fn install_into(self, dir: &Path) -> anyhow::Result<()> {
-        fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-        let lock = File::create(dir.join("lock"))?;
-        lock.lock().context("cannot lock the cache")?;
-        if dir.join(COMPLETE).is_file() {
-            return Ok(());
-        }
-        match self {
-            Self::Collector => go::install_collector(dir)?,
-            Self::NodePrograms => install_debian(dir, NODE_PACKAGES)?,
-            Self::PackagedPrometheus => install_debian(dir, &["prometheus"])?,
-            Self::Azurite => {
-                let package = format!("azurite@{}", self.version());
+        match self.source {
+            Source::Debian(packages) => install_debian(dir, packages),
+            Source::Conda(package) => install_conda(dir, &format!("{package}={}", self.version)),
+            Source::Python(requirements) => install_python(dir, requirements),
+            Source::Npm => {
                 // Azurite declares a newer Node.js than Debian's but runs on it. The blob service needs none of its
                 // optional native modules.
-                run(
-                    dir,
-                    "npm",
-                    &[
-                        "install",
-                        "--no-audit",
-                        "--no-fund",
-                        "--ignore-scripts",
-                        "--prefix",
-                        ".",
-                        &package,
-                    ],
-                )?;
+                let options = [
+                    "install",
+                    "--no-audit",
+                    "--no-fund",
+                    "--ignore-scripts",
+                    "--prefix",
+                    ".",
+                ];
+                let package = format!("{}@{}", self.name, self.version);
+                run(dir, "npm", &[&options[..], &[package.as_str()]].concat())
             }
-            Self::Moto => install_python(dir, &[&format!("moto[s3,server]=={}", self.version())])?,
-            Self::Readers => install_python(dir, &["pyarrow==26.0.1", "duckdb==2.0.0"])?,
-            _ => go::install(&[(self, dir.to_path_buf())])?,
+            Source::Go { module, folder } => go::install(dir, module, self.version, folder),
+            Source::CollectorBuilder => go::install_collector(dir),
         }
-        let program = dir.join(self.program());
-        if !program.exists() {
-            bail!("the installation succeeded but {} is missing", program.display());
-        }
-        fs::write(dir.join(COMPLETE), self.version())?;
-        Ok(())
     }
 }
 
 /// The cache directory.
-pub fn cache_root() -> Result<PathBuf, Unavailable> {
+pub fn cache_root() -> anyhow::Result<PathBuf> {
     let set = |name: &str| {
         std::env::var_os(name)
             .filter(|value| !value.is_empty())
             .map(PathBuf::from)
     };
     let cache = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")));
-    Ok(cache
-        .ok_or_else(|| Unavailable("neither XDG_CACHE_HOME nor HOME is set".to_owned()))?
-        .join("vivace"))
+    Ok(cache.context("neither XDG_CACHE_HOME nor HOME is set")?.join("vivace"))
 }
 
 /// Unpacks Debian packages without installing them. On a fresh machine this first updates apt's package lists, which
@@ -286,6 +294,26 @@ fn install_debian(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+fn install_conda(dir: &Path, package: &str) -> anyhow::Result<()> {
+    if Command::new("micromamba").arg("--version").output().is_err() {
+        bail!(
+            "micromamba is not on the PATH. It is one file: install it as the Mamba project's manual describes, or with \
+             `conda install -c conda-forge micromamba`"
+        );
+    }
+    let prefix = dir.join("env");
+    // An interrupted installation leaves a folder that micromamba refuses.
+    if prefix.exists() {
+        fs::remove_dir_all(&prefix)?;
+    }
+    let prefix = prefix.to_string_lossy();
+    run(
+        dir,
+        "micromamba",
+        &["create", "-q", "-y", "-p", &prefix, "-c", "conda-forge", package],
+    )
 }
 
 fn install_python(dir: &Path, packages: &[&str]) -> anyhow::Result<()> {

@@ -1,39 +1,42 @@
-//! Installs every tool of the end-to-end suite into the cache, or only those named, and reports the results.
+//! Installs tools of the end-to-end suite into the cache: those of `.ci/run`, with `full` all, or only those named.
 //!
-//! An unavailable tool is reported and does not fail the run. Its tests are skipped with a `SKIPPED:` line.
+//! Prints one line per tool, which ends with the program's path. Fails if one could not be installed, after trying all.
 
-use std::thread;
 use std::time::Instant;
 
-use vivace_e2e::tools::{Tool, cache_root};
+use anyhow::{Context as _, ensure};
+use vivace_e2e::tools::Tool;
 
 fn main() -> anyhow::Result<()> {
-    let wanted: Vec<String> = std::env::args().skip(1).collect();
-    println!("tools are kept in {}", cache_root()?.display());
-    let is_wanted = |tool: &Tool| wanted.is_empty() || wanted.iter().any(|name| name == tool.name());
-    let tools = Tool::ALL.into_iter().filter(is_wanted);
-    let (built, packaged): (Vec<Tool>, Vec<Tool>) = tools.partition(|tool| tool.is_built_here());
-    thread::scope(|scope| {
-        // Downloads are network-bound and builds are CPU-bound, so they run in parallel.
-        scope.spawn(|| packaged.iter().for_each(|tool| install(*tool)));
+    let mut missing = Vec::new();
+    for tool in wanted(&std::env::args().skip(1).collect::<Vec<_>>())? {
         let started = Instant::now();
-        let outcome = Tool::build_together(&built);
-        println!("built together in {} s", started.elapsed().as_secs());
-        if let Err(error) = outcome {
-            println!("the joint build failed: {error:#}; building each tool separately");
+        let (name, version) = (tool.name(), tool.package().version);
+        match tool.install() {
+            Ok(program) => {
+                let seconds = started.elapsed().as_secs();
+                println!("{name:24} {version:28} {seconds:4} s  {}", program.display());
+            }
+            Err(error) => {
+                eprintln!("{name} {version}: {error:#}");
+                missing.push(name);
+            }
         }
-        built.iter().for_each(|tool| install(*tool));
-    });
+    }
+    ensure!(missing.is_empty(), "not installed: {}", missing.join(", "));
     Ok(())
 }
 
-fn install(tool: Tool) {
-    let started = Instant::now();
-    let result = tool.install();
-    let seconds = started.elapsed().as_secs();
-    let (name, version) = (tool.name(), tool.version());
-    match result {
-        Ok(program) => println!("{name:20} {version:36} {seconds:4} s  {}", program.display()),
-        Err(reason) => println!("{name:20} {version:36} {seconds:4} s  UNAVAILABLE: {reason}"),
+fn wanted(names: &[String]) -> anyhow::Result<Vec<Tool>> {
+    let all = [&Tool::DEFAULT[..], &Tool::FULL].concat();
+    let named = |name: &String| {
+        let tool = all.iter().copied().find(|tool| tool.name() == name);
+        let known: Vec<_> = all.iter().map(|tool| tool.name()).collect();
+        tool.with_context(|| format!("there is no tool {name}; there are {}", known.join(", ")))
+    };
+    match names {
+        [] => Ok(Tool::DEFAULT.to_vec()),
+        [only] if only == "full" => Ok(all),
+        _ => names.iter().map(named).collect(),
     }
 }

@@ -24,7 +24,6 @@ use super::control::{ControlPlane, TOKENS};
 use super::volumes::Provisioner;
 use super::{Kube, condition, kubelet_client};
 use crate::process::{Process, Scratch};
-use crate::skip::Unavailable;
 use crate::tools::{Tool, cache_root};
 
 /// The node's name in Kubernetes.
@@ -38,7 +37,7 @@ const INTERFACE: &str = "vivace-node";
 const PAUSE: &str = "vivace.local/pause:1";
 const START_TIMEOUT: Duration = Duration::from_secs(240);
 /// How long to wait for another test run to release the host's node.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(900);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The programs that a full node and its control plane need.
 const TOOLS: [Tool; 9] = [
@@ -54,8 +53,8 @@ const TOOLS: [Tool; 9] = [
 ];
 
 /// The reason why this host cannot run a Kubernetes node, if any.
-pub fn unavailable() -> Option<Unavailable> {
-    let why = |text: &str| Some(Unavailable(text.to_owned()));
+pub fn unavailable() -> Option<anyhow::Error> {
+    let why = |text: &'static str| Some(anyhow::Error::msg(text));
     if !rustix::process::geteuid().is_root() {
         return why("a Kubernetes node needs root");
     }
@@ -123,6 +122,9 @@ impl Drop for Machine {
 impl Machine {
     /// Starts the node, with its files in `scratch`, and waits until it is ready.
     pub async fn start(scratch: &Scratch) -> anyhow::Result<Self> {
+        if let Some(reason) = unavailable() {
+            return Err(reason);
+        }
         let dir = scratch.dir("machine")?;
         let lock = File::create(cache_root()?.join("machine.lock"))?;
         let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
@@ -218,15 +220,14 @@ impl Machine {
         std::fs::create_dir_all(self.dir.join("cni"))?;
         std::fs::write(self.dir.join("cni/10-bridge.conflist"), network.to_string())?;
         let config = format!(
-            "version = 3\nroot = '{dir}/containerd/root'\nstate = '{dir}/containerd/state'\n\
+            "version = 2\nroot = '{dir}/containerd/root'\nstate = '{dir}/containerd/state'\n\
              [grpc]\naddress = '{socket}'\n\
-             [plugins.'io.containerd.cri.v1.images'.pinned_images]\nsandbox = '{PAUSE}'\n\
-             [plugins.'io.containerd.cri.v1.runtime']\n\
+             [plugins.'io.containerd.grpc.v1.cri']\nsandbox_image = '{PAUSE}'\n\
              # Lowering the score takes a capability that not every root has.\n\
              restrict_oom_score_adj = true\n\
-             [plugins.'io.containerd.cri.v1.runtime'.cni]\nbin_dirs = ['{plugins}']\nconf_dir = '{dir}/cni'\n\
-             [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]\nruntime_type = 'io.containerd.runc.v2'\n\
-             [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]\n\
+             [plugins.'io.containerd.grpc.v1.cri'.cni]\nbin_dir = '{plugins}'\nconf_dir = '{dir}/cni'\n\
+             [plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc]\nruntime_type = 'io.containerd.runc.v2'\n\
+             [plugins.'io.containerd.grpc.v1.cri'.containerd.runtimes.runc.options]\n\
              BinaryName = '{runc}'\nSystemdCgroup = false\n",
             socket = self.socket().display(),
             plugins = plugins.display(),

@@ -28,9 +28,7 @@ type Parameters<'a> = Vec<(&'a str, &'a str)>;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ten_times_a_limit_is_refused_with_the_limits_name() {
-    let Some(fixture) = fixture("abuse::ten_times", noisy_neighbour::settings()) else {
-        return;
-    };
+    let fixture = fixture("abuse::ten_times", noisy_neighbour::settings());
     let node = fixture.start().await;
     let query_client = QueryClient::of(&node, GREEDY).unwrap();
     let many = |piece: &str, between: &str, count: usize| vec![piece; count].join(between);
@@ -93,9 +91,7 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
 /// The slowdown is not asserted, because it depends on the machine's load; the benchmark `neighbours` prints it.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_tenant_is_served_during_an_overload() {
-    let Some(fixture) = fixture("abuse::neighbours", noisy_neighbour::settings()) else {
-        return;
-    };
+    let fixture = fixture("abuse::neighbours", noisy_neighbour::settings());
     let (_fixture, node) = start_with_spans(fixture, 60_000).await;
     let mut quiet = QuietClient::of(&node).unwrap();
     let mut overload = Overload::start(&node).unwrap();
@@ -127,9 +123,7 @@ async fn memory_of_sixteen_queries_is_bounded() {
     settings["limits"]["defaults"]["query_memory_max"] = json!("50MB");
     settings["limits"]["defaults"]["queries_memory_max"] = json!("400MB");
     settings["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(16);
-    let Some(fixture) = fixture("abuse::memory", settings) else {
-        return;
-    };
+    let fixture = fixture("abuse::memory", settings);
     let (_fixture, node) = start_with_spans(fixture, 100_000).await;
     let quiet = QueryClient::of(&node, QUIET).unwrap();
     // The memory of open blocks does not count as query memory.

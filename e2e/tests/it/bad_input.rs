@@ -163,9 +163,7 @@ fn json_span(trace_id: &str, span_id: &str) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn otlp_requests_are_accepted_or_refused_atomically() {
-    let Some(fixture) = fixture("bad_input::otlp", json!({})) else {
-        return;
-    };
+    let fixture = fixture("bad_input::otlp", json!({}));
     let node = fixture.start().await;
     let client = http_client().unwrap();
     let url = format!("{}/v1/traces", node.otlp_http_url());
@@ -200,9 +198,7 @@ async fn otlp_requests_are_accepted_or_refused_atomically() {
 /// OTLP recommends accepting 64 MiB, which senders without compression need.
 #[tokio::test(flavor = "multi_thread")]
 async fn sixty_mebibytes_in_one_request_are_all_stored() {
-    let Some(fixture) = fixture("bad_input::large", json!({})) else {
-        return;
-    };
+    let fixture = fixture("bad_input::large", json!({}));
     let node = fixture.start().await;
     let minutes = |count: u64| count * 60_000_000_000;
     let now = workload().start_ns();
@@ -248,9 +244,7 @@ async fn sixty_mebibytes_in_one_request_are_all_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_spans_are_rejected_and_valid_spans_are_kept() {
-    let Some(fixture) = fixture("bad_input::partial", json!({})) else {
-        return;
-    };
+    let fixture = fixture("bad_input::partial", json!({}));
     let node = fixture.start().await;
     let workload = workload();
     for (name, corrupt) in [
@@ -289,9 +283,7 @@ type Row<'a> = (&'a str, &'a str, Vec<(&'a str, &'a str)>, u16);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_queries_are_refused_with_a_reason() {
-    let Some(fixture) = fixture("bad_input::queries", json!({})) else {
-        return;
-    };
+    let fixture = fixture("bad_input::queries", json!({}));
     let node = fixture.start().await;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     let deep = format!("{{ {}true{} }}", "(".repeat(5_000), ")".repeat(5_000));
@@ -390,9 +382,7 @@ async fn raw_get(node: &Node, path: &str) -> u16 {
 #[tokio::test(flavor = "multi_thread")]
 async fn tenants_with_invalid_ids_are_refused() {
     let settings = json!({"tenancy": {"multitenancy_enabled": true}});
-    let Some(fixture) = fixture("bad_input::tenants", settings) else {
-        return;
-    };
+    let fixture = fixture("bad_input::tenants", settings);
     let node = fixture.start().await;
     let client = http_client().unwrap();
     let long = "x".repeat(151);
@@ -445,9 +435,7 @@ async fn tenants_with_invalid_ids_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn settings_errors_name_the_field() {
-    let Some(fixture) = fixture("bad_input::settings", json!({})) else {
-        return;
-    };
+    let fixture = fixture("bad_input::settings", json!({}));
     let file = fixture.scratch.path().join("bad.yaml");
     for (text, field) in [
         ("listen: {htpp: 127.0.0.1:0}", "htpp"),

@@ -13,12 +13,12 @@ mod metrics;
 mod namespaces;
 mod reader;
 mod recover;
+mod upgrade;
 
 use std::time::Duration;
 
 use serde_json::json;
 use vivace_e2e::process::Process;
-use vivace_e2e::skip::{Unavailable, skipped};
 
 use crate::fixture::{eventually, fixture};
 use load::Load;
@@ -40,9 +40,7 @@ const GAP_SLACK: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_killed_singly_and_together_without_loss() {
-    let Some(mut cluster) = Cluster::new("cluster::killed") else {
-        return;
-    };
+    let mut cluster = Cluster::new("cluster::killed");
     let mut load = cluster.three_under_load().await;
     for round in 0..2 {
         let (leader, _) = cluster.leader().await.unwrap();
@@ -72,9 +70,7 @@ async fn nodes_are_killed_singly_and_together_without_loss() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_scales_up_and_down_under_load() {
-    let Some(mut cluster) = Cluster::new("cluster::grows") else {
-        return;
-    };
+    let mut cluster = Cluster::new("cluster::grows");
     cluster.grow().await;
     cluster.settled(1, 1).await;
     let mut load = Load::start(&cluster);
@@ -148,9 +144,7 @@ async fn the_cluster_scales_up_and_down_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn five_replicas_survive_the_loss_of_two_nodes() {
-    let Some(mut cluster) = Cluster::new("cluster::five") else {
-        return;
-    };
+    let mut cluster = Cluster::new("cluster::five");
     cluster.copies = 5;
     for _ in 0..5 {
         cluster.grow().await;
@@ -185,9 +179,7 @@ async fn a_node_waiting_to_join_stops_on_shutdown() {
         "listen": {"peer": "127.0.0.1:0"},
         "cluster": {"plaintext": true, "join": ["127.0.0.1:1"]},
     });
-    let Some(fixture) = fixture("cluster::waits", settings) else {
-        return;
-    };
+    let fixture = fixture("cluster::waits", settings);
     let mut command = std::process::Command::new(&fixture.options.bin);
     let config = fixture.scratch.path().join("waits.yaml");
     std::fs::write(&config, fixture.options.settings.to_string()).unwrap();
@@ -204,18 +196,10 @@ async fn a_node_waiting_to_join_stops_on_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn partitions_lose_nothing() {
-    let Some(mut cluster) = Cluster::new("cluster::partitions") else {
-        return;
-    };
-    let Some(namespaces) = Namespaces::create(3) else {
-        skipped(
-            "cluster::partitions",
-            &Unavailable("network namespaces cannot be created on this machine".to_owned()),
-        );
-        return;
-    };
-    cluster.namespaces = Some(namespaces);
+    let mut cluster = Cluster::new("cluster::partitions");
+    cluster.namespaces = Some(Namespaces::create(3));
     let mut load = cluster.three_under_load().await;
     // Three partitions: the ring's leader is isolated; the two followers cannot reach each other; one-way loss.
     let (leader, _) = cluster.leader().await.unwrap();

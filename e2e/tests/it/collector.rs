@@ -13,7 +13,6 @@ use vivace_e2e::base64;
 use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Node, Process, START_TIMEOUT, free_addr};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{Workload, flatten};
 use vivace_e2e::tools::Tool;
 
@@ -22,14 +21,10 @@ use crate::fixture::{binary, eventually, fixture, read_everything, send, token};
 const TENANT: &str = "single-tenant";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the OpenTelemetry Collector; full tier"]
 async fn the_collector_forwards_everything() {
-    let program = match Tool::Collector.obtain() {
-        Ok(program) => program,
-        Err(reason) => return skipped("collector::forwards", &reason),
-    };
-    let Some(fixture) = fixture("collector::forwards", json!({})) else {
-        return;
-    };
+    let program = Tool::Collector.obtain().unwrap();
+    let fixture = fixture("collector::forwards", json!({}));
     let node = fixture.start().await;
     let receivers = [free_addr().unwrap(), free_addr().unwrap()];
     let config = fixture.scratch.path().join("collector.yaml");
@@ -91,14 +86,10 @@ service:
 
 /// Each way of sending a token has its own tenant and token.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the OpenTelemetry Collector; full tier"]
 async fn the_collectors_credentials_route_spans_to_their_tenants() {
-    let program = match Tool::Collector.obtain() {
-        Ok(program) => program,
-        Err(reason) => return skipped("collector::credentials", &reason),
-    };
-    let Some(bin) = binary("collector::credentials") else {
-        return;
-    };
+    let program = Tool::Collector.obtain().unwrap();
+    let bin = binary();
     let tenants = ["bearer", "header", "basic", "file"];
     let issued = tenants.map(|tenant| token(&bin, &["--name", tenant, "--tenant", tenant]));
     let mut grants: Vec<Value> = issued.iter().map(|(_, grant)| grant.clone()).collect();
@@ -107,9 +98,7 @@ async fn the_collectors_credentials_route_spans_to_their_tenants() {
         "tenancy": {"multitenancy_enabled": true},
         "access": {"mode": "required", "grants": grants},
     });
-    let Some(mut fixture) = fixture("collector::credentials", settings) else {
-        return;
-    };
+    let mut fixture = fixture("collector::credentials", settings);
     let folder = fixture.scratch.path().to_owned();
     fixture.options.settings["listen"] = json!({"tls": self_signed_tls(&folder)});
     let node = fixture.start().await;
@@ -206,20 +195,14 @@ service:
 
 /// The node requires a token, which Go's SDK reads from the environment.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs telemetrygen; full tier"]
 async fn traces_from_telemetrygen_are_found() {
-    let program = match Tool::Telemetrygen.obtain() {
-        Ok(program) => program,
-        Err(reason) => return skipped("collector::telemetrygen", &reason),
-    };
-    let Some(bin) = binary("collector::telemetrygen") else {
-        return;
-    };
+    let program = Tool::Telemetrygen.obtain().unwrap();
+    let bin = binary();
     let (token, grant) = token(&bin, &[]);
     let readers = json!({"name": "readers", "anonymous": true, "roles": ["read"]});
     let settings = json!({"access": {"mode": "required", "grants": [grant, readers]}});
-    let Some(fixture) = fixture("collector::telemetrygen", settings) else {
-        return;
-    };
+    let fixture = fixture("collector::telemetrygen", settings);
     let node = fixture.start().await;
     for (service, endpoint, http) in [("gen-grpc", node.otlp_grpc, false), ("gen-http", node.otlp_http, true)] {
         let mut command = Command::new(&program);

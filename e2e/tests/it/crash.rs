@@ -41,9 +41,7 @@ fn tenancy() -> serde_json::Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn crashes_lose_nothing_on_a_local_folder() {
-    let Some(fixture) = fixture("crash::folder", json!({"tenancy": tenancy()})) else {
-        return;
-    };
+    let fixture = fixture("crash::folder", json!({"tenancy": tenancy()}));
     let run = Run::new(&fixture);
     for round in 0..env_number("VIVACE_CRASHES", 20) {
         run.write_and_crash(&fixture, round, Store::Healthy).await;
@@ -63,9 +61,7 @@ async fn crashes_lose_nothing_on_a_failing_object_store() {
     })
     .await
     .unwrap();
-    let Some(mut fixture) = fixture("crash::toxic_s3", json!({"tenancy": tenancy()})) else {
-        return;
-    };
+    let mut fixture = fixture("crash::toxic_s3", json!({"tenancy": tenancy()}));
     let mut storage = Settings::of(&server)
         .for_node(&fixture.scratch.path().join("secrets"))
         .unwrap();

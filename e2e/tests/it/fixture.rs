@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use vivace_e2e::client::{Otlp, Reply, Tempo, TraceResponse, hex, http_client};
 use vivace_e2e::ledger::{Ledger, ReadResult, Verdict};
 use vivace_e2e::process::{Node, NodeOptions, Scratch, vivace_bin};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::flatten;
 
 /// Reads in flight at once: enough to keep two cores busy, few enough to stay under every limit.
@@ -27,9 +26,9 @@ pub(crate) struct Fixture {
     pub(crate) options: NodeOptions,
 }
 
-/// The binary to test. If there is none, reports the test as skipped and returns `None`.
-pub(crate) fn binary(test: &str) -> Option<PathBuf> {
-    vivace_bin().map_err(|reason| skipped(test, &reason)).ok()
+/// The binary to test.
+pub(crate) fn binary() -> PathBuf {
+    vivace_bin().unwrap()
 }
 
 /// Runs `vivace token` with these arguments. Returns the token and its grant for a node's settings.
@@ -41,15 +40,9 @@ pub(crate) fn token(bin: &Path, args: &[&str]) -> (String, Value) {
     (token, settings["access"]["grants"][0].clone())
 }
 
-/// Prepares a node with these settings merged over [`small`]. Without a binary, reports the test as skipped and returns
-/// `None`.
-pub(crate) fn fixture(test: &str, settings: Value) -> Option<Fixture> {
-    let bin = binary(test)?;
-    let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
-    Some(in_folder(scratch, bin, settings))
-}
-
-fn in_folder(scratch: Scratch, bin: PathBuf, settings: Value) -> Fixture {
+/// Prepares a node with these settings merged over [`small`].
+pub(crate) fn fixture(test: &str, settings: Value) -> Fixture {
+    let (bin, scratch) = (binary(), Scratch::new(&test.replace("::", "-")).unwrap());
     let data_dir = scratch.dir("data").unwrap();
     let log_dir = scratch.path().to_path_buf();
     let mut all = small();

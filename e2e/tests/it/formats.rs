@@ -6,7 +6,6 @@ use std::process::Command;
 use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply, hex};
 use vivace_e2e::ledger::Ledger;
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{SpanKey, Workload};
 use vivace_e2e::tools::Tool;
 
@@ -33,14 +32,10 @@ print("duckdb", len(found), ",".join(sorted({row[0] for row in found})))
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs pyarrow and DuckDB"]
 async fn blocks_are_read_by_other_programs() {
-    let python = match Tool::Readers.obtain() {
-        Ok(python) => python,
-        Err(reason) => return skipped("formats::readers", &reason),
-    };
-    let Some(fixture) = fixture("formats::readers", json!({"compaction": {"enabled": false}})) else {
-        return;
-    };
+    let python = Tool::Readers.obtain().unwrap();
+    let fixture = fixture("formats::readers", json!({"compaction": {"enabled": false}}));
     let ledger = Ledger::new(Workload::starting_now(4), [(0, "single-tenant".to_owned())]);
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();

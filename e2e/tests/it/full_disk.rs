@@ -11,7 +11,6 @@ use serde_json::json;
 use vivace_e2e::client::{Otlp, Reply};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::Node;
-use vivace_e2e::skip::{Unavailable, skipped};
 use vivace_e2e::spans::Workload;
 
 use crate::fixture::{assert_retry_info, eventually, fixture, read_everything, send};
@@ -27,17 +26,14 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    pub(crate) fn mount(path: &Path, mib: u32) -> Result<Self, Unavailable> {
+    pub(crate) fn mount(path: &Path, mib: u32) -> Self {
         let mount = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={mib}m"), "tmpfs"])
             .arg(path)
             .output();
-        let mount = mount.map_err(|error| Unavailable::because("mount", error))?;
-        if !mount.status.success() {
-            let message = String::from_utf8_lossy(&mount.stderr).into_owned();
-            return Err(Unavailable::because("mounting a small file system needs root", message));
-        }
-        Ok(Self { path: path.to_owned() })
+        let mount = mount.unwrap();
+        assert!(mount.status.success(), "mounting a file system needs root: {mount:?}");
+        Self { path: path.to_owned() }
     }
 
     fn filler(&self) -> PathBuf {
@@ -102,14 +98,10 @@ impl Run {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_full_disk_refuses_writes_and_loses_nothing() {
-    let Some(fixture) = fixture("full_disk::writes", json!({})) else {
-        return;
-    };
-    let disk = match Disk::mount(&fixture.options.data_dir, DISK_MIB) {
-        Ok(disk) => disk,
-        Err(reason) => return skipped("full_disk::writes", &reason),
-    };
+    let fixture = fixture("full_disk::writes", json!({}));
+    let disk = Disk::mount(&fixture.options.data_dir, DISK_MIB);
     let mut run = Run {
         ledger: Ledger::new(Workload::starting_now(5), [(1, TENANT.to_owned())]),
         next: 0,

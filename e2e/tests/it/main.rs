@@ -8,7 +8,7 @@
 //! | `node_on_stores` | one node on each object store | the binary, tools |
 //! | `smoke`, `bad_input`, `query_command` | one node | the `vivace` binary |
 //! | `abuse` | one node under ten times its limits | the binary |
-//! | `cluster` | several nodes, with faults of every kind | the binary; root and strace for some |
+//! | `cluster` | several nodes, with faults of every kind; the rolling upgrade | the binary; root and strace for some |
 //! | `crash` | a node killed repeatedly under load | the binary |
 //! | `rebuild` | recovery from the bucket after disk loss, and `vivace fsck` | the binary |
 //! | `full_disk` | a node on a full disk | the binary, root |
@@ -23,7 +23,8 @@
 //! | `prometheus` | remote write of span metrics | the binary, tools |
 //! | `formats` | blocks read by pyarrow and DuckDB | the binary, tools |
 //!
-//! A missing tool is reported in a `SKIPPED:` line. The binary is the one that `VIVACE_BIN` names, or the newest build
+//! A test that needs a tool or root is ignored with that reason, and fails if it is run without. `.ci/run` runs it, or
+//! `.ci/run full` if the reason ends in "full tier". The binary is the one that `VIVACE_BIN` names, or the newest build
 //! in the target directory. `cargo run --bin tools` installs the tools.
 
 #![expect(

@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use vivace_e2e::noisy_neighbour::{self, GREEDY, QueryClient, expensive_queries};
 use vivace_e2e::process::vivace_bin;
-use vivace_e2e::skip::{Unavailable, skipped};
 
 use crate::fixture::fixture;
 
@@ -29,7 +28,7 @@ struct Cgroup {
 }
 
 impl Cgroup {
-    fn new(bytes: u64) -> Result<Self, Unavailable> {
+    fn new(bytes: u64) -> Self {
         let name = format!("vivace-test-{}", std::process::id());
         let v1 = Path::new("/sys/fs/cgroup/memory");
         let (folder, is_v2) = match v1.is_dir() {
@@ -44,7 +43,7 @@ impl Cgroup {
             };
             fs::write(folder.join(limit), bytes.to_string()).map(|()| cgroup)
         });
-        created.map_err(|error| Unavailable::because("a cgroup that limits memory", error))
+        created.expect("a cgroup that limits memory needs root")
     }
 
     /// Writes a wrapper script that joins the cgroup and then executes `program`.
@@ -87,17 +86,13 @@ impl Drop for Cgroup {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn greedy_queries_do_not_oom_kill_a_node_of_512_mib() {
     const TEST: &str = "memory_limit::greedy";
     let mut settings = noisy_neighbour::settings();
     settings["limits"]["tenants"][GREEDY]["queries_concurrent_max"] = json!(QUERY_CLIENTS);
-    let Some(mut fixture) = fixture(TEST, settings) else {
-        return;
-    };
-    let cgroup = match Cgroup::new(LIMIT) {
-        Ok(cgroup) => cgroup,
-        Err(reason) => return skipped(TEST, &reason),
-    };
+    let mut fixture = fixture(TEST, settings);
+    let cgroup = Cgroup::new(LIMIT);
     fixture.options.bin = cgroup.wrapper_script(&fixture.options.bin, fixture.scratch.path());
     let node = fixture.start().await;
     noisy_neighbour::load(&node, STORED_SPANS).await.unwrap();

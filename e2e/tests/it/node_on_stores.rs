@@ -6,7 +6,6 @@ use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Node, Scratch};
 use vivace_e2e::s3::{Dialect, S3Options, S3Server};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::Workload;
 use vivace_e2e::stores::{Kind, Settings, start};
 
@@ -17,21 +16,25 @@ const TENANT: &str = "single-tenant";
 const BATCHES: u64 = 4;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MinIO"]
 async fn minio() {
     run_on(Kind::Minio).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto; full tier"]
 async fn moto() {
     run_on(Kind::Moto).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite; full tier"]
 async fn azurite() {
     run_on(Kind::Azurite).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs fake-gcs-server; full tier"]
 async fn fake_gcs_server() {
     run_on(Kind::FakeGcs).await;
 }
@@ -50,17 +53,13 @@ async fn our_own_server_with_the_gcs_api() {
 async fn run_on(kind: Kind) {
     let name = kind.tool().name();
     let scratch = Scratch::new(&format!("node-on-{name}")).unwrap();
-    match start(kind, scratch.path()).await {
-        Ok(store) => assert_stores_and_finds(name, &store.unwrap().settings).await,
-        Err(reason) => skipped(&format!("node_on_stores::{name}"), &reason),
-    }
+    let store = start(kind, scratch.path()).await.unwrap();
+    assert_stores_and_finds(name, &store.settings).await;
 }
 
 async fn assert_stores_and_finds(name: &str, settings: &Settings) {
     let small = json!({"compaction": {"interval": "1s", "window": "1m"}});
-    let Some(mut fixture) = fixture(&format!("node_on_stores::{name}-node"), small) else {
-        return;
-    };
+    let mut fixture = fixture(&format!("node_on_stores::{name}-node"), small);
     let mut storage = settings.for_node(&fixture.scratch.path().join("secrets")).unwrap();
     // Without a read cache, every read reaches the store.
     storage["read_cache"] = json!("0B");

@@ -28,11 +28,9 @@ use vivace_e2e::kube::{Kube, condition, operator_bin};
 use vivace_e2e::ledger::{Ledger, ReadResult};
 use vivace_e2e::process::{Process, Scratch, vivace_bin};
 use vivace_e2e::s3::{ACCESS_KEY, S3Options, S3Server, SECRET_KEY};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{Workload, flatten};
-use vivace_e2e::tools::Tool;
 
-use crate::scenarios::{ScenarioContext, TENANT, idle_duration};
+use crate::scenarios::{ScenarioContext, TENANT};
 
 const CLUSTERS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -52,16 +50,8 @@ struct Harness {
 }
 
 impl Harness {
-    async fn start(test: &str) -> Option<Self> {
-        let needed = [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers].map(Tool::obtain);
-        let missing = needed.into_iter().find_map(Result::err);
-        let (bin, operator_bin) = match (vivace_bin(), operator_bin(), missing) {
-            (Ok(bin), Ok(operator), None) => (bin, operator),
-            (Err(reason), ..) | (_, Err(reason), _) | (.., Some(reason)) => {
-                skipped(test, &reason);
-                return None;
-            }
-        };
+    async fn start(test: &str) -> Self {
+        let (bin, operator_bin) = (vivace_bin().unwrap(), operator_bin().unwrap());
         let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
         let control = ControlPlane::start(scratch.path()).await.unwrap();
         let kube = control.kube.clone();
@@ -69,7 +59,7 @@ impl Harness {
             .await
             .unwrap();
         let s3 = S3Server::start(S3Options::default()).await.unwrap();
-        Some(Self {
+        Self {
             scratch,
             control,
             kube,
@@ -79,7 +69,7 @@ impl Harness {
             operator: None,
             operator_url: String::new(),
             _kubelet: kubelet,
-        })
+        }
     }
 
     /// Starts a new operator process.
@@ -196,10 +186,9 @@ fn scenario_context<'a>(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
 async fn multi_node_operations_survive_an_operator_kill_at_every_step() {
-    let Some(mut harness) = Harness::start("operator::several").await else {
-        return;
-    };
+    let mut harness = Harness::start("operator::several").await;
     harness.control.install().await.unwrap();
     harness.start_operator().await;
     let proxies = proxies(&harness).await;
@@ -232,14 +221,10 @@ async fn multi_node_operations_survive_an_operator_kill_at_every_step() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane and Helm"]
 async fn a_multi_node_cluster_follows_its_spec_and_load() {
-    let Some(mut harness) = Harness::start("operator::life").await else {
-        return;
-    };
-    let has_helm = chart::try_install(&harness).await;
-    if !has_helm {
-        harness.control.install().await.unwrap();
-    }
+    let mut harness = Harness::start("operator::life").await;
+    chart::install(&harness).await;
     harness.start_operator().await;
     let proxies = proxies(&harness).await;
     let folder = harness.scratch.path().to_owned();
@@ -248,22 +233,15 @@ async fn a_multi_node_cluster_follows_its_spec_and_load() {
         .run_settings_and_deletion_scenarios()
         .await;
     assert_eq!(blocks_of_main(&harness), [] as [String; 0], "left in the bucket");
-    if has_helm {
-        chart::upgrade_and_reinstall(&harness).await;
-    }
+    chart::upgrade_and_reinstall(&harness).await;
     harness.close().await;
 }
 
-/// The other tests check an idle cluster briefly; this test leaves it idle for `VIVACE_IDLE_SECONDS`.
+/// The other tests check an idle cluster briefly; this test leaves it idle for five minutes.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane; full tier"]
 async fn an_idle_cluster_is_left_alone() {
-    let idle = idle_duration();
-    if idle.is_zero() {
-        return println!("not requested: VIVACE_IDLE_SECONDS=300 leaves a cluster idle for five minutes");
-    }
-    let Some(mut harness) = Harness::start("operator::idle").await else {
-        return;
-    };
+    let mut harness = Harness::start("operator::idle").await;
     harness.control.install().await.unwrap();
     harness.start_operator().await;
     let proxies = proxies(&harness).await;
@@ -272,7 +250,7 @@ async fn an_idle_cluster_is_left_alone() {
     let context = scenario_context(&harness, &proxies, &logs);
     let ledger = Ledger::new(Workload::starting_now(13), [(0, TENANT.to_owned())]);
     context.deploy_three_nodes(&ledger).await;
-    context.assert_no_writes_when_idle(idle).await;
+    context.assert_no_writes_when_idle(Duration::from_secs(300)).await;
     harness.close().await;
 }
 
@@ -326,18 +304,33 @@ fn minimal(name: &str, s3: &S3Server) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tracing_cluster_on_a_real_api_server() {
-    let Some(mut harness) = Harness::start("operator::cluster").await else {
-        return;
-    };
+#[ignore = "needs Kubernetes' control plane and Helm"]
+async fn specs_are_validated_and_every_example_gets_its_pods() {
+    let mut harness = Harness::start("operator::examples").await;
     harness.control.install().await.unwrap();
     misconfiguration::invalid_specs_are_refused(&harness).await;
     harness.kube.apply(&grafana::datasource_crd()).await.unwrap();
     harness.start_operator().await;
     examples::every_example_gets_its_pods(&harness).await;
+    namespaced::operator_is_confined_to_its_namespace(&mut harness).await;
+    harness.close().await;
+}
 
+/// Starts a control plane with the operator and a single node, "main", that has taken its first spans.
+async fn single_node(test: &str) -> (Harness, Ledger) {
+    let mut harness = Harness::start(test).await;
+    harness.control.install().await.unwrap();
+    harness.kube.apply(&grafana::datasource_crd()).await.unwrap();
+    harness.start_operator().await;
     let ledger = Ledger::new(Workload::starting_now(7), [(0, TENANT.to_owned())]);
     reconcile::a_new_cluster_becomes_ready_and_serves_spans(&harness, &ledger).await;
+    (harness, ledger)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
+async fn a_single_node_follows_its_spec_and_the_plugin() {
+    let (mut harness, ledger) = single_node("operator::cluster").await;
     grafana::every_provisioning_method_works(&harness).await;
     reconcile::a_settled_cluster_is_not_written_to(&harness).await;
     plugin::commands_work(&harness).await;
@@ -346,11 +339,17 @@ async fn a_tracing_cluster_on_a_real_api_server() {
     reconcile::a_new_setting_restarts_the_node_and_loses_nothing(&mut harness, &ledger).await;
     reconcile::a_pause_stops_reconciliation(&harness).await;
     reconcile::an_annotation_also_pauses(&harness).await;
+    harness.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
+async fn mistakes_are_reported_and_deletions_follow_their_policy() {
+    let (harness, ledger) = single_node("operator::mistakes").await;
     Box::pin(misconfiguration::mistakes_are_reported_until_fixed(&harness)).await;
     deletion::a_tenant_with_policy_delete_waits_for_its_spans_to_expire(&harness).await;
     reconcile::an_hpa_sets_the_replica_count(&harness).await;
     deletion::the_deletion_policy_decides_about_volumes(&harness, &ledger).await;
-    namespaced::operator_is_confined_to_its_namespace(&mut harness).await;
     harness.close().await;
 }
 

@@ -85,12 +85,8 @@ async fn send_trace(node: &Node, trace_state: &str) {
 }
 
 async fn grafana_finds_everything(test: &str, tool: Tool, message: &str) {
-    let Some(mut fixture) = fixture(test, json!({})) else {
-        return;
-    };
-    let Some(prometheus) = Prometheus::start(test, tool, &fixture.scratch).await else {
-        return;
-    };
+    let mut fixture = fixture(test, json!({}));
+    let prometheus = Prometheus::start(tool, &fixture.scratch).await;
     fixture.options.settings["span_metrics"] = json!({
         "interval": "1s",
         "remote_write": [{"url": prometheus.write_url(), "message": message}],
@@ -240,17 +236,20 @@ async fn grafanas_queries_find_the_series(prometheus: &Prometheus) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
 async fn debians_prometheus_shows_the_service_graph() {
     grafana_finds_everything("prometheus::packaged", Tool::PackagedPrometheus, "v1").await;
 }
 
 /// Debian's Prometheus does not support remote write 2.0, so the node falls back to 1.0.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
 async fn remote_write_falls_back_to_v1() {
     grafana_finds_everything("prometheus::packaged_v2", Tool::PackagedPrometheus, "v2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the newest Prometheus; full tier"]
 async fn the_newest_prometheus_shows_the_service_graph() {
     for message in ["v1", "v2"] {
         grafana_finds_everything(&format!("prometheus::newest_{message}"), Tool::Prometheus, message).await;
@@ -258,6 +257,7 @@ async fn the_newest_prometheus_shows_the_service_graph() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the newest Prometheus; full tier"]
 async fn native_histograms_are_one_series() {
     for message in ["v1", "v2"] {
         native(&format!("prometheus::native_{message}"), message).await;
@@ -265,12 +265,8 @@ async fn native_histograms_are_one_series() {
 }
 
 async fn native(test: &str, message: &str) {
-    let Some(mut fixture) = fixture(test, json!({})) else {
-        return;
-    };
-    let Some(prometheus) = Prometheus::start(test, Tool::Prometheus, &fixture.scratch).await else {
-        return;
-    };
+    let mut fixture = fixture(test, json!({}));
+    let prometheus = Prometheus::start(Tool::Prometheus, &fixture.scratch).await;
     fixture.options.settings["span_metrics"] = json!({
         "interval": "1s",
         "remote_write": [{"url": prometheus.write_url(), "message": message}],
@@ -305,14 +301,11 @@ async fn native(test: &str, message: &str) {
 
 /// The interval is the maximum, so nothing is sent before the shutdown.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
 async fn a_node_writes_its_final_counts_on_shutdown() {
     let test = "prometheus::last_values";
-    let Some(mut fixture) = fixture(test, json!({})) else {
-        return;
-    };
-    let Some(prometheus) = Prometheus::start(test, Tool::PackagedPrometheus, &fixture.scratch).await else {
-        return;
-    };
+    let mut fixture = fixture(test, json!({}));
+    let prometheus = Prometheus::start(Tool::PackagedPrometheus, &fixture.scratch).await;
     fixture.options.settings["span_metrics"] = json!({
         "interval": "5m",
         "remote_write": [{"url": prometheus.write_url()}],
@@ -327,11 +320,10 @@ async fn a_node_writes_its_final_counts_on_shutdown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
 async fn remote_write_uses_a_client_certificate_and_basic_auth() {
     let test = "prometheus::protected";
-    let Some(mut fixture) = fixture(test, json!({})) else {
-        return;
-    };
+    let mut fixture = fixture(test, json!({}));
     let authority = Authority::new(fixture.scratch.dir("authority").unwrap());
     let files = authority.sign(0);
     let web = fixture.scratch.path().join("web.yaml");
@@ -346,8 +338,8 @@ async fn remote_write_uses_a_client_certificate_and_basic_auth() {
     });
     std::fs::write(&web, protection.to_string()).unwrap();
     let client = authority.client(([127, 0, 0, 1], 0).into());
-    let started = Prometheus::protected(test, Tool::PackagedPrometheus, &fixture.scratch, client, &web);
-    let Some(prometheus) = started.await else { return };
+    let started = Prometheus::protected(Tool::PackagedPrometheus, &fixture.scratch, client, &web);
+    let prometheus = started.await;
     let basic = |name: &str, password: &str| {
         let file = fixture.scratch.path().join(name);
         std::fs::write(&file, password).unwrap();

@@ -69,9 +69,7 @@ fn has_line(text: &str, words: &[&str]) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trace_is_found_drawn_and_explained() {
-    let Some(fixture) = fixture("query_command::order", json!({})) else {
-        return;
-    };
+    let fixture = fixture("query_command::order", json!({}));
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
     assert_eq!(otlp.export(order()).await, Reply::Accepted);

@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::kube::machine::{Machine, unavailable};
+use vivace_e2e::kube::machine::Machine;
 use vivace_e2e::kube::{charts, condition, documents, operator_bin};
 use vivace_e2e::ledger::Ledger;
-use vivace_e2e::process::{Scratch, vivace_bin};
-use vivace_e2e::skip::{Unavailable, skipped};
+use vivace_e2e::process::{Scratch, former_bin, vivace_bin};
 use vivace_e2e::spans::Workload;
 use vivace_e2e::stores::create_bucket;
 use vivace_e2e::tools::Tool;
@@ -32,44 +31,60 @@ fn full_image_name(name: &str, tag: &str) -> String {
     format!("docker.io/library/{name}:{tag}")
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_manifest_becomes_pods_that_keep_every_span() {
-    let test = "real_node::manifest";
-    let missing = unavailable().or_else(|| Tool::Minio.obtain().err());
-    let (bin, operator) = match (vivace_bin(), operator_bin(), missing) {
-        (Ok(bin), Ok(operator), None) => (bin, operator),
-        (Err(reason), ..) | (_, Err(reason), _) | (.., Some(reason)) => return skipped(test, &reason),
-    };
-    let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
+/// Starts a Kubernetes node with MinIO, the operator, and the program as "vivace:next" and under its version.
+async fn start(scratch: &Scratch) -> Machine {
+    let (bin, operator) = (vivace_bin().unwrap(), operator_bin().unwrap());
+    let minio = Tool::Minio.obtain().unwrap();
     let began = Instant::now();
-    // Whether root is too restricted to run a node shows only when it is started.
-    let machine = match Machine::start(&scratch).await {
-        Ok(machine) => machine,
-        Err(error) => return skipped(test, &Unavailable::because("no Kubernetes node on this machine", error)),
-    };
+    let machine = Machine::start(scratch).await.unwrap();
     println!("a Kubernetes node is ready after {:?}", began.elapsed());
     for (name, tag, program) in [
         ("vivace", VERSION, &bin),
         ("vivace", "next", &bin),
         ("vivace-operator", VERSION, &operator),
-        ("minio", "1", &Tool::Minio.obtain().unwrap()),
+        ("minio", "1", &minio),
     ] {
-        machine
-            .import(&Image::of(&full_image_name(name, tag), program).unwrap())
-            .await
-            .unwrap();
+        let image = Image::of(&full_image_name(name, tag), program).unwrap();
+        machine.import(&image).await.unwrap();
     }
     deploy_minio(&machine).await;
     deploy_operator(&machine).await;
-    let logs = || machine.logs("tracing-system", "vivace-operator") + &machine.logs("default", "main-node");
-    let context = ScenarioContext {
+    machine
+}
+
+fn context<'a>(machine: &Machine, logs: &'a (dyn Fn() -> String + Sync)) -> ScenarioContext<'a> {
+    ScenarioContext {
         kube: machine.kube.clone(),
         urls: None,
-        store: Value::Null,
+        store: json!({"bucket": "traces", "endpoint": "http://minio.minio.svc:9000", "forcePathStyle": true}),
         keys: ["traces", "change-me"],
         has_images: true,
-        logs: &logs,
-    };
+        logs,
+    }
+}
+
+fn logs(machine: &Machine) -> String {
+    machine.logs("tracing-system", "vivace-operator") + &machine.logs("default", "main-node")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, Kubernetes, MinIO and the last release's binary; full tier"]
+async fn the_operator_upgrades_the_last_release_under_load() {
+    let former = Image::of(&full_image_name("vivace", "former"), &former_bin().unwrap()).unwrap();
+    let scratch = Scratch::new("real_node-upgrade").unwrap();
+    let machine = start(&scratch).await;
+    machine.import(&former).await.unwrap();
+    context(&machine, &|| logs(&machine)).run_upgrade_scenario().await;
+    machine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, Kubernetes and MinIO"]
+async fn a_manifest_becomes_pods_that_keep_every_span() {
+    let scratch = Scratch::new("real_node-manifest").unwrap();
+    let machine = start(&scratch).await;
+    let logs = || logs(&machine);
+    let context = context(&machine, &logs);
     let ledger = Arc::new(Ledger::new(Workload::starting_now(11), [(0, TENANT.to_owned())]));
     let text = std::fs::read_to_string(charts().join("examples/minio.yaml")).unwrap();
     context

@@ -10,7 +10,6 @@ use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Node, Scratch};
 use vivace_e2e::s3::{S3Options, S3Server};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::Workload;
 use vivace_e2e::stores::{Kind, Settings, start};
 
@@ -24,9 +23,7 @@ async fn flushed_spans_are_recovered_from_the_bucket_alone() {
         "compaction": {"interval": "1s", "window": "1m"},
         "retention": {"interval": "1s"},
     });
-    let Some(mut fixture) = fixture("rebuild::drill", settings) else {
-        return;
-    };
+    let mut fixture = fixture("rebuild::drill", settings);
     let objects = fixture.scratch.dir("objects").unwrap();
     fixture.options.settings["storage"] = json!({"type": "Filesystem", "filesystem": {"path": objects}});
     let ledger = Ledger::new(Workload::starting_now(22), [(1, TENANT.to_owned())]);
@@ -103,44 +100,41 @@ async fn flushed_spans_are_recovered_from_the_bucket_alone() {
     assert!(text.contains("checksum"), "{text}");
 }
 
-/// Unfinished multipart uploads appear in no object listing.
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_counts_unfinished_uploads() {
-    let Some(mut fixture) = fixture("rebuild::uploads", json!({})) else {
-        return;
-    };
-    let scratch = Scratch::new("rebuild-uploads").unwrap();
     let server = S3Server::start(S3Options::default()).await.unwrap();
-    let mut stores = vec![("ours", Settings::of(&server))];
-    let moto = match start(Kind::Moto, scratch.path()).await {
-        Ok(store) => Some(store.unwrap()),
-        Err(reason) => {
-            skipped("rebuild::uploads on moto", &reason);
-            None
-        }
+    assert_counts_uploads("rebuild::uploads", &Settings::of(&server)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto; full tier"]
+async fn fsck_counts_unfinished_uploads_on_moto() {
+    let scratch = Scratch::new("rebuild-moto").unwrap();
+    let store = start(Kind::Moto, scratch.path()).await.unwrap();
+    assert_counts_uploads("rebuild::uploads_on_moto", &store.settings).await;
+}
+
+/// Unfinished multipart uploads appear in no object listing.
+async fn assert_counts_uploads(test: &str, store: &Settings) {
+    let mut fixture = fixture(test, json!({}));
+    let storage = store.for_node(&fixture.scratch.path().join("secrets"));
+    fixture.options.settings["storage"] = storage.unwrap();
+    fixture.start().await.stop().await.unwrap();
+    let count = |expected: u64| {
+        let checked = vivace(&fixture, &["fsck", "-o", "json"]);
+        let found: Value = serde_json::from_slice(&checked.stdout).unwrap();
+        assert_eq!(found["unfinishedUploads"], json!(expected), "{checked:?}");
     };
-    stores.extend(moto.iter().map(|store| ("moto", store.settings.clone())));
-    for (name, store) in stores {
-        let storage = store.for_node(&fixture.scratch.path().join(format!("secrets-{name}")));
-        fixture.options.settings["storage"] = storage.unwrap();
-        fixture.options.data_dir = fixture.scratch.path().join(format!("data-{name}"));
-        fixture.start().await.stop().await.unwrap();
-        let count = |expected: u64| {
-            let checked = vivace(&fixture, &["fsck", "-o", "json"]);
-            let found: Value = serde_json::from_slice(&checked.stdout).unwrap();
-            assert_eq!(found["unfinishedUploads"], json!(expected), "{name}: {checked:?}");
-        };
-        count(0);
-        let client = store.client().unwrap();
-        let mut upload = client.put_multipart(&"blocks/a%2Ab/1.parquet".into()).await.unwrap();
-        upload.put_part(vec![7; 6 << 20].into()).await.unwrap();
-        count(1);
-        let text = vivace(&fixture, &["fsck"]).stdout;
-        let text = String::from_utf8_lossy(&text).into_owned();
-        assert!(text.contains("1 uploads are not finished"), "{name}: {text}");
-        upload.abort().await.unwrap();
-        count(0);
-    }
+    count(0);
+    let client = store.client().unwrap();
+    let mut upload = client.put_multipart(&"blocks/a%2Ab/1.parquet".into()).await.unwrap();
+    upload.put_part(vec![7; 6 << 20].into()).await.unwrap();
+    count(1);
+    let text = vivace(&fixture, &["fsck"]).stdout;
+    let text = String::from_utf8_lossy(&text).into_owned();
+    assert!(text.contains("1 uploads are not finished"), "{text}");
+    upload.abort().await.unwrap();
+    count(0);
 }
 
 /// After all disks were lost, the founder must not adopt the bucket without approval.
@@ -150,9 +144,7 @@ async fn a_founder_rebuilds_a_lost_cluster_only_when_configured_to() {
         "listen": {"peer": "127.0.0.1:0"},
         "cluster": {"plaintext": true, "name": "first", "founder": "first", "join": ["127.0.0.1:1"]},
     });
-    let Some(mut fixture) = fixture("rebuild::founder", settings) else {
-        return;
-    };
+    let mut fixture = fixture("rebuild::founder", settings);
     let objects = fixture.scratch.dir("objects").unwrap();
     fixture.options.settings["storage"] = json!({"type": "Filesystem", "filesystem": {"path": objects}});
     let ledger = Ledger::new(Workload::starting_now(23), [(1, TENANT.to_owned())]);

@@ -7,6 +7,7 @@ mod deletion;
 mod idle;
 mod lifecycle;
 mod load;
+mod upgrade;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,7 +17,6 @@ use vivace_e2e::client::{Otlp, Reply};
 use vivace_e2e::kube::{Kube, condition, path_of};
 use vivace_e2e::ledger::Ledger;
 
-pub(crate) use idle::idle_duration;
 pub(crate) use load::Load;
 use load::read_all;
 

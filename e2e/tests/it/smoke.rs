@@ -20,9 +20,7 @@ fn ledger(fixture: &Fixture) -> Ledger {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_spans_are_readable_at_once_and_after_a_restart() {
-    let Some(fixture) = fixture("smoke::restart", json!({})) else {
-        return;
-    };
+    let fixture = fixture("smoke::restart", json!({}));
     let ledger = ledger(&fixture);
     let node = fixture.start().await;
     let mut grpc = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
@@ -48,9 +46,7 @@ async fn acknowledged_spans_are_readable_at_once_and_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_trace_formats_return_the_same_spans() {
-    let Some(fixture) = fixture("smoke::forms", json!({})) else {
-        return;
-    };
+    let fixture = fixture("smoke::forms", json!({}));
     let ledger = ledger(&fixture);
     let node = fixture.start().await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
@@ -90,9 +86,7 @@ async fn all_trace_formats_return_the_same_spans() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_unique_attribute_is_found_in_live_spans_and_blocks() {
-    let Some(fixture) = fixture("smoke::search", json!({})) else {
-        return;
-    };
+    let fixture = fixture("smoke::search", json!({}));
     let ledger = ledger(&fixture);
     let node = fixture.start().await;
     let mut otlp = Otlp::http(&node.otlp_http_url(), None).unwrap();
@@ -129,9 +123,7 @@ async fn a_unique_attribute_is_found_in_live_spans_and_blocks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_and_metrics_are_served() {
-    let Some(fixture) = fixture("smoke::ready", json!({})) else {
-        return;
-    };
+    let fixture = fixture("smoke::ready", json!({}));
     let node = fixture.start().await;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     let (status, text) = tempo.ready().await.unwrap();

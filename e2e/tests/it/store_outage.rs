@@ -19,9 +19,7 @@ const QUERY_TIME_MAX: Duration = Duration::from_secs(20);
 #[tokio::test(flavor = "multi_thread")]
 async fn queries_do_not_wait_for_an_unreachable_store() {
     let server = S3Server::start(S3Options::default()).await.unwrap();
-    let Some(mut fixture) = fixture("store_outage::queries", json!({})) else {
-        return;
-    };
+    let mut fixture = fixture("store_outage::queries", json!({}));
     let mut storage = Settings::of(&server)
         .for_node(&fixture.scratch.path().join("secrets"))
         .unwrap();

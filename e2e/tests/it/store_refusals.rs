@@ -14,7 +14,6 @@ use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Node, Scratch};
 use vivace_e2e::s3::{Conditions, Op, Rule, Rules, S3Options, S3Server, SECRET_KEY, Toxic};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::spans::{Workload, mix};
 use vivace_e2e::stores::{Kind, Settings, start};
 
@@ -92,9 +91,7 @@ fn with_invalid(settings: &Settings, wrong: &str) -> Settings {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_start_prints_the_remedy() {
-    let Some(fixture) = fixture("store_refusals::start", json!({})) else {
-        return;
-    };
+    let fixture = fixture("store_refusals::start", json!({}));
     let secrets = fixture.scratch.path().join("secrets");
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let valid = Settings::of(&server);
@@ -140,9 +137,7 @@ async fn a_failed_start_prints_the_remedy() {
 /// the node has.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_without_list_permission_names_that_permission() {
-    let Some(fixture) = fixture("store_refusals::list", json!({})) else {
-        return;
-    };
+    let fixture = fixture("store_refusals::list", json!({}));
     let rules = Rules {
         may_list: false,
         ..Rules::default()
@@ -165,9 +160,7 @@ async fn a_start_without_list_permission_names_that_permission() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_without_conditional_writes_is_refused() {
-    let Some(fixture) = fixture("store_refusals::conditions", json!({})) else {
-        return;
-    };
+    let fixture = fixture("store_refusals::conditions", json!({}));
     for conditions in [Conditions::Ignored, Conditions::Refused] {
         let rules = Rules {
             conditions,
@@ -190,9 +183,7 @@ async fn a_store_without_conditional_writes_is_refused() {
 /// Some S3-compatible stores lack `DeleteObjects`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_without_bulk_deletes_is_supported() {
-    let Some(mut fixture) = fixture("store_refusals::deletes", json!({})) else {
-        return;
-    };
+    let mut fixture = fixture("store_refusals::deletes", json!({}));
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let unknown = Toxic::Fail {
         status: 501,
@@ -207,15 +198,11 @@ async fn a_store_without_bulk_deletes_is_supported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MinIO"]
 async fn minio_errors_get_the_right_remedy() {
-    let Some(fixture) = fixture("store_refusals::minio", json!({})) else {
-        return;
-    };
+    let fixture = fixture("store_refusals::minio", json!({}));
     let scratch = Scratch::new("store-refuses-minio").unwrap();
-    let store = match start(Kind::Minio, scratch.path()).await {
-        Ok(store) => store.unwrap(),
-        Err(reason) => return skipped("store_refusals::minio", &reason),
-    };
+    let store = start(Kind::Minio, scratch.path()).await.unwrap();
     let secrets = fixture.scratch.path().join("secrets");
     for (wrong, advice) in [
         ("access key", CREDENTIALS),
@@ -249,9 +236,7 @@ async fn a_running_node_recovers_from_refusals_without_loss() {
         "compaction": {"interval": "1s", "window": "1m"},
         "retention": {"interval": "1s", "delete_grace": "1m"},
     });
-    let Some(mut fixture) = fixture("store_refusals::running", settings) else {
-        return;
-    };
+    let mut fixture = fixture("store_refusals::running", settings);
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let secrets = fixture.scratch.path().join("secrets");
     let mut storage = Settings::of(&server).for_node(&secrets).unwrap();
@@ -348,9 +333,7 @@ const WRITES: [Op; 7] = [
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_only_store_blocks_writes_but_not_queries() {
     let settings = json!({"wal": {"quota_bytes": "64MiB"}});
-    let Some(mut fixture) = fixture("store_refusals::read_only", settings) else {
-        return;
-    };
+    let mut fixture = fixture("store_refusals::read_only", settings);
     let server = S3Server::start(S3Options::default()).await.unwrap();
     let mut storage = Settings::of(&server)
         .for_node(&fixture.scratch.path().join("secrets"))

@@ -14,7 +14,6 @@ use object_store::{
 };
 use vivace_e2e::process::Scratch;
 use vivace_e2e::s3::{Dialect, Rules, S3Options, S3Server};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::stores::{Kind, Settings, start};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,21 +52,25 @@ async fn a_local_folder_conforms() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs MinIO"]
 async fn minio_conforms() {
     third_party_store_conforms(Kind::Minio, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto; full tier"]
 async fn moto_conforms() {
     third_party_store_conforms(Kind::Moto, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Azurite; full tier"]
 async fn azurite_conforms() {
     third_party_store_conforms(Kind::Azurite, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs fake-gcs-server; full tier"]
 async fn fake_gcs_server_conforms() {
     third_party_store_conforms(Kind::FakeGcs, true).await;
 }
@@ -75,18 +78,9 @@ async fn fake_gcs_server_conforms() {
 async fn third_party_store_conforms(kind: Kind, has_compare_and_swap: bool) {
     let name = kind.tool().name();
     let scratch = Scratch::new(&format!("stores-{name}")).unwrap();
-    match start(kind, scratch.path()).await {
-        Ok(store) => {
-            let store = store.unwrap();
-            conforms(
-                store.name,
-                store.settings.client().unwrap().as_ref(),
-                has_compare_and_swap,
-            )
-            .await;
-        }
-        Err(reason) => skipped(&format!("stores::{name}"), &reason),
-    }
+    let store = start(kind, scratch.path()).await.unwrap();
+    let client = store.settings.client().unwrap();
+    conforms(store.name, client.as_ref(), has_compare_and_swap).await;
 }
 
 async fn conforms(name: &str, store: &dyn ObjectStore, has_compare_and_swap: bool) {

@@ -175,10 +175,10 @@ async fn write(otlp: &mut Otlp, batches: &[ResourceSpans]) {
     }
 }
 
-async fn started(test: &str) -> Option<(Fixture, Node)> {
-    let fixture = fixture(test, json!({"tenancy": {"multitenancy_enabled": true}}))?;
+async fn started(test: &str) -> (Fixture, Node) {
+    let fixture = fixture(test, json!({"tenancy": {"multitenancy_enabled": true}}));
     let node = fixture.start().await;
-    Some((fixture, node))
+    (fixture, node)
 }
 
 /// A node that has ingested one canary trace.
@@ -189,17 +189,17 @@ struct NodeWithCanary {
     canary: Canary,
 }
 
-async fn node_with_canary(test: &str) -> Option<NodeWithCanary> {
-    let (fixture, node) = started(test).await?;
+async fn node_with_canary(test: &str) -> NodeWithCanary {
+    let (fixture, node) = started(test).await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
     let canary = Canary::new(1);
     write(&mut otlp, &canary.batches).await;
-    Some(NodeWithCanary {
+    NodeWithCanary {
         _fixture: fixture,
         tempo: TempoClient::of(&node),
         node,
         canary,
-    })
+    }
 }
 
 fn ids_of(response: &Value) -> Vec<String> {
@@ -210,9 +210,7 @@ fn ids_of(response: &Value) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_canary_reads_back_its_traces() {
-    let Some((fixture, node)) = started("tempo_clients::canary").await else {
-        return;
-    };
+    let (fixture, node) = started("tempo_clients::canary").await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
     let tempo = TempoClient::of(&node);
     for number in 1..=3u8 {
@@ -261,9 +259,7 @@ async fn a_canary_reads_back_its_traces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grafanas_requests_are_served() {
-    let Some(setup) = node_with_canary("tempo_clients::grafana").await else {
-        return;
-    };
+    let setup = node_with_canary("tempo_clients::grafana").await;
     let (tempo, canary) = (&setup.tempo, &setup.canary);
     let (start, end) = canary.window();
 
@@ -352,9 +348,7 @@ async fn grafanas_requests_are_served() {
 /// this test covers every kind of response, from live spans and from blocks.
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_have_no_field_unknown_to_clients() {
-    let Some((fixture, node)) = started("tempo_clients::fields").await else {
-        return;
-    };
+    let (fixture, node) = started("tempo_clients::fields").await;
     let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), Some(TENANT)).unwrap();
     let (tempo, canary) = (TempoClient::of(&node), Canary::new(1));
     write(&mut otlp, &canary.batches).await;

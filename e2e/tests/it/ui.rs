@@ -13,28 +13,23 @@ use vivace_e2e::browser::{self, Browser, Options, key};
 use vivace_e2e::client::{Otlp, Reply, TENANT_HEADER, hex, http_client};
 use vivace_e2e::process::{Node, Process};
 use vivace_e2e::shop::{self, shop};
-use vivace_e2e::skip::skipped;
 
 use crate::fixture::{Fixture, binary, fixture, token};
 
-/// Starts a node with these settings and a browser, with both logs in one folder. If a program is missing, reports the
-/// test as skipped and returns `None`.
-pub(crate) async fn open_node(test: &str, settings: Value, options: Options) -> Option<(Node, Browser, Fixture)> {
-    if let Err(reason) = browser::installed() {
-        skipped(test, &reason);
-        return None;
-    }
-    let fixture = fixture(test, settings)?;
+/// Starts a node with these settings and a browser, with both logs in one folder.
+pub(crate) async fn open_node(test: &str, settings: Value, options: Options) -> (Node, Browser, Fixture) {
+    browser::installed().unwrap();
+    let fixture = fixture(test, settings);
     let node = fixture.start().await;
     let browser = Browser::start(fixture.scratch.path(), options).await.unwrap();
-    Some((node, browser, fixture))
+    (node, browser, fixture)
 }
 
 /// Like [`open_node`], with the shop's traces loaded.
-pub(crate) async fn open_shop(test: &str, options: Options) -> Option<(Node, Browser, Fixture)> {
-    let opened = open_node(test, json!({}), options).await?;
+pub(crate) async fn open_shop(test: &str, options: Options) -> (Node, Browser, Fixture) {
+    let opened = open_node(test, json!({}), options).await;
     send_shop(&opened.0, None).await;
-    Some(opened)
+    opened
 }
 
 /// Sends the shop's traces, the newest of which is seconds old.
@@ -66,10 +61,9 @@ fn shop_now() -> ExportTraceServiceRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn an_empty_node_shows_setup_instructions_until_spans_arrive() {
-    let Some((node, browser, _fixture)) = open_node("ui::empty", json!({}), Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::empty", json!({}), Options::default()).await;
     browser.open(&node.http_url()).await.unwrap();
     browser
         .text(&format!("vivace load --endpoint {}", node.otlp_grpc))
@@ -89,10 +83,9 @@ async fn an_empty_node_shows_setup_instructions_until_spans_arrive() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_pasted_trace_id_opens_its_trace() {
-    let Some((node, browser, _fixture)) = open_shop("ui::paste", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::paste", Options::default()).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.text("Newest traces").await.unwrap();
     let id = hex(&shop::trace_id(3));
@@ -109,10 +102,9 @@ async fn a_pasted_trace_id_opens_its_trace() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_peak_of_the_errors_leads_to_failed_traces() {
-    let Some((node, browser, _fixture)) = open_shop("ui::errors", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::errors", Options::default()).await;
     browser.open(&format!("{}/?since=15m", node.http_url())).await.unwrap();
     click_peak(&browser, ".card .line.failed").await;
     browser
@@ -138,10 +130,9 @@ async fn the_peak_of_the_errors_leads_to_failed_traces() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_query_is_completed_from_the_data() {
-    let Some((node, browser, _fixture)) = open_shop("ui::completion", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::completion", Options::default()).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.text("Newest traces").await.unwrap();
     let proposed =
@@ -170,10 +161,9 @@ async fn a_query_is_completed_from_the_data() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_syntax_error_is_underlined_at_its_position() {
-    let Some((node, browser, _fixture)) = open_shop("ui::wrong", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::wrong", Options::default()).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.keys("/").await.unwrap();
     browser.keys("{ .a = }").await.unwrap();
@@ -192,10 +182,9 @@ async fn a_syntax_error_is_underlined_at_its_position() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_differences_of_slow_traces_name_the_insert() {
-    let Some((node, browser, _fixture)) = open_shop("ui::different", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::different", Options::default()).await;
     browser
         .open(&format!(
             "{}/?q=%7B+rootServiceName+%3D+%22frontend%22+%7D",
@@ -242,11 +231,10 @@ async fn the_differences_of_slow_traces_name_the_insert() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_slowest_traces_are_correct_beyond_the_series_limit() {
     let settings = json!({"limits": {"defaults": {"metrics_series_max": 50}}});
-    let Some((node, browser, _fixture)) = open_node("ui::slowest", settings, Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::slowest", settings, Options::default()).await;
     send_shop(&node, None).await;
     for page in ["", "?service=frontend"] {
         browser.open(&format!("{}/{page}", node.http_url())).await.unwrap();
@@ -259,16 +247,14 @@ async fn the_slowest_traces_are_correct_beyond_the_series_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn every_screen_works_behind_a_path_prefix() {
-    let Some((node, browser, _fixture)) = open_node(
+    let (node, browser, _fixture) = open_node(
         "ui::prefix",
         json!({"query": {"path_prefix": "/tempo"}}),
         Options::default(),
     )
-    .await
-    else {
-        return;
-    };
+    .await;
     send_shop(&node, None).await;
     browser.open(&format!("{}/tempo", node.http_url())).await.unwrap();
     browser.text("Newest traces").await.unwrap();
@@ -294,16 +280,14 @@ async fn every_screen_works_behind_a_path_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_tenant_is_prompted_for_once_and_sees_only_its_spans() {
-    let Some((node, browser, _fixture)) = open_node(
+    let (node, browser, _fixture) = open_node(
         "ui::tenant",
         json!({"tenancy": {"multitenancy_enabled": true}}),
         Options::default(),
     )
-    .await
-    else {
-        return;
-    };
+    .await;
     send_shop(&node, Some("acme")).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.click(".problem input").await.unwrap();
@@ -333,13 +317,12 @@ async fn the_tenant_is_prompted_for_once_and_sees_only_its_spans() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_token_prompt_repeats_until_the_token_is_valid() {
-    let Some(bin) = binary("ui::token") else { return };
+    let bin = binary();
     let (token, grant) = token(&bin, &["--role", "write,read"]);
     let settings = json!({"access": {"mode": "required", "grants": [grant]}});
-    let Some((node, browser, _fixture)) = open_node("ui::token", settings, Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::token", settings, Options::default()).await;
     let sent = http_client()
         .unwrap()
         .post(format!("{}/v1/traces", node.otlp_http_url()))
@@ -387,10 +370,9 @@ async fn the_token_prompt_repeats_until_the_token_is_valid() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_page_reconnects_to_a_restarted_node() {
-    let Some((mut node, browser, fixture)) = open_shop("ui::away", Options::default()).await else {
-        return;
-    };
+    let (mut node, browser, fixture) = open_shop("ui::away", Options::default()).await;
     let live = "[...document.querySelectorAll('button')].find((one) => one.innerText === 'Live')";
     for (page, drawn) in [("", ".services tbody tr"), ("?q", ".row.found")] {
         let drawn = format!("document.querySelector('{drawn}')");
@@ -425,10 +407,9 @@ async fn the_page_reconnects_to_a_restarted_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_status_screen_shows_refused_spans_with_a_remedy() {
-    let Some((node, browser, _fixture)) = open_shop("ui::refused", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::refused", Options::default()).await;
     let client = http_client().unwrap();
     // One client sends spans without a trace id; another uses the wrong port.
     let nameless = json!({"resourceSpans": [{"scopeSpans": [{"spans": [{"spanId": "0102030405060708", "name": "lost", "traceId": ""}]}]}]});
@@ -481,12 +462,11 @@ for (const element of document.querySelectorAll('body *')) {
 return pale;";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn both_themes_have_enough_contrast_and_the_time_zone_is_shown() {
     for dark in [false, true] {
         let options = Options { dark, size: None };
-        let Some((node, browser, _fixture)) = open_shop("ui::contrast", options).await else {
-            return;
-        };
+        let (node, browser, _fixture) = open_shop("ui::contrast", options).await;
         browser.open(&node.http_url()).await.unwrap();
         browser
             .until("document.querySelector('.services tbody tr')")

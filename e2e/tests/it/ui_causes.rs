@@ -82,10 +82,9 @@ async fn send_catalog(node: &Node, version: &str, start: u64, requests: Range<u6
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn home_shows_errors_and_affected_customers_after_a_minute() {
-    let Some((node, browser, _fixture)) = open_node("ui::broken", json!({}), Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::broken", json!({}), Options::default()).await;
     send_catalog(&node, "1.0", now() - 60_000 * MILLI, 0..200, 1).await;
     visit(&node, &browser, "").await;
     let group = text_of(&browser, ".error-groups tbody", "").await;
@@ -146,10 +145,9 @@ async fn home_shows_errors_and_affected_customers_after_a_minute() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn differences_name_the_cause_with_both_counts() {
-    let Some((node, browser, _fixture)) = open_shop("ui::differences", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::differences", Options::default()).await;
     visit(&node, &browser, "service=frontend").await;
     click_peak(&browser, ".line.p99").await;
     press(&browser, "button", "What is different here?").await;
@@ -168,10 +166,9 @@ async fn differences_name_the_cause_with_both_counts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_finding_about_a_version_shows_a_request_of_each_side() {
-    let Some((node, browser, _fixture)) = open_node("ui::versions", json!({}), Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::versions", json!({}), Options::default()).await;
     let start = now() - 300_000 * MILLI;
     send_catalog(&node, "1.0", start, 0..1000, 1).await;
     send_catalog(&node, "2.0", start, 240..1000, 6).await;
@@ -190,10 +187,9 @@ async fn a_finding_about_a_version_shows_a_request_of_each_side() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn slowest_lists_cover_the_selected_requests_in_the_whole_window() {
-    let Some((node, browser, _fixture)) = open_shop("ui::slow", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::slow", Options::default()).await;
     // One old, long trace has most of the spans, and many quick requests of the same operation.
     let start = now() - 1_800_000 * MILLI;
     let mut batch = vec![span((1, 0), "batch", start, (0, 300_000))];
@@ -256,13 +252,12 @@ async fn slowest_lists_cover_the_selected_requests_in_the_whole_window() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
     let settings = json!({
         "query": {"ui_logs_url": "https://logs.example/?q={app={service}}&span={span_id}&pod={resource.k8s.pod.name}"},
     });
-    let Some((node, browser, _fixture)) = open_node("ui::reader", settings, Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::reader", settings, Options::default()).await;
     let start = now() - 10_000 * MILLI;
     let mut spans = vec![span((1, 0), "List", start, (0, 122))];
     // The node truncates this value, which makes it invalid JSON.
@@ -299,14 +294,13 @@ async fn a_trace_shows_its_outlier_long_values_statistics_and_logs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn screens_fit_a_phone() {
     let options = Options {
         dark: false,
         size: Some((390, 800)),
     };
-    let Some((node, browser, _fixture)) = open_shop("ui::narrow", options).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::narrow", options).await;
     let trace = format!("trace={}", hex(&shop::trace_id(3)));
     for (query, drawn) in [
         ("", ".error-groups"),
@@ -328,10 +322,9 @@ async fn screens_fit_a_phone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn panels_that_cannot_cover_thirty_days_state_their_range() {
-    let Some((node, browser, _fixture)) = open_shop("ui::long_range", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::long_range", Options::default()).await;
     for (query, drawn, note) in [
         (
             "",
@@ -355,10 +348,9 @@ async fn panels_that_cannot_cover_thirty_days_state_their_range() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
-    let Some((node, browser, _fixture)) = open_shop("ui::thinned", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::thinned", Options::default()).await;
     let id = hex(&shop::trace_id(3));
     visit(&node, &browser, &format!("trace={id}&since=6h")).await;
     press(&browser, "button", "Keep").await;

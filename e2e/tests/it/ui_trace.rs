@@ -60,10 +60,9 @@ async fn open_trace(node: &Node, browser: &Browser, trace: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_slow_trace_is_compared_with_a_usual_one() {
-    let Some((node, browser, _fixture)) = open_shop("ui::compare", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::compare", Options::default()).await;
     let slow = (0..shop::ORDERS).rfind(|order| shop::is_slow(*order)).unwrap();
     open_trace(&node, &browser, &shop::trace_id(slow)).await;
     let insert = browser
@@ -86,11 +85,10 @@ async fn a_slow_trace_is_compared_with_a_usual_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn fifty_thousand_spans_are_scrolled_folded_and_searched() {
     let settings = json!({"limits": {"defaults": {"trace_bytes_max": "64MB", "trace_spans_max": 100_000}}});
-    let Some((node, browser, _fixture)) = open_node("ui::large", settings, Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::large", settings, Options::default()).await;
     let start = now() - 60_000 * MILLI;
     let spans = (1..=50_000_u32).map(|id| {
         let at = u64::from(id);
@@ -130,10 +128,9 @@ async fn fifty_thousand_spans_are_scrolled_folded_and_searched() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn html_in_spans_is_shown_as_text() {
-    let Some((node, browser, _fixture)) = open_node("ui::hostile", json!({}), Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::hostile", json!({}), Options::default()).await;
     let name = "<img src=x onerror=document.title='run'>";
     let mut hostile = span((1, 0), name, now() - 10_000 * MILLI, (0, 9));
     hostile.attributes = vec![
@@ -159,10 +156,9 @@ async fn html_in_spans_is_shown_as_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_keyboard_leads_to_an_attribute_and_back() {
-    let Some((node, browser, _fixture)) = open_shop("ui::keyboard", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::keyboard", Options::default()).await;
     browser.open(&node.http_url()).await.unwrap();
     browser.until("document.querySelector('.traces a')").await.unwrap();
     // Focus must be visible: by the element's outline, or in a list by that of the selected row.
@@ -222,11 +218,10 @@ async fn the_keyboard_leads_to_an_attribute_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn an_incomplete_trace_explains_its_gaps() {
     let settings = json!({"limits": {"defaults": {"trace_bytes_max": "64KB"}}});
-    let Some((node, browser, _fixture)) = open_node("ui::missing", settings, Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_node("ui::missing", settings, Options::default()).await;
     let start = now() - 10_000 * MILLI;
     let tempo = Tempo::new(&node.http_url(), None).unwrap();
     // Each half is under the limit, and is flushed before the other arrives.
@@ -253,10 +248,9 @@ async fn an_incomplete_trace_explains_its_gaps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn a_message_leads_to_its_consumer_and_back() {
-    let Some((node, browser, _fixture)) = open_shop("ui::links", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::links", Options::default()).await;
     open_trace(&node, &browser, &shop::trace_id(7)).await;
     browser.keys("f").await.unwrap();
     browser.keys("publish").await.unwrap();
@@ -282,10 +276,9 @@ async fn a_message_leads_to_its_consumer_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn the_map_leads_to_neighbours_and_then_to_traces() {
-    let Some((node, browser, _fixture)) = open_shop("ui::map", Options::default()).await else {
-        return;
-    };
+    let (node, browser, _fixture) = open_shop("ui::map", Options::default()).await;
     let address = format!("{}/?map=rootName+%3D+%22POST+/checkout%22&since=1h", node.http_url());
     browser.open(&address).await.unwrap();
     // Frontend, checkout, the four services that checkout calls, and a database.
@@ -308,12 +301,11 @@ async fn the_map_leads_to_neighbours_and_then_to_traces() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn trace_screens_have_enough_contrast_in_both_themes() {
     for dark in [false, true] {
         let options = Options { dark, size: None };
-        let Some((node, browser, _fixture)) = open_shop("ui::trace_contrast", options).await else {
-            return;
-        };
+        let (node, browser, _fixture) = open_shop("ui::trace_contrast", options).await;
         let slow = (0..shop::ORDERS).find(|order| shop::is_slow(*order)).unwrap();
         let (slow, usual, failed) = (
             hex(&shop::trace_id(slow)),

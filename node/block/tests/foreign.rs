@@ -1,16 +1,11 @@
 //! Interoperability test: pyarrow and DuckDB read every column of a block and see the written values.
 //!
-//! Needs Python with both libraries, in a virtual environment under `~/.cache/vivace`, which the test creates if it
-//! can. Otherwise the test reports that it was skipped, on uncaptured stderr and in the list that `.ci/run` prints at
-//! the end.
+//! Needs a Python with both libraries: the one that `VIVACE_PYTHON` names, or `python3`.
 
 #![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
 mod support;
 
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::path::PathBuf;
 use std::process::Command;
 
 use block::Columns;
@@ -18,32 +13,6 @@ use model::column::slice_at;
 use model::{ValueRef, ValueType};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 use support::*;
-
-/// The interpreter with both libraries, installed if necessary; `None` if that fails.
-fn python() -> Option<PathBuf> {
-    let home = PathBuf::from(std::env::var_os("HOME")?);
-    let venv = home.join(".cache/vivace/parquet-readers");
-    let python = venv.join("bin/python");
-    let works = || {
-        Command::new(&python)
-            .args(["-c", "import pyarrow, duckdb"])
-            .status()
-            .is_ok_and(|s| s.success())
-    };
-    if works() {
-        return Some(python);
-    }
-    let installed = Command::new("python3")
-        .args(["-m", "venv"])
-        .arg(&venv)
-        .status()
-        .is_ok_and(|s| s.success())
-        && Command::new(venv.join("bin/pip"))
-            .args(["install", "-q", "pyarrow", "duckdb"])
-            .status()
-            .is_ok_and(|s| s.success());
-    (installed && works()).then_some(python)
-}
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()
@@ -60,23 +29,10 @@ fn show(value: Option<ValueRef<'_>>) -> String {
     }
 }
 
-/// Reports the skip as `e2e` does. The test harness would capture `eprintln!` and hide it, because the test passes.
-fn skipped() {
-    let line = "SKIPPED: block foreign: no Python with pyarrow and duckdb; `pip install pyarrow duckdb` into \
-                ~/.cache/vivace/parquet-readers\n";
-    let _ = std::io::stderr().write_all(line.as_bytes());
-    if let Some(path) = std::env::var_os("VIVACE_SKIPPED_LIST")
-        && let Ok(mut file) = OpenOptions::new().create(true).append(true).open(path)
-    {
-        let _ = file.write_all(line.as_bytes());
-    }
-}
-
 #[test]
+#[ignore = "needs pyarrow and DuckDB"]
 fn pyarrow_and_duckdb_read_the_written_values() {
-    let Some(python) = python() else {
-        return skipped();
-    };
+    let python = std::env::var_os("VIVACE_PYTHON").unwrap_or_else(|| "python3".into());
     let mut spans = sample_spans(20_000);
     let attribute = |key: &str, value| KeyValue {
         key: key.into(),

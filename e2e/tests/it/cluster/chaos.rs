@@ -23,7 +23,6 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use vivace_e2e::s3::{S3Options, S3Server};
-use vivace_e2e::skip::{Unavailable, skipped};
 use vivace_e2e::spans::mix;
 use vivace_e2e::stores::Settings;
 
@@ -36,7 +35,6 @@ use crate::full_disk::Disk;
 use footprint::Footprint;
 use nemesis::Nemesis;
 
-const TEST: &str = "cluster::chaos";
 /// The number of the node with a small disk.
 const SMALL_DISK_NODE: usize = 2;
 /// Just enough space for the node's WAL quota.
@@ -57,10 +55,9 @@ struct Harness {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, strace and iptables; full tier"]
 async fn each_fault_loses_nothing() {
-    let Some(mut harness) = Harness::start().await else {
-        return;
-    };
+    let mut harness = Harness::start().await;
     match std::env::var("VIVACE_CHAOS") {
         Ok(names) => {
             for round in names.split(',') {
@@ -108,19 +105,12 @@ fn rounds() -> Vec<Vec<Nemesis>> {
 }
 
 impl Harness {
-    async fn start() -> Option<Self> {
-        let mut cluster = Cluster::new(TEST)?;
-        let skip = |why: &str| {
-            skipped(TEST, &Unavailable(why.to_owned()));
-            None
-        };
-        let Some(namespaces) = Namespaces::create(3) else {
-            return skip("network namespaces cannot be created on this machine");
-        };
+    async fn start() -> Self {
+        let mut cluster = Cluster::new("cluster::chaos");
+        let namespaces = Namespaces::create(3);
         for program in ["strace", "iptables"] {
-            if std::process::Command::new(program).arg("-V").output().is_err() {
-                return skip(&format!("{program} is not installed"));
-            }
+            let found = std::process::Command::new(program).arg("-V").output();
+            assert!(found.is_ok(), "{program} is not installed");
         }
         let listen = SocketAddr::new(namespaces.gateway().parse().unwrap(), 0);
         cluster.namespaces = Some(namespaces);
@@ -136,13 +126,7 @@ impl Harness {
         cluster.storage["request_timeout"] = serde_json::json!("3s");
         cluster.storage["retry_budget"] = serde_json::json!("3s");
         let folder = cluster.scratch.dir(&format!("node-{SMALL_DISK_NODE}/data")).unwrap();
-        let small_disk = match Disk::mount(&folder, SMALL_DISK_MIB) {
-            Ok(small_disk) => small_disk,
-            Err(reason) => {
-                skipped(TEST, &reason);
-                return None;
-            }
-        };
+        let small_disk = Disk::mount(&folder, SMALL_DISK_MIB);
         for _ in 0..3 {
             cluster.grow().await;
         }
@@ -162,7 +146,7 @@ impl Harness {
         };
         harness.before = harness.footprint();
         println!("chaos: before, a node uses at most {}", harness.before);
-        Some(harness)
+        harness
     }
 
     /// The maximum usage of each resource over the running nodes.

@@ -39,6 +39,7 @@ struct Control {
     is_stopped: AtomicBool,
     /// Acknowledged batches are not resent.
     is_resend_disabled: AtomicBool,
+    is_slow: AtomicBool,
 }
 
 impl Load {
@@ -78,6 +79,11 @@ impl Load {
     /// Stops resending acknowledged batches.
     pub(super) fn disable_resends(&self) {
         self.control.is_resend_disabled.store(true, Ordering::Relaxed);
+    }
+
+    /// Limits each writer to four requests a second, so that a long test can still read everything back.
+    pub(super) fn slow_down(&self) {
+        self.control.is_slow.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn update_endpoints(&self, cluster: &Cluster) {
@@ -147,7 +153,12 @@ async fn write(
                     let _ = tokio::time::timeout(within, again).await;
                 }
                 first += BATCH;
-                tokio::time::sleep(Duration::from_millis(5)).await;
+                let pause = if control.is_slow.load(Ordering::Relaxed) {
+                    250
+                } else {
+                    5
+                };
+                tokio::time::sleep(Duration::from_millis(pause)).await;
             }
             Reply::Broken(_) | Reply::Busy(_) => {
                 node_index += 1;

@@ -43,27 +43,30 @@ pub(super) struct Cluster {
     pub(super) storage: Value,
     /// The `span_metrics` section of nodes added from now on; null for none.
     pub(super) span_metrics: Value,
+    /// Sections that replace the usual ones in the settings of nodes added from now on.
+    pub(super) sections: Vec<(&'static str, Value)>,
     /// If set, the binary that replaces `bin` at each node's next start.
     pub(super) second: Option<PathBuf>,
 }
 
 impl Cluster {
-    pub(super) fn new(test: &str) -> Option<Self> {
-        let bin = binary(test)?;
+    pub(super) fn new(test: &str) -> Self {
+        let bin = binary();
         let scratch = Scratch::new(&test.replace("::", "-")).unwrap();
         let authority = Authority::new(scratch.dir("secrets").unwrap());
         let storage = json!({"filesystem": {"path": scratch.path().join("bucket")}});
-        Some(Self {
+        Self {
             bin,
             copies: 3,
             storage,
             span_metrics: Value::Null,
+            sections: Vec::new(),
             second: None,
             scratch,
             authority,
             members: Vec::new(),
             namespaces: None,
-        })
+        }
     }
 
     /// Starts three nodes, waits until they settle, and starts a load.
@@ -118,6 +121,9 @@ impl Cluster {
         });
         if !self.span_metrics.is_null() {
             settings["span_metrics"] = self.span_metrics.clone();
+        }
+        for (section, value) in &self.sections {
+            settings[section] = value.clone();
         }
         self.members.push(Member {
             name: format!("node-{number}"),
@@ -218,6 +224,19 @@ impl Cluster {
         let code = response.status().as_u16();
         let message = response.text().await.unwrap();
         (code, if code == 200 { String::new() } else { message })
+    }
+
+    /// Runs `vivace admin` against a node, and requires success.
+    pub(super) async fn run_admin(&self, number: usize, args: &[&str]) {
+        let secrets = self.scratch.path().join("secrets");
+        let url = format!("https://localhost:{}", self.members[number].admin.port());
+        let mut command = tokio::process::Command::new(&self.bin);
+        command
+            .env("VIVACE_ADMIN_URL", url)
+            .env("VIVACE_ADMIN_CA", secrets.join("ca.pem"))
+            .env("VIVACE_ADMIN_IDENTITY", secrets.join("admin.pem"));
+        let output = command.arg("admin").args(args).output().await.unwrap();
+        assert!(output.status.success(), "{args:?}: {output:?}");
     }
 
     pub(super) fn admin_client(&self, number: usize) -> reqwest::Client {

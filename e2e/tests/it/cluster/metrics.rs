@@ -86,14 +86,11 @@ async fn restart(cluster: &mut Cluster, load: &Load, number: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
 async fn span_metrics_count_every_span_once_across_restarts_and_moves() {
     let test = "cluster::metrics";
-    let Some(mut cluster) = Cluster::new(test) else {
-        return;
-    };
-    let Some(prometheus) = Prometheus::start(test, Tool::PackagedPrometheus, &cluster.scratch).await else {
-        return;
-    };
+    let mut cluster = Cluster::new(test);
+    let prometheus = Prometheus::start(Tool::PackagedPrometheus, &cluster.scratch).await;
     cluster.span_metrics = settings(&prometheus, &[]);
     let mut tally = Tally {
         prometheus,
@@ -276,9 +273,7 @@ async fn find(cluster: &Cluster, metric: &str, label: &str) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_edge_whose_leader_is_killed_between_its_spans_is_not_counted() {
     const EDGES: &str = "traces_service_graph_request_total";
-    let Some(mut cluster) = Cluster::new("cluster::edges") else {
-        return;
-    };
+    let mut cluster = Cluster::new("cluster::edges");
     cluster.span_metrics = json!({
         "defaults": {"processors": ["span-metrics-count", "service-graphs"], "service_graphs": {"wait": "2m"}},
     });

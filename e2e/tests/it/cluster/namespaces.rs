@@ -9,7 +9,7 @@ pub(super) struct Namespaces {
 }
 
 impl Namespaces {
-    pub(super) fn create(count: usize) -> Option<Self> {
+    pub(super) fn create(count: usize) -> Self {
         // Tests run concurrently, in one process and in several, so each needs its own names and subnet.
         static INSTANCES: AtomicU32 = AtomicU32::new(0);
         let number = std::process::id() + 7 * INSTANCES.fetch_add(1, Ordering::Relaxed);
@@ -36,7 +36,8 @@ impl Namespaces {
                 && run(&["-n", &name, "link", "set", &inner, "up"])
                 && run(&["-n", &name, "link", "set", "lo", "up"]);
         }
-        is_done.then_some(namespaces)
+        assert!(is_done, "network namespaces need root and iproute2");
+        namespaces
     }
 
     pub(super) fn name(&self, number: usize) -> String {

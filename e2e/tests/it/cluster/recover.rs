@@ -21,9 +21,7 @@ const ADVICE: [&str; 5] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_advice_of_recover_restores_spans_after_two_lost_disks() {
-    let Some(mut cluster) = Cluster::new("cluster::recover") else {
-        return;
-    };
+    let mut cluster = Cluster::new("cluster::recover");
     let mut flushed = cluster.three_under_load().await;
     flushed.end().await;
     eventually("everything in blocks", SETTLE_SECONDS, async || {

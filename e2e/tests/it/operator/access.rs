@@ -54,10 +54,9 @@ async fn export(client: &reqwest::Client, url: &str, request: &ExportTraceServic
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
 async fn a_protected_cluster_accepts_the_tokens_of_its_tenants() {
-    let Some(mut harness) = Harness::start("operator::access").await else {
-        return;
-    };
+    let mut harness = Harness::start("operator::access").await;
     harness.control.install().await.unwrap();
     harness.start_operator().await;
     harness.kube.apply(&secret()).await.unwrap();

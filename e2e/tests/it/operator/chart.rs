@@ -6,7 +6,6 @@ use std::process::Command;
 
 use serde_json::Value;
 use vivace_e2e::kube::{charts, documents, path_of};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
 use super::Harness;
@@ -46,18 +45,10 @@ fn run_helm(helm: &Path, harness: &Harness, args: &[&str]) {
 /// No replicas, because without images the operator runs as a process.
 const INSTALL: [&str; 6] = ["install", "vivace", ".", "--create-namespace", "--set", "replicas=0"];
 
-/// Installs the chart as the manual describes; false if Helm is not available.
-pub(super) async fn try_install(harness: &Harness) -> bool {
-    let helm = match Tool::Helm.obtain() {
-        Ok(helm) => helm,
-        Err(reason) => {
-            skipped("operator::helm", &reason);
-            return false;
-        }
-    };
-    run_helm(&helm, harness, &INSTALL);
+/// Installs the chart as the manual describes.
+pub(super) async fn install(harness: &Harness) {
+    run_helm(&Tool::Helm.obtain().unwrap(), harness, &INSTALL);
     harness.control.wait_for_crds().await.unwrap();
-    true
 }
 
 /// Upgrades, uninstalls and reinstalls the release; the CRDs stay, and with them every cluster.
@@ -107,11 +98,9 @@ pub(super) async fn upgrade_and_reinstall(harness: &Harness) {
 const RELEASE: [&str; 2] = ["vivace-operator", "tracing-system"];
 
 #[test]
+#[ignore = "needs Helm"]
 fn install_yaml_matches_the_rendered_chart() {
-    let helm = match Tool::Helm.obtain() {
-        Ok(helm) => helm,
-        Err(reason) => return skipped("operator::install", &reason),
-    };
+    let helm = Tool::Helm.obtain().unwrap();
     let rendered = template(&helm, RELEASE, &[]).unwrap();
     let file = documents(&std::fs::read_to_string(charts().join("install.yaml")).unwrap()).unwrap();
     // The file's first object is the namespace, which the chart does not render.
@@ -128,11 +117,9 @@ fn install_yaml_matches_the_rendered_chart() {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn invalid_values_are_refused() {
-    let helm = match Tool::Helm.obtain() {
-        Ok(helm) => helm,
-        Err(reason) => return skipped("operator::values", &reason),
-    };
+    let helm = Tool::Helm.obtain().unwrap();
     for (value, expected) in [
         ("replicas=many", "replicas"),
         ("replica=2", "replica"),
@@ -146,11 +133,9 @@ fn invalid_values_are_refused() {
 
 /// A key is null when everything in its section is commented out.
 #[test]
+#[ignore = "needs Helm"]
 fn null_values_get_their_defaults() {
-    let helm = match Tool::Helm.obtain() {
-        Ok(helm) => helm,
-        Err(reason) => return skipped("operator::empty_values", &reason),
-    };
+    let helm = Tool::Helm.obtain().unwrap();
     let written = documents(&std::fs::read_to_string(charts().join("values.yaml")).unwrap()).unwrap();
     let keys = written[0].as_object().unwrap().keys();
     let empty: Vec<String> = keys.map(|key| format!("{key}=null")).collect();

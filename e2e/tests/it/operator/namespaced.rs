@@ -3,7 +3,6 @@
 
 use serde_json::{Value, json};
 use vivace_e2e::kube::{condition, path_of};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
 use super::chart::template;
@@ -14,10 +13,7 @@ const TOOLS: &str = "team-tools";
 const TEAM: &str = "team";
 
 pub(super) async fn operator_is_confined_to_its_namespace(harness: &mut Harness) {
-    let helm = match Tool::Helm.obtain() {
-        Ok(helm) => helm,
-        Err(reason) => return skipped("operator::team", &reason),
-    };
+    let helm = Tool::Helm.obtain().unwrap();
     if let Some(operator) = &mut harness.operator {
         operator.kill().await.unwrap();
     }

@@ -4,16 +4,12 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 use vivace_e2e::kube::condition;
-use vivace_e2e::skip::{Unavailable, skipped};
 
 use super::{Harness, LONG_TIMEOUT};
 
 pub(super) async fn commands_work(harness: &Harness) {
     let plugin = harness.operator_bin.with_file_name("kubectl-tracing");
-    if !plugin.is_file() {
-        let stderr = "the plugin is not in the operator's directory; build it with `cargo build --bin kubectl-tracing`";
-        return skipped("operator::plugin", &Unavailable(stderr.to_owned()));
-    }
+    assert!(plugin.is_file(), "run `cargo build --bin kubectl-tracing`");
     let run = |args: &[&str]| -> Output {
         let config = harness.scratch.path().join("administrator.kubeconfig");
         let mut command = Command::new(&plugin);

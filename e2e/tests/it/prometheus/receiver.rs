@@ -12,7 +12,6 @@ use reqwest::Url;
 use serde_json::Value;
 use vivace_e2e::client::http_client;
 use vivace_e2e::process::{Process, START_TIMEOUT, Scratch, free_addr};
-use vivace_e2e::skip::skipped;
 use vivace_e2e::tools::Tool;
 
 /// The user name for basic auth.
@@ -28,31 +27,18 @@ pub(crate) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts a Prometheus without authentication. If it is not installed, reports the test as skipped and returns
-    /// `None`.
-    pub(crate) async fn start(test: &str, tool: Tool, scratch: &Scratch) -> Option<Self> {
-        Self::start_with(test, tool, scratch, http_client().unwrap(), None).await
+    /// Starts a Prometheus without authentication.
+    pub(crate) async fn start(tool: Tool, scratch: &Scratch) -> Self {
+        Self::start_with(tool, scratch, http_client().unwrap(), None).await
     }
 
     /// Starts a Prometheus whose `--web.config.file` enables TLS. `client` must be authorized for it.
-    pub(crate) async fn protected(
-        test: &str,
-        tool: Tool,
-        scratch: &Scratch,
-        client: reqwest::Client,
-        web: &Path,
-    ) -> Option<Self> {
-        Self::start_with(test, tool, scratch, client, Some(web)).await
+    pub(crate) async fn protected(tool: Tool, scratch: &Scratch, client: reqwest::Client, web: &Path) -> Self {
+        Self::start_with(tool, scratch, client, Some(web)).await
     }
 
-    async fn start_with(
-        test: &str,
-        tool: Tool,
-        scratch: &Scratch,
-        client: reqwest::Client,
-        web: Option<&Path>,
-    ) -> Option<Self> {
-        let program = tool.obtain().map_err(|reason| skipped(test, &reason)).ok()?;
+    async fn start_with(tool: Tool, scratch: &Scratch, client: reqwest::Client, web: Option<&Path>) -> Self {
+        let program = tool.obtain().unwrap();
         let address: SocketAddr = free_addr().unwrap();
         let config = scratch.path().join("prometheus.yaml");
         std::fs::write(&config, "global: {scrape_interval: 15s}\n").unwrap();
@@ -80,7 +66,7 @@ impl Prometheus {
             response.is_ok_and(|response| response.status().is_success())
         };
         process.until(START_TIMEOUT, "become ready", is_ready).await.unwrap();
-        Some(started)
+        started
     }
 
     /// The remote-write URL.

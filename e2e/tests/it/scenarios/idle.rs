@@ -10,8 +10,6 @@ use super::{LONG_TIMEOUT, ScenarioContext};
 
 /// Number of forced reconciliations.
 const RECONCILIATIONS: u32 = 4;
-/// Environment variable: for how many seconds the cluster is left idle after the forced reconciliations.
-const IDLE_SECONDS: &str = "VIVACE_IDLE_SECONDS";
 /// A reconciliation begins with this request.
 const RECONCILE_REQUEST: &str = "GET tracingclusters";
 
@@ -140,12 +138,6 @@ pub(super) async fn assert_no_writes(context: &ScenarioContext<'_>, idle: Durati
         let written = written(context, &mut round, idle).await.unwrap();
         assert!(written.is_empty(), "{written:?}");
     }
-}
-
-/// How long an idle cluster is left alone.
-pub(crate) fn idle_duration() -> Duration {
-    let seconds = std::env::var(IDLE_SECONDS).map_or(0, |seconds| seconds.parse().unwrap());
-    Duration::from_secs(seconds)
 }
 
 /// Prints the differences between two values.

@@ -23,19 +23,9 @@ fn git(folder: &Path, words: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-fn has_git() -> bool {
-    let is_installed = Command::new("git").arg("--version").output().is_ok();
-    if !is_installed {
-        eprintln!("skipped: no git on this machine");
-    }
-    is_installed
-}
-
 #[test]
+#[ignore = "needs git"]
 fn a_working_copy_yields_its_commit_and_the_files_to_watch() {
-    if !has_git() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let at = folder.path();
     git(at, &["init", "--quiet"]);

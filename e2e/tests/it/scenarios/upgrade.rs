@@ -1,0 +1,44 @@
+//! The operator upgrades a cluster of the last release under load, rolls it back, upgrades it again and finalizes it.
+
+use std::sync::Arc;
+
+use serde_json::json;
+use vivace_e2e::ledger::Ledger;
+use vivace_e2e::spans::Workload;
+
+use super::{PODS, ScenarioContext, TENANT, lifecycle};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+impl ScenarioContext<'_> {
+    /// Needs the images "vivace:former" and "vivace:next".
+    pub(crate) async fn run_upgrade_scenario(&self) {
+        let mut manifests = lifecycle::manifests(self);
+        let spec = &mut manifests.last_mut().unwrap()["spec"];
+        spec["image"] = json!({"tag": "former"});
+        spec["upgrade"]["finalize"] = json!("Manual");
+        let ledger = Arc::new(Ledger::new(Workload::starting_now(14), [(0, TENANT.to_owned())]));
+        self.deploy_and_verify("the last release", &manifests, &ledger).await;
+        let load = self.load(&ledger).await;
+        for tag in ["next", "former", "next"] {
+            self.change(json!({"spec": {"image": {"tag": tag}}})).await;
+            let found = self.ready().await;
+            for pod in self.kube.items(PODS).await.unwrap() {
+                assert_eq!(pod["spec"]["containers"][0]["image"], format!("vivace:{tag}"));
+            }
+            assert!(found["status"]["finalizedVersion"].is_null(), "{:#}", found["status"]);
+            load.check(&format!("the nodes run vivace:{tag}")).await;
+        }
+        self.change(json!({"metadata": {"annotations": {"tracing.vivace.dev/finalize": VERSION}}}))
+            .await;
+        self.wait("the finalize", |cluster| {
+            cluster["status"]["finalizedVersion"] == VERSION
+        })
+        .await;
+        // Twenty seconds of writes, during which the shards are replaced.
+        load.wait_for_acks(130).await;
+        self.ready().await;
+        load.check("the cluster is finalized").await;
+        self.end(&ledger, load).await;
+    }
+}
