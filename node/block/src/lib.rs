@@ -59,7 +59,7 @@ pub use filter::{Filters, TraceFilter, TraceHash};
 pub use footer::{NamedSection, sections};
 pub use format::PAGE_ROWS;
 pub use index::{AttributeSummary, BlockIndex, Fence, Totals};
-pub use merge::{MERGE_INPUTS_MAX, MergeOptions, merge};
+pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, MergeOptions, merge};
 pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreReader};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};
 pub use rewrite::rewrite;

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::io::Write;
 
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::TraceId;
 use seeded_bugs::SeededBug;
 
@@ -26,6 +27,9 @@ use crate::writer::{BlockSummary, BlockWriter};
 
 /// Maximum blocks in one merge, so that one row group of each fits into 512 MiB of compaction memory.
 pub const MERGE_INPUTS_MAX: usize = 100;
+
+/// Inputs whose summaries, or whose next row groups, are read at once.
+pub const MERGE_READS_IN_FLIGHT: usize = 16;
 
 /// Bounds the memory of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +68,10 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
     let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
     let mut summary = Summary::default();
-    for input in inputs {
-        summary.add(&Summary::of_block(input).await?);
+    let reading: Vec<_> = inputs.iter().map(Summary::of_block).collect();
+    let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
+    while let Some(of_input) = summaries.try_next().await? {
+        summary.add(&of_input);
         if seeded_bugs::is(SeededBug::SummaryOfOneInput) {
             break;
         }
@@ -75,9 +81,9 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     let target = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
     let mut inputs: Vec<Input<'_>> = inputs.iter().map(Input::new).collect();
     loop {
-        for input in &mut inputs {
-            input.open_next_if_empty().await?;
-        }
+        let reading: Vec<_> = inputs.iter_mut().map(Input::open_next_if_empty).collect();
+        let reading = stream::iter(reading).buffer_unordered(MERGE_READS_IN_FLIGHT);
+        reading.try_collect::<()>().await?;
         let limit = inputs.iter().filter_map(Input::unread_from).min();
         let limit = read_ahead(&mut inputs, limit, target).await?;
         let bound = choose_bound(&inputs, limit, target);

@@ -12,6 +12,7 @@ use std::collections::BinaryHeap;
 use std::io::Write;
 
 use futures::FutureExt as _;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::ByteReader;
 use model::proto::{write_sized, write_varint};
 
@@ -28,6 +29,9 @@ use model::TenantId;
 
 /// Pages of an existing index that are read per request: one megabyte.
 const PAGES_READ: usize = 64;
+
+/// Row groups of a block whose trace ids are read at once.
+const READS_IN_FLIGHT: usize = 16;
 
 const GROUP_BITS: u32 = 16;
 const _: () = assert!(ROW_GROUPS_MAX <= 1 << GROUP_BITS && HASH_BITS + GROUP_BITS <= 64);
@@ -149,8 +153,11 @@ impl TraceIndexWriter {
             check_limit("traces of new blocks in a trace index", found, ENTRIES_MAX as u64)?;
         }
         let mut entries = Vec::with_capacity(traces);
-        for group in 0..block.index().fences().len() {
-            let traces = block.trace_ids(group).await?;
+        let groups = 0..block.index().fences().len();
+        let mut read = stream::iter(groups)
+            .map(|group| async move { block.trace_ids(group).await.map(|traces| (group, traces)) })
+            .buffer_unordered(READS_IN_FLIGHT);
+        while let Some((group, traces)) = read.try_next().await? {
             entries.extend(traces.iter().map(|trace| hash_of(trace) << GROUP_BITS | group as u64));
         }
         entries.sort_unstable_by_key(|entry| Reverse(*entry));
