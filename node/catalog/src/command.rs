@@ -67,6 +67,8 @@ pub enum Command {
         /// Must be pending deletion.
         object: ObjectId,
     },
+    /// [`Command::ForgetObject`] for many objects; those that it would refuse are ignored. Needs feature level 2.
+    ForgetObjects { objects: Vec<ObjectId> },
 }
 
 /// Why blocks are deleted.

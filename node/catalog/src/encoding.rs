@@ -10,7 +10,6 @@ use model::proto::{Entry, write_bytes, write_fixed64, write_varint_field};
 use model::versioned::{DecodeError, each_field, fields_of, get_text, get_u32, get_u128, write_message};
 use model::{BlockId, Generation, LogIndex, ShardId, TenantId, TimeCoverage, TraceId};
 
-use super::view::LiveObject;
 use super::{
     BlockExtent, BlockRecord, ByteRange, CatalogView, Command, DeleteReason, GroupKey, LogRange, ObjectId,
     ObjectRecord, PendingObject, SplitTraces, TraceIndexRecord,
@@ -67,6 +66,9 @@ impl Command {
             Self::Withdraw { objects } => write_message(&mut out, 7, |out| {
                 put_ids(out, 1, objects.iter().map(|object| object.0));
             }),
+            Self::ForgetObjects { objects } => write_message(&mut out, 40, |out| {
+                put_ids(out, 1, objects.iter().map(|object| object.0));
+            }),
             Self::PutTraceIndex { tenant, old, new } => write_message(&mut out, 5, |out| {
                 write_bytes(out, 1, tenant.as_str().as_bytes());
                 put_ids(out, 2, old.iter().map(|object| object.0));
@@ -92,8 +94,13 @@ impl Command {
                 6 => Some(Command::Announce {
                     object: get_object_id(entry.bytes()?)?,
                 }),
-                7 => Some(get_withdraw(entry.bytes()?)?),
+                7 => Some(Command::Withdraw {
+                    objects: get_object_ids(entry.bytes()?)?,
+                }),
                 15 => Some(get_adopt(entry.bytes()?)?),
+                40 => Some(Command::ForgetObjects {
+                    objects: get_object_ids(entry.bytes()?)?,
+                }),
                 _ => return Ok(()),
             };
             Ok(())
@@ -197,7 +204,7 @@ fn get_object_id(bytes: &[u8]) -> Result<ObjectId> {
     object.ok_or(DecodeError::Missing("object"))
 }
 
-fn get_withdraw(bytes: &[u8]) -> Result<Command> {
+fn get_object_ids(bytes: &[u8]) -> Result<Vec<ObjectId>> {
     let mut objects = Vec::new();
     each_field(bytes, |entry| {
         if entry.number == 1 {
@@ -205,7 +212,7 @@ fn get_withdraw(bytes: &[u8]) -> Result<Command> {
         }
         Ok(())
     })?;
-    Ok(Command::Withdraw { objects })
+    Ok(objects)
 }
 
 fn get_put_index(bytes: &[u8]) -> Result<Command> {
@@ -264,12 +271,9 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
             1 => view.revision = entry.varint()?,
             2 => {
                 let (group, watermark) = get_watermark(entry.bytes()?)?;
-                view.watermarks.insert(group, watermark);
+                view.watermarks.insert_mut(group, watermark);
             }
-            3 => {
-                let record = Arc::new(get_object(entry.bytes()?)?);
-                view.objects.insert(record.id, LiveObject { record, blocks: 0 });
-            }
+            3 => view.add_object(Arc::new(get_object(entry.bytes()?)?)),
             4 => {
                 let record = get_block(entry.bytes()?)?;
                 if !view.objects.contains_key(&record.object) {
@@ -278,11 +282,11 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
                 if view.tenant_of.contains_key(&record.id) {
                     return Err(DecodeError::Inconsistent("a block twice"));
                 }
-                view.add(record);
+                view.add(Arc::new(record));
             }
             5 => {
                 let pending = get_pending(entry.bytes()?)?;
-                view.pending.insert(pending.object.id, pending);
+                view.pending.insert_mut(pending.object.id, pending);
             }
             6 => {
                 let index = get_index(entry.bytes()?)?;
@@ -294,7 +298,11 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
                 }
                 view.add_index(index);
             }
-            7 => view.announced.extend(get_ids(entry)?.into_iter().map(ObjectId)),
+            7 => {
+                for id in get_ids(entry)? {
+                    view.announced.insert_mut(ObjectId(id));
+                }
+            }
             _ => {}
         }
         Ok(())
@@ -443,16 +451,23 @@ fn put_index(out: &mut Vec<u8>, index: &TraceIndexRecord) {
     write_message(out, 2, |out| put_object(out, &index.object));
     write_varint_field(out, 3, u64::from(index.blocks));
     write_varint_field(out, 4, index.entries);
+    if let Some((first, last)) = index.hashes {
+        write_fixed64(out, 5, first);
+        write_fixed64(out, 6, last);
+    }
 }
 
 fn get_index(bytes: &[u8]) -> Result<TraceIndexRecord> {
     let (mut tenant, mut object, mut blocks, mut entries) = (None, None, 0, 0);
+    let mut hashes = (None, None);
     each_field(bytes, |entry| {
         match entry.number {
             1 => tenant = Some(TenantId::new(&get_text(entry)?)?),
             2 => object = Some(get_object(entry.bytes()?)?),
             3 => blocks = get_u32(entry, "blocks")?,
             4 => entries = entry.varint()?,
+            5 => hashes.0 = Some(entry.fixed64()?),
+            6 => hashes.1 = Some(entry.fixed64()?),
             _ => {}
         }
         Ok(())
@@ -462,6 +477,7 @@ fn get_index(bytes: &[u8]) -> Result<TraceIndexRecord> {
         object: object.ok_or(DecodeError::Missing("object"))?,
         blocks,
         entries,
+        hashes: hashes.0.zip(hashes.1),
     })
 }
 

@@ -12,6 +12,7 @@
 //!   block is; otherwise nothing changes.
 //! - **Nothing is deleted while it may be read.** An object leaves the catalog when its last block is removed. It is
 //!   then a pending deletion, whose record is kept for at least [`DELETE_GRACE_NANOS`].
+//! - **A change costs its own size**, times the logarithm of the catalog's, however many views readers hold.
 //! - **Indexes do not affect visibility.** Merged trace-id indexes are objects of a tenant beside its blocks. Adding,
 //!   replacing or removing one changes no block. They are removed with the tenant's last block.
 //! - **Object names expire.** A flush whose object id was generated more than [`NAME_AGE_MAX_NANOS`] ago is refused.
@@ -37,7 +38,6 @@ pub use self::record::{
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 use std::sync::Arc;
 
@@ -51,9 +51,12 @@ pub const DELETE_GRACE_NANOS: u64 = 3_600 * NANOS_PER_SECOND;
 pub const NAME_AGE_MAX_NANOS: u64 = 12 * 3_600 * NANOS_PER_SECOND;
 /// Maximum number of blocks in a catalog: about 300 MB of state, far more than compaction should leave.
 pub const BLOCKS_MAX: usize = 1_000_000;
-/// Maximum number of trace-id indexes per tenant: each adds one small read to a lookup. Sizes double from one to the
-/// next, so a tenant rarely has twenty.
+/// Maximum number of trace-id indexes of a tenant when one without a hash range is added: each adds one small read to
+/// every lookup.
 pub const TRACE_INDEXES_MAX: usize = 64;
+/// The same when an index with a hash range is added. A full index covers more than a hundred blocks, so a catalog
+/// reaches [`BLOCKS_MAX`] first.
+pub const RANGED_INDEXES_MAX: usize = 65_536;
 /// Maximum number of announced objects that are not in the catalog. Successful flushes leave none, so these are a day's
 /// failed uploads. Beyond the limit the oldest announcement is dropped. Its object, if it exists, then counts as
 /// unknown, which stops deletions until an operator has checked.
@@ -113,7 +116,7 @@ impl Catalog {
             return false;
         }
         let view = self.edit();
-        view.watermarks.insert(group, LogIndex(0));
+        view.watermarks.insert_mut(group, LogIndex(0));
         true
     }
 
@@ -123,7 +126,7 @@ impl Catalog {
         if watermark != last {
             return Err(CatalogError::NotCovered { group, watermark, last });
         }
-        self.edit().watermarks.remove(&group);
+        self.edit().watermarks.remove_mut(&group);
         Ok(())
     }
 
@@ -148,6 +151,7 @@ impl Catalog {
             Command::Announce { object } => self.announce(object, now),
             Command::Withdraw { objects } => Ok(self.withdraw(&objects)),
             Command::ForgetObject { object } => self.forget(object, now),
+            Command::ForgetObjects { objects } => Ok(self.forget_all(&objects, now)),
         }
     }
 
@@ -172,7 +176,7 @@ impl Catalog {
         }
         self.check_new(&objects, &records, 0)?;
         let view = self.edit();
-        view.watermarks.insert(group, to);
+        view.watermarks.insert_mut(group, to);
         let added = insert(view, objects, records, now, Some(range));
         Ok(Change { added, removed: 0 })
     }
@@ -184,6 +188,10 @@ impl Catalog {
         records: Vec<BlockRecord>,
         now: RingTime,
     ) -> Result<Change, CatalogError> {
+        if seeded_bugs::is(SeededBug::MergeUnderLostLease) && old.iter().any(|id| self.view.block(*id).is_none()) {
+            let added = insert(self.edit(), objects, records, now, None);
+            return Ok(Change { added, removed: 0 });
+        }
         let mut tenants = old
             .iter()
             .map(|id| self.view.tenant_of.get(id).ok_or(CatalogError::NoSuchBlock { id: *id }));
@@ -238,9 +246,10 @@ impl Catalog {
             let tenant = tenant.clone();
             return Err(CatalogError::NothingToIndex { tenant });
         };
-        let mut obsolete = std::collections::BTreeSet::new();
+        let mut obsolete = BTreeMap::new();
         for object in old {
-            if !blocks.indexes.contains_key(object) || !obsolete.insert(*object) {
+            let index = blocks.indexes.get(object);
+            if index.is_none_or(|index| obsolete.insert(*object, Arc::clone(index)).is_some()) {
                 return Err(CatalogError::NoSuchIndex { object: *object });
             }
         }
@@ -253,16 +262,17 @@ impl Catalog {
             if new.tenant != *tenant || !new.is_plausible() {
                 return Err(CatalogError::ImplausibleIndex { object });
             }
-            if blocks.indexes.len() - obsolete.len() >= TRACE_INDEXES_MAX {
+            let indexes_max = new.hashes.map_or(TRACE_INDEXES_MAX, |_| RANGED_INDEXES_MAX);
+            if blocks.indexes.size() - obsolete.len() >= indexes_max {
                 return Err(CatalogError::TooManyIndexes {
                     tenant: tenant.clone(),
-                    indexes_max: TRACE_INDEXES_MAX,
+                    indexes_max,
                 });
             }
         }
         let view = self.edit();
-        for object in obsolete {
-            remove_index(view, tenant, object, now);
+        for index in obsolete.values() {
+            view.remove_index(index, grace_period_end(now));
         }
         if let Some(new) = new {
             view.add_index(new);
@@ -276,11 +286,7 @@ impl Catalog {
             return Err(CatalogError::DuplicateObject { object });
         }
         if !self.view.is_announced(object) {
-            let view = self.edit();
-            view.announced.insert(object);
-            if view.announced.len() > ANNOUNCED_MAX {
-                view.announced.pop_first();
-            }
+            self.edit().announce(object);
         }
         Ok(Change::default())
     }
@@ -289,7 +295,7 @@ impl Catalog {
         if objects.iter().any(|object| self.view.is_announced(*object)) {
             let view = self.edit();
             for object in objects {
-                view.announced.remove(object);
+                view.announced.remove_mut(object);
             }
         }
         Change::default()
@@ -307,8 +313,24 @@ impl Catalog {
                 not_before_unix_nanos: pending.not_before_unix_nanos,
             });
         }
-        self.edit().pending.remove(&object);
+        self.edit().pending.remove_mut(&object);
         Ok(Change::default())
+    }
+
+    fn forget_all(&mut self, objects: &[ObjectId], now: RingTime) -> Change {
+        // Another leader may have forgotten an object, or its grace period may have restarted.
+        let is_due = |object: &&ObjectId| {
+            let pending = self.view.pending.get(*object);
+            pending.is_some_and(|pending| pending.not_before_unix_nanos <= now.unix_nanos)
+        };
+        let due: Vec<_> = objects.iter().filter(is_due).collect();
+        if !due.is_empty() {
+            let view = self.edit();
+            for object in due {
+                view.pending.remove_mut(object);
+            }
+        }
+        Change::default()
     }
 
     /// Validates blocks that are to be added. The `replaced` blocks do not count towards the limit.
@@ -319,7 +341,7 @@ impl Catalog {
         replaced: usize,
     ) -> Result<(), CatalogError> {
         let view = &*self.view;
-        check_capacity(view.tenant_of.len() - replaced, records.len())?;
+        check_capacity(view.block_count() - replaced, records.len())?;
         let mut named = BTreeMap::new();
         for object in objects {
             if view.knows_object(object.id) || named.insert(object.id, false).is_some() {
@@ -353,23 +375,22 @@ impl Catalog {
     pub fn absorb(&mut self, part: &CatalogView) -> Result<usize, CatalogError> {
         let is_new = |id: &&BlockId| !self.view.tenant_of.contains_key(id);
         let new = part.tenant_of.keys().filter(is_new).count();
-        check_capacity(self.view.tenant_of.len(), new)?;
+        check_capacity(self.view.block_count(), new)?;
         let revision = self.view.revision.max(part.revision);
         let view = self.edit();
         view.revision = revision + 1;
         for (group, watermark) in &part.watermarks {
-            let known = view.watermarks.entry(*group).or_default();
-            *known = (*known).max(*watermark);
+            let known = view.watermark(*group).unwrap_or_default();
+            view.watermarks.insert_mut(*group, known.max(*watermark));
         }
         for record in part.blocks() {
             if view.tenant_of.contains_key(&record.id) {
                 continue;
             }
-            if let Entry::Vacant(vacant) = view.objects.entry(record.object) {
-                let record = Arc::clone(&part.objects[&record.object].record);
-                vacant.insert(view::LiveObject { record, blocks: 0 });
-            }
-            view.add((**record).clone());
+            view.add_object(Arc::clone(&part.objects[&record.object].record));
+            view.add(Arc::clone(record));
+            view.pending.remove_mut(&record.object);
+            view.announced.remove_mut(&record.object);
         }
         for index in part.tenants.values().flat_map(|blocks| blocks.indexes.values()) {
             if !view.index_tenants.contains_key(&index.object.id) && view.tenants.contains_key(&index.tenant) {
@@ -377,27 +398,20 @@ impl Catalog {
             }
         }
         for (object, pending) in &part.pending {
-            view.pending.entry(*object).or_insert_with(|| pending.clone());
+            if !view.pending.contains_key(object) && !view.objects.contains_key(object) {
+                view.pending.insert_mut(*object, pending.clone());
+                view.announced.remove_mut(object);
+            }
         }
-        view.announced.extend(&part.announced);
-        let CatalogView {
-            objects,
-            pending,
-            announced,
-            index_tenants,
-            ..
-        } = view;
-        pending.retain(|object, _| !objects.contains_key(object));
-        announced.retain(|object| {
-            !(objects.contains_key(object) || pending.contains_key(object) || index_tenants.contains_key(object))
-        });
-        while announced.len() > ANNOUNCED_MAX {
-            announced.pop_first();
+        for object in part.announced() {
+            if !view.knows_object(object) {
+                view.announce(object);
+            }
         }
         Ok(new)
     }
 
-    /// Copy-on-write access that advances the revision. Readers keep their snapshots.
+    /// Copy-on-write access that advances the revision. Readers keep their snapshots; only the maps' roots are copied.
     fn edit(&mut self) -> &mut CatalogView {
         let view = Arc::make_mut(&mut self.view);
         view.revision += 1;
@@ -411,17 +425,18 @@ impl Catalog {
 
     /// Called after ring time was reset to `now`: no pending deletion waits longer than if it had begun now.
     pub fn restart_grace_periods(&mut self, now: RingTime) {
-        let latest = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
-        if self
+        let latest = grace_period_end(now);
+        let late = self
             .view
-            .pending
-            .values()
-            .all(|pending| pending.not_before_unix_nanos <= latest)
-        {
+            .pending()
+            .filter(|pending| pending.not_before_unix_nanos > latest);
+        let late: Vec<_> = late.map(|pending| Arc::clone(&pending.object)).collect();
+        if late.is_empty() {
             return;
         }
-        for pending in self.edit().pending.values_mut() {
-            pending.not_before_unix_nanos = pending.not_before_unix_nanos.min(latest);
+        let view = self.edit();
+        for object in late {
+            view.schedule_deletion(object, latest);
         }
     }
 
@@ -464,73 +479,25 @@ fn insert(
 ) -> usize {
     let added = records.len();
     for object in objects {
-        view.announced.remove(&object.id);
-        view.objects.insert(
-            object.id,
-            view::LiveObject {
-                record: Arc::new(object),
-                blocks: 0,
-            },
-        );
+        view.announced.remove_mut(&object.id);
+        view.add_object(Arc::new(object));
     }
     for mut record in records {
         record.source = source;
         record.created_unix_nanos = now.unix_nanos;
-        view.add(record);
+        view.add(Arc::new(record));
     }
     added
 }
 
-/// Removes the blocks of `ids` that exist. An object whose last block is removed becomes a pending deletion.
+/// Removes the blocks of `ids` that exist, and returns their number.
 fn remove(view: &mut CatalogView, ids: &[BlockId], now: RingTime) -> usize {
-    let mut removed = 0;
-    for id in ids {
-        let Some(tenant) = view.tenant_of.remove(id) else {
-            continue;
-        };
-        let Entry::Occupied(mut blocks) = view.tenants.entry(tenant) else {
-            unreachable!("every block is listed under its tenant");
-        };
-        let record = Arc::make_mut(blocks.get_mut())
-            .blocks
-            .remove(id)
-            .expect("every block is listed under its tenant");
-        if blocks.get().blocks.is_empty() {
-            for index in blocks.remove().indexes.values() {
-                view.index_tenants.remove(&index.object.id);
-                schedule_deletion(&mut view.pending, Arc::new(index.object.clone()), now);
-            }
-        }
-        removed += 1;
-        let Entry::Occupied(mut live) = view.objects.entry(record.object) else {
-            unreachable!("every block is in an object");
-        };
-        live.get_mut().blocks -= 1;
-        if live.get().blocks == 0 {
-            schedule_deletion(&mut view.pending, live.remove().record, now);
-        }
-    }
-    removed
+    ids.iter().filter(|id| view.remove(**id, grace_period_end(now))).count()
 }
 
-/// Schedules an unreferenced object for deletion after the grace period.
-fn schedule_deletion(pending: &mut BTreeMap<ObjectId, PendingObject>, object: Arc<ObjectRecord>, now: RingTime) {
-    let not_before_unix_nanos = now.unix_nanos.saturating_add(DELETE_GRACE_NANOS);
-    pending.insert(
-        object.id,
-        PendingObject {
-            object,
-            not_before_unix_nanos,
-        },
-    );
-}
-
-fn remove_index(view: &mut CatalogView, tenant: &TenantId, object: ObjectId, now: RingTime) {
-    view.index_tenants.remove(&object);
-    let blocks = view.tenants.get_mut(tenant);
-    if let Some(index) = blocks.and_then(|blocks| Arc::make_mut(blocks).indexes.remove(&object)) {
-        schedule_deletion(&mut view.pending, Arc::new(index.object.clone()), now);
-    }
+/// The time before which a query may still read an object that leaves the catalog now.
+fn grace_period_end(now: RingTime) -> u64 {
+    now.unix_nanos.saturating_add(DELETE_GRACE_NANOS)
 }
 
 #[cfg(test)]

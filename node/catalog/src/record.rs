@@ -168,9 +168,16 @@ pub struct TraceIndexRecord {
     pub blocks: u32,
     /// The number of (trace, row group) pairs in the index.
     pub entries: u64,
+    /// A range that includes the [`TenantId::placement_hash`] of all its traces. Needs feature level 2.
+    pub hashes: Option<(u64, u64)>,
 }
 
 impl TraceIndexRecord {
+    /// Whether the index may list a trace with this placement hash.
+    pub fn may_hold_hash(&self, hash: u64) -> bool {
+        self.hashes.is_none_or(|(first, last)| (first..=last).contains(&hash))
+    }
+
     /// Whether its fields are consistent.
     pub(super) fn is_plausible(&self) -> bool {
         let footer = self.object.footer;

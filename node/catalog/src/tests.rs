@@ -123,6 +123,7 @@ fn trace_index(n: u64, of: u8, named_unix_nanos: u64) -> TraceIndexRecord {
         object: object(object_named(n, named_unix_nanos)),
         blocks: 3,
         entries: 70,
+        hashes: None,
     }
 }
 
@@ -142,6 +143,8 @@ fn check_invariants(view: &CatalogView) {
     let mut counted = 0;
     for (tenant, blocks) in view.tenants() {
         assert!(!blocks.is_empty(), "a tenant without blocks is listed");
+        let by_end: BTreeSet<_> = view.blocks_ending_from(tenant, 0).map(|block| block.id).collect();
+        assert!(blocks.iter().map(|block| block.id).eq(by_end));
         for block in blocks.iter() {
             assert_eq!(&block.tenant, tenant);
             assert_eq!(view.tenant_of.get(&block.id), Some(tenant));

@@ -1,13 +1,14 @@
 //! An immutable snapshot of the catalog, identified by its revision.
 //!
-//! A change copies the outer maps and the blocks of the tenants it touches, not those of others; records are shared.
+//! The maps are persistent: a change copies the paths to the entries that it touches, and shares everything else with
+//! the snapshots that readers still hold.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::{BlockId, LogIndex, TenantId};
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
-use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord};
+use super::{ANNOUNCED_MAX, BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord};
 
 /// Encoded size of a block's and its object's records, without lists.
 const RECORD_BYTES: usize = 400;
@@ -16,16 +17,16 @@ const RECORD_BYTES: usize = 400;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct CatalogView {
     pub(super) revision: u64,
-    pub(super) watermarks: BTreeMap<GroupKey, LogIndex>,
-    pub(super) tenants: BTreeMap<TenantId, Arc<TenantBlocks>>,
-    pub(super) objects: BTreeMap<ObjectId, LiveObject>,
-    pub(super) pending: BTreeMap<ObjectId, PendingObject>,
+    pub(super) watermarks: Map<GroupKey, LogIndex>,
+    pub(super) tenants: Map<TenantId, TenantBlocks>,
+    pub(super) objects: Map<ObjectId, LiveObject>,
+    pub(super) pending: Map<ObjectId, PendingObject>,
     /// Objects that are about to be uploaded, or were uploaded and never added.
-    pub(super) announced: BTreeSet<ObjectId>,
+    pub(super) announced: Set<ObjectId>,
     /// The tenant of each block.
-    pub(super) tenant_of: BTreeMap<BlockId, TenantId>,
+    pub(super) tenant_of: Map<BlockId, TenantId>,
     /// The tenant of each trace-id index.
-    pub(super) index_tenants: BTreeMap<ObjectId, TenantId>,
+    pub(super) index_tenants: Map<ObjectId, TenantId>,
 }
 
 /// An object that contains at least one live block.
@@ -39,8 +40,10 @@ pub(super) struct LiveObject {
 /// The blocks of one tenant.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct TenantBlocks {
-    pub(super) blocks: BTreeMap<BlockId, Arc<BlockRecord>>,
-    pub(super) indexes: BTreeMap<ObjectId, Arc<TraceIndexRecord>>,
+    pub(super) blocks: Map<BlockId, Arc<BlockRecord>>,
+    /// The same blocks by [`end_key`].
+    by_end: Map<(u64, BlockId), Arc<BlockRecord>>,
+    pub(super) indexes: Map<ObjectId, Arc<TraceIndexRecord>>,
 }
 
 /// An unreferenced object that may be deleted after its grace period.
@@ -74,7 +77,7 @@ impl CatalogView {
 
     /// Tenants that have blocks.
     pub fn tenants(&self) -> impl Iterator<Item = (&TenantId, &TenantBlocks)> {
-        self.tenants.iter().map(|(tenant, blocks)| (tenant, &**blocks))
+        self.tenants.iter()
     }
 
     /// All blocks, by tenant and then oldest id first.
@@ -87,12 +90,23 @@ impl CatalogView {
         self.tenants.get(tenant).into_iter().flat_map(|blocks| blocks.iter())
     }
 
+    /// The blocks of a tenant that cover `unix_nanos` or a later time, earliest end first. Visits no other block.
+    pub fn blocks_ending_from<'a>(
+        &'a self,
+        tenant: &TenantId,
+        unix_nanos: u64,
+    ) -> impl Iterator<Item = &'a Arc<BlockRecord>> + use<'a> {
+        let blocks = self.tenants.get(tenant).into_iter();
+        let later = blocks.flat_map(move |blocks| blocks.by_end.range((unix_nanos, BlockId(0))..));
+        later.map(|(_, record)| record)
+    }
+
     pub fn block(&self, id: BlockId) -> Option<&Arc<BlockRecord>> {
         self.tenants.get(self.tenant_of.get(&id)?)?.blocks.get(&id)
     }
 
     pub fn block_count(&self) -> usize {
-        self.tenant_of.len()
+        self.tenant_of.size()
     }
 
     /// The record of an object that contains live blocks.
@@ -126,7 +140,7 @@ impl CatalogView {
     }
 
     pub fn trace_index_count(&self) -> usize {
-        self.index_tenants.len()
+        self.index_tenants.size()
     }
 
     /// Objects that contain live blocks.
@@ -151,16 +165,16 @@ impl CatalogView {
         self.pending.values()
     }
 
+    pub fn pending_count(&self) -> usize {
+        self.pending.size()
+    }
+
     /// A view of only these blocks and their objects, without revision and trace-id indexes.
     pub fn only<'a>(&self, records: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> Self {
         let mut part = Self::default();
         for record in records {
-            let object = part.objects.entry(record.object);
-            object.or_insert_with(|| LiveObject {
-                record: Arc::clone(&self.objects[&record.object].record),
-                blocks: 0,
-            });
-            part.add((**record).clone());
+            part.add_object(Arc::clone(&self.objects[&record.object].record));
+            part.add(Arc::clone(record));
         }
         part
     }
@@ -171,10 +185,9 @@ impl CatalogView {
         let id = object.id;
         let mut records = records.into_iter().filter(|record| record.object == id).peekable();
         if records.peek().is_some() {
-            let record = Arc::new(object);
-            part.objects.insert(id, LiveObject { record, blocks: 0 });
+            part.add_object(Arc::new(object));
         }
-        records.for_each(|record| part.add(record));
+        records.for_each(|record| part.add(Arc::new(record)));
         part
     }
 
@@ -189,7 +202,7 @@ impl CatalogView {
     /// A copy without watermarks.
     pub fn without_watermarks(&self) -> Self {
         Self {
-            watermarks: BTreeMap::new(),
+            watermarks: Map::default(),
             ..self.clone()
         }
     }
@@ -227,23 +240,96 @@ impl CatalogView {
 
     /// Adds a trace-id index; its tenant must have blocks.
     pub(super) fn add_index(&mut self, index: TraceIndexRecord) {
-        self.announced.remove(&index.object.id);
-        self.index_tenants.insert(index.object.id, index.tenant.clone());
-        let blocks = self.tenants.entry(index.tenant.clone()).or_default();
-        Arc::make_mut(blocks).indexes.insert(index.object.id, Arc::new(index));
+        let id = index.object.id;
+        self.announced.remove_mut(&id);
+        self.index_tenants.insert_mut(id, index.tenant.clone());
+        self.tenant_mut(&index.tenant).indexes.insert_mut(id, Arc::new(index));
+    }
+
+    /// Adds an object, unless it is live already. Its blocks must be added next.
+    pub(super) fn add_object(&mut self, record: Arc<ObjectRecord>) {
+        if !self.objects.contains_key(&record.id) {
+            self.objects.insert_mut(record.id, LiveObject { record, blocks: 0 });
+        }
     }
 
     /// Adds a block; its object must have been added.
-    pub(super) fn add(&mut self, record: BlockRecord) {
+    pub(super) fn add(&mut self, record: Arc<BlockRecord>) {
         let object = self
             .objects
             .get_mut(&record.object)
             .expect("a block is added after its object");
         object.blocks += 1;
-        self.tenant_of.insert(record.id, record.tenant.clone());
-        let blocks = self.tenants.entry(record.tenant.clone()).or_default();
-        Arc::make_mut(blocks).blocks.insert(record.id, Arc::new(record));
+        self.tenant_of.insert_mut(record.id, record.tenant.clone());
+        let blocks = self.tenant_mut(&record.tenant);
+        blocks.by_end.insert_mut(end_key(&record), Arc::clone(&record));
+        blocks.blocks.insert_mut(record.id, record);
     }
+
+    /// Removes a block, and returns whether it existed. An object that loses its last block, and the indexes of a
+    /// tenant that does, become pending deletions.
+    pub(super) fn remove(&mut self, id: BlockId, not_before_unix_nanos: u64) -> bool {
+        let Some(record) = self.block(id).map(Arc::clone) else {
+            return false;
+        };
+        self.tenant_of.remove_mut(&id);
+        let blocks = self.tenant_mut(&record.tenant);
+        blocks.blocks.remove_mut(&id);
+        blocks.by_end.remove_mut(&end_key(&record));
+        if blocks.is_empty() {
+            for index in blocks.indexes.clone().values() {
+                self.remove_index(index, not_before_unix_nanos);
+            }
+            self.tenants.remove_mut(&record.tenant);
+        }
+        let live = self.objects.get_mut(&record.object);
+        let live = live.expect("every block is in an object");
+        live.blocks -= 1;
+        if live.blocks == 0 {
+            let object = Arc::clone(&live.record);
+            self.objects.remove_mut(&record.object);
+            self.schedule_deletion(object, not_before_unix_nanos);
+        }
+        true
+    }
+
+    /// Turns a trace-id index of this catalog into a pending deletion.
+    pub(super) fn remove_index(&mut self, index: &TraceIndexRecord, not_before_unix_nanos: u64) {
+        self.index_tenants.remove_mut(&index.object.id);
+        self.tenant_mut(&index.tenant).indexes.remove_mut(&index.object.id);
+        self.schedule_deletion(Arc::new(index.object.clone()), not_before_unix_nanos);
+    }
+
+    pub(super) fn schedule_deletion(&mut self, object: Arc<ObjectRecord>, not_before_unix_nanos: u64) {
+        let pending = PendingObject {
+            object,
+            not_before_unix_nanos,
+        };
+        self.pending.insert_mut(pending.object.id, pending);
+    }
+
+    /// Adds an announcement, and drops the oldest one beyond [`ANNOUNCED_MAX`].
+    pub(super) fn announce(&mut self, object: ObjectId) {
+        self.announced.insert_mut(object);
+        if self.announced.size() > ANNOUNCED_MAX
+            && let Some(oldest) = self.announced.first().copied()
+        {
+            self.announced.remove_mut(&oldest);
+        }
+    }
+
+    fn tenant_mut(&mut self, tenant: &TenantId) -> &mut TenantBlocks {
+        if !self.tenants.contains_key(tenant) {
+            self.tenants.insert_mut(tenant.clone(), TenantBlocks::default());
+        }
+        self.tenants.get_mut(tenant).expect("the tenant was just added")
+    }
+}
+
+/// The latest time that a block covers, and its id to make the key unique.
+fn end_key(record: &BlockRecord) -> (u64, BlockId) {
+    let covered = record.extent.times.intervals().last().map_or(0, |(_, end)| *end);
+    (record.max_unix_nanos.max(covered), record.id)
 }
 
 impl TenantBlocks {
@@ -253,7 +339,7 @@ impl TenantBlocks {
     }
 
     pub fn len(&self) -> usize {
-        self.blocks.len()
+        self.blocks.size()
     }
 
     /// Always false in a view, which lists no tenant without blocks.

@@ -52,6 +52,8 @@ seeded_bugs! {
     StoresByOldMap = "stores-by-old-map",
     /// A merge adds its output to the catalog and leaves its inputs there.
     MergeKeepsOld = "merge-keeps-old",
+    /// The result of a merge under a lost lease enters the catalog, although another merge has replaced its inputs.
+    MergeUnderLostLease = "merge-under-lost-lease",
     /// Recovery treats corruption of durable records as a torn write, and truncates the log.
     DamageIsTorn = "damage-is-torn",
     /// The leader counts an unreachable member as having persisted the entries sent to it.

@@ -312,6 +312,7 @@ impl Indexer {
             },
             blocks: u32::try_from(entries_by_block.len()).unwrap_or(u32::MAX),
             entries: entries_by_block.values().sum(),
+            hashes: None,
         }))
     }
 

@@ -217,3 +217,44 @@ fn inconsistent_records_are_refused() {
     assert_eq!(refuse(|_, records| records[0].min_unix_nanos = 10), implausible);
     assert_eq!(refuse(|_, records| records[0].row_groups = 2..2), implausible);
 }
+
+#[test]
+fn a_change_copies_no_record_that_it_does_not_touch() {
+    let (mut catalog, now) = (open_catalog(), at(START_NANOS));
+    for n in 0..10_000 {
+        catalog.apply(flush(group(0, 1), n, n + 1, n + 1, &[1]), now).unwrap();
+    }
+    let reader = Arc::clone(catalog.view());
+    let references = || -> usize {
+        let blocks = reader.blocks().map(Arc::strong_count);
+        blocks.chain(reader.objects().map(Arc::strong_count)).sum()
+    };
+    let before = references();
+    let next = flush(group(0, 1), 10_000, 10_001, 20_000, &[1]);
+    catalog.apply(next, now).unwrap();
+    catalog.apply(merge(&[101, 500_001], 20_001, 1), now).unwrap();
+    assert_eq!(
+        (reader.block_count(), catalog.view().block(block_id(101))),
+        (10_000, None)
+    );
+    assert!(reader.block(block_id(101)).is_some(), "the reader's view is unchanged");
+    let copied = references() - before;
+    assert!(copied <= 8, "{copied} references were copied");
+}
+
+#[test]
+fn recent_blocks_are_found_by_their_end() {
+    let mut catalog = open_catalog();
+    for (n, end) in [(0, 30), (1, 10), (2, 20)] {
+        let mut command = flush(group(0, 1), n, n + 1, n + 1, &[1]);
+        if let Command::AddBlock { records, .. } = &mut command {
+            records[0].max_unix_nanos = end;
+        }
+        catalog.apply(command, at(START_NANOS)).unwrap();
+    }
+    let ends = |from| -> Vec<u64> {
+        let blocks = catalog.view().blocks_ending_from(&tenant(1), from);
+        blocks.map(|block| block.max_unix_nanos).collect()
+    };
+    assert_eq!([ends(20), ends(21), ends(31)], [vec![20, 30], vec![30], vec![]]);
+}

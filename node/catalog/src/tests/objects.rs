@@ -132,3 +132,21 @@ fn the_number_of_announcements_is_bounded() {
     );
     assert!(catalog.view().is_announced(object_id(1)));
 }
+
+#[test]
+fn a_batch_forgets_only_objects_whose_grace_period_is_over() {
+    let mut catalog = open_catalog();
+    for n in 0..3 {
+        let command = flush(group(0, 1), n, n + 1, n + 1, &[1]);
+        catalog.apply(command, at(START_NANOS)).unwrap();
+    }
+    for (id, time) in [(101, START_NANOS), (201, START_NANOS + 1)] {
+        let (ids, reason) = (vec![block_id(id)], DeleteReason::Retention);
+        catalog.apply(Command::Delete { ids, reason }, at(time)).unwrap();
+    }
+    let objects = (1..=4).map(object_id).collect();
+    let forget = Command::ForgetObjects { objects };
+    catalog.apply(forget, at(START_NANOS + DELETE_GRACE_NANOS)).unwrap();
+    let known = [1, 2, 3].map(|n| catalog.view().knows_object(object_id(n)));
+    assert_eq!(known, [false, true, true]);
+}

@@ -147,9 +147,15 @@ impl Model {
                 Command::PutTraceIndex {
                     tenant: tenant(*of),
                     old: existing.map(|index| index.object.id).collect(),
-                    new: with_new.then(|| trace_index(n, *of, self.now)),
+                    new: with_new.then(|| TraceIndexRecord {
+                        hashes: n.is_multiple_of(2).then_some((n, u64::MAX - n)),
+                        ..trace_index(n, *of, self.now)
+                    }),
                 }
             }
+            Step::Forget { nth: 0, after_hours: 0 } => Command::ForgetObjects {
+                objects: catalog.view().pending().map(|pending| pending.object.id).collect(),
+            },
             Step::Forget { nth, after_hours } => {
                 self.now += after_hours * HOUR_NANOS;
                 Command::ForgetObject {

@@ -123,4 +123,13 @@ fn trace_indexes_per_tenant_are_bounded() {
     ));
     catalog.apply(put(vec![object_id(100)], 1000), now).unwrap();
     assert_eq!(catalog.view().trace_index_count(), TRACE_INDEXES_MAX);
+    let ranged = Command::PutTraceIndex {
+        tenant: tenant(1),
+        old: vec![],
+        new: Some(TraceIndexRecord {
+            hashes: Some((0, u64::MAX)),
+            ..trace_index(1001, 1, START_NANOS)
+        }),
+    };
+    catalog.apply(ranged, now).unwrap();
 }
