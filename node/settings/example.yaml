@@ -271,7 +271,7 @@ flush:
 
 compaction:
   enabled: true
-  jobs_max: 2 # fewer where memory is short
+  jobs_max: 2 # merges, indexes and rewrites on each node; fewer where memory is short
   # job_memory: 512MiB # of one merge; absent: a share of the memory, as below
   input_blocks_max: 100
   block_bytes_max: 1GiB
@@ -283,7 +283,7 @@ retention:
   delete_grace: 1h # between leaving the catalog and being deleted
   interval: 10m
   clock_jump_max: 10m # a wall clock that jumps further stops deletion until a restart
-  drops_per_run_max: 1000
+  drops_per_run_max: 1000 # blocks, or a fifth of all if that is more
   large_drop_wait: 1d # before more than a fifth of a tenant's blocks is deleted at once; 0s: do not wait
   orphan_age: 1d
 

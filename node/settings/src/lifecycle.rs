@@ -23,7 +23,7 @@ section! {
     pub struct CompactionSettings {
         /// If false, blocks stay as they were flushed; queries stay correct but become slower.
         enabled: bool = true,
-        /// Merges that run at once on this node. Fewer run if memory is short and `job_memory` is absent.
+        /// Merges, indexes and rewrites that run at once on a node. Fewer run if memory is short and `job_memory` is absent.
         jobs_max: u32 = 2,
         /// Memory of one merge. Absent: a share of the memory that the process may have ([`crate::memory`]).
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,7 @@ section! {
         /// Largest tolerated clock error. A larger jump of the wall clock against the monotonic clock stops deletion until
         /// the node restarts; a larger offset from the cluster's time stops it until the offset is gone.
         clock_jump_max: Period = Period::minutes(10),
-        /// Blocks that one run may drop; the rest waits for the next run.
+        /// Blocks that one run may drop, or a fifth of all if that is more; the rest waits for the next run.
         drops_per_run_max: u32 = 1_000,
         /// Delay before deletion when more than a fifth of a tenant's blocks expires at once, because its retention was
         /// shortened or a clock is wrong; `/status` reports it. 0: no delay. Does not apply to the minimum retention of an

@@ -25,6 +25,11 @@ pub trait CatalogClient: Send + Sync + 'static {
 
     /// The ring's time.
     fn now(&self) -> RingTime;
+
+    /// Whether every node understands the commands, fields and messages of feature level 2.
+    fn is_scaled_out(&self) -> bool {
+        false
+    }
 }
 
 /// An in-memory catalog for a single process.
@@ -76,5 +81,9 @@ impl CatalogClient for LocalCatalog {
 
     fn now(&self) -> RingTime {
         *self.now.lock()
+    }
+
+    fn is_scaled_out(&self) -> bool {
+        true
     }
 }

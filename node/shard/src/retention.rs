@@ -7,9 +7,9 @@
 //!   is never removed.
 //! - While a safeguard is active, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look
 //!   old. A safeguard that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
-//! - A run drops a bounded number of blocks, the oldest first, so that a wrong setting is noticed before much data is
-//!   lost. Where more than a fifth of a tenant's blocks expires at once, that tenant's deletions are delayed
-//!   ([`large_deletions`]).
+//! - Safeguards bound the share that is deleted, not the speed. A run drops at most a fifth of all blocks, or
+//!   `drops_per_run_max` if that is more, the oldest first. Where more than a fifth of a tenant's blocks expires at
+//!   once, that tenant's deletions are delayed ([`large_deletions`]). A run deletes every object that is due.
 //! - An object is deleted from the store only after the catalog has listed it for deletion, the longest query has ended
 //!   since, and the catalog checkpoint lists it too ([`crate::catalog_checkpoint`]). A crash between deleting and
 //!   [`Command::ForgetObject`] repeats the deletion, which does no harm.
@@ -25,22 +25,26 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, PendingObject, RingTime};
+use catalog::{Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, ObjectRecord, PendingObject, RingTime};
 use futures::StreamExt;
-use futures::stream::{self, TryStreamExt};
+use futures::stream;
 use model::TenantId;
 use settings::RetentionSettings;
 
 pub use self::expiry::{Expired, expired};
-use self::large_deletions::{LargeDrop, large_drops};
+use self::large_deletions::{LARGE_PART, LargeDrop, large_drops};
 pub use self::safeguards::{Safeguard, Safeguards};
 use crate::catalog_client::CatalogClient;
 use crate::error::Result;
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
 use crate::store::Store;
 
-/// Concurrent deletions: enough to keep up with any flush rate, and a negligible load on the store.
-const DELETES_IN_FLIGHT: usize = 4;
+/// Concurrent deletions. At 25 ms each they remove 1,280 objects a second; five million spans a second leave 25.
+pub const DELETES_IN_FLIGHT: usize = 32;
+/// Objects that are deleted between two checks of the safeguards, and forgotten by one command.
+const OBJECTS_PER_COMMAND: usize = 256;
+/// Blocks that one command drops: 64 KiB of ids, and some milliseconds in every node's state machine.
+const BLOCKS_PER_COMMAND: usize = 4_096;
 
 /// The result of one retention run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -100,7 +104,7 @@ impl Retention {
         let mut run = RetentionRun::default();
         let now = self.catalog.now();
         let view = self.catalog.view();
-        let drops_max = self.settings.drops_per_run_max as usize;
+        let drops_max = (self.settings.drops_per_run_max as usize).max(view.block_count() / LARGE_PART);
         let large = match self.safeguards.check(now) {
             Ok(()) => large_drops(&view, retention_of, now, self.settings.interval.duration()),
             // Ages cannot be trusted.
@@ -119,45 +123,61 @@ impl Retention {
                 run.held = Some(safeguard);
                 return Ok(run);
             }
-            Ok(expired) if expired.ids.is_empty() => {}
             Ok(Expired { ids, left }) => {
-                let reason = DeleteReason::Retention;
-                let change = self.catalog.change(Command::Delete { ids, reason }).await?;
-                run.blocks_expired = change.removed;
+                for ids in ids.chunks(BLOCKS_PER_COMMAND) {
+                    let (ids, reason) = (ids.to_vec(), DeleteReason::Retention);
+                    let change = self.catalog.change(Command::Delete { ids, reason }).await?;
+                    run.blocks_expired += change.removed;
+                    count(&self.metrics.blocks_expired, change.removed as u64);
+                }
                 run.blocks_left = left;
-                count(&self.metrics.blocks_expired, change.removed as u64);
             }
         }
         set_gauge(&self.metrics.expired_blocks_left, run.blocks_left as u64);
-        match self.safeguards.check_store(now) {
-            Ok(()) => run.objects_deleted = self.delete_objects(now, drops_max).await?,
-            Err(safeguard) => run.held = Some(safeguard),
+        let view = self.catalog.view();
+        let is_due =
+            |pending: &&PendingObject| self.is_past_grace_period(pending, now) && (self.is_dropped)(pending.object.id);
+        let due: Vec<_> = view
+            .pending()
+            .filter(is_due)
+            .map(|due| Arc::clone(&due.object))
+            .collect();
+        let mut batches = due.chunks(OBJECTS_PER_COMMAND);
+        loop {
+            // A clock may jump during a long run.
+            run.held = self.safeguards.check_store(self.catalog.now()).err();
+            let (None, Some(batch)) = (run.held, batches.next()) else {
+                return Ok(run);
+            };
+            self.delete_objects(batch).await?;
+            run.objects_deleted += batch.len();
         }
-        Ok(run)
     }
 
-    /// Deletes up to `deletes_max` objects whose grace period is over, from the store and then from the catalog.
-    async fn delete_objects(&self, now: RingTime, deletes_max: usize) -> Result<usize> {
-        let view = self.catalog.view();
-        let ready: Vec<_> = view
-            .pending()
-            .filter(|pending| self.is_past_grace_period(pending, now) && (self.is_dropped)(pending.object.id))
-            .take(deletes_max)
-            .map(|pending| Arc::clone(&pending.object))
-            .collect();
-        // The first error ends the run: a store that refuses one deletion refuses them all.
-        let mut deletions = stream::iter(ready)
-            .map(|object| async move {
-                self.store.delete(&object.path).await?;
-                self.catalog.change(Command::ForgetObject { object: object.id }).await
-            })
+    /// Deletes objects from the store and then from the catalog. The first error ends the run, because a store that
+    /// refuses one deletion refuses them all.
+    async fn delete_objects(&self, objects: &[Arc<ObjectRecord>]) -> Result<()> {
+        let mut deletions = stream::iter(objects.to_vec())
+            .map(|object| async move { self.store.delete(&object.path).await.map(|()| object.id) })
             .buffer_unordered(DELETES_IN_FLIGHT);
-        let mut deleted = 0;
-        while deletions.try_next().await?.is_some() {
-            deleted += 1;
-            count(&self.metrics.objects_deleted, 1);
+        let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
+        while outcome.is_ok()
+            && let Some(deletion) = deletions.next().await
+        {
+            outcome = deletion.map(|object| deleted.push(object));
         }
-        Ok(deleted)
+        count(&self.metrics.objects_deleted, deleted.len() as u64);
+        if self.catalog.is_scaled_out() && !deleted.is_empty() {
+            self.catalog.change(Command::ForgetObjects { objects: deleted }).await?;
+        } else {
+            let mut forgetting = stream::iter(deleted)
+                .map(|object| self.catalog.change(Command::ForgetObject { object }))
+                .buffer_unordered(DELETES_IN_FLIGHT);
+            while let Some(forgotten) = forgetting.next().await {
+                forgotten?;
+            }
+        }
+        outcome
     }
 
     /// Whether the object's grace period is over, so that no query can still read it. The catalog enforces

@@ -12,7 +12,7 @@ use model::TenantId;
 use catalog::{CatalogView, RingTime};
 
 /// A run that drops more than one in this many of a tenant's blocks is a mass deletion.
-const LARGE_PART: usize = 5;
+pub(super) const LARGE_PART: usize = 5;
 /// An expiry is normal if it is no older than this plus the interval between runs.
 const LATE_AFTER: Duration = Duration::from_secs(3_600);
 

@@ -513,3 +513,60 @@ async fn cached_ranges_of_deleted_blocks_are_evicted() {
     );
     assert_eq!(files(), 2);
 }
+
+/// A catalog of `count` blocks that have just expired after a day, among four times as many that have not.
+fn many_expired(count: usize) -> (Fixture, Retention) {
+    let ends = (0..5 * count).map(|n| ("a", START + if n < count { 0 } else { HOUR }));
+    let base = Fixture::new();
+    base.advance(DAY + SECOND);
+    let fixture = Fixture::with(&base, catalog_of(&ends.collect::<Vec<_>>()));
+    let retention = fixture.retention();
+    (fixture, retention)
+}
+
+#[tokio::test]
+async fn a_run_drops_a_fifth_of_a_large_catalog_and_deletes_every_object_that_is_due() {
+    let (fixture, retention) = many_expired(5_000);
+    let run = retention.run(&days(1)).await.unwrap();
+    assert_eq!((run.blocks_expired, run.blocks_left), (5_000, 0));
+    fixture.advance(HOUR);
+    let commands = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counted = Arc::clone(&commands);
+    *fixture.catalog.observer.lock() = Some(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
+    let run = retention.run(&days(1)).await.unwrap();
+    assert_eq!(
+        (run.blocks_expired, run.blocks_left),
+        (4_000, 16_000),
+        "the share is bounded"
+    );
+    assert_eq!((run.objects_deleted, fixture.view().pending_count()), (5_000, 4_000));
+    assert_eq!(
+        commands.load(Ordering::Relaxed),
+        1 + 5_000usize.div_ceil(OBJECTS_PER_COMMAND)
+    );
+}
+
+#[tokio::test]
+async fn below_feature_level_2_each_object_is_forgotten_by_its_own_command() {
+    let (fixture, retention) = many_expired(1_100);
+    *fixture.catalog.is_scaled_out.lock() = false;
+    retention.run(&days(1)).await.unwrap();
+    fixture.advance(HOUR);
+    let commands = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counted = Arc::clone(&commands);
+    *fixture.catalog.observer.lock() = Some(Box::new(move |_| _ = counted.fetch_add(1, Ordering::Relaxed)));
+    assert_eq!(retention.run(&days(2)).await.unwrap().objects_deleted, 1_100);
+    assert_eq!(commands.load(Ordering::Relaxed), 1_100);
+}
+
+#[tokio::test]
+async fn a_clock_jump_during_a_long_run_ends_its_deletions() {
+    let (fixture, retention) = many_expired(1_000);
+    retention.run(&days(1)).await.unwrap();
+    fixture.advance(HOUR);
+    let clock = Arc::clone(&fixture.clock);
+    *fixture.catalog.observer.lock() = Some(Box::new(move |_| clock.jump_to(START + YEAR)));
+    let run = retention.run(&days(2)).await.unwrap();
+    assert!(matches!(run.held, Some(Safeguard::ClockJumped { .. })), "{run:?}");
+    assert_eq!(run.objects_deleted, OBJECTS_PER_COMMAND);
+}

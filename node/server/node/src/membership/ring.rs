@@ -33,6 +33,8 @@ const TICK: Duration = Duration::from_secs(30);
 /// The ring's log is compacted into a snapshot after this many entries, which take a few megabytes to replay at
 /// startup.
 const LOG_ENTRIES_MAX: u64 = 10_000;
+/// A large catalog waits for an entry per this many blocks, so that each change costs a constant part of a snapshot.
+const BLOCKS_PER_ENTRY: u64 = 8;
 const COMPACT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for a command to be committed and applied locally; it allows for an election.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -257,6 +259,10 @@ impl CatalogClient for RingClient {
     fn now(&self) -> RingTime {
         self.view.borrow().state.clock.now()
     }
+
+    fn is_scaled_out(&self) -> bool {
+        self.view.borrow().state.feature_level >= crate::node::SCALE_OUT_LEVEL
+    }
 }
 
 /// Advances the ring's time while the ring is idle, reports this voter's clock to the leader, and compacts the ring's
@@ -279,7 +285,8 @@ pub(crate) async fn tick_clock(ring: Arc<RingClient>, stop: CancellationToken) {
                 tracing::warn!(%error, "cannot advance the ring's clock");
             }
         }
-        if let Err(error) = ring.group.compact_log(LOG_ENTRIES_MAX, COMPACT_TIMEOUT).await {
+        let entries_max = LOG_ENTRIES_MAX.max(ring.view().block_count() as u64 / BLOCKS_PER_ENTRY);
+        if let Err(error) = ring.group.compact_log(entries_max, COMPACT_TIMEOUT).await {
             tracing::warn!(%error, "cannot compact the ring's log");
         }
     }
