@@ -1,4 +1,5 @@
-//! Erases matched traces from the bucket and reports when none of their bytes remain. Runs on the ring's leader.
+//! Erases matched traces from the bucket and reports when none of their bytes remain. Runs on the ring's leader,
+//! which leases the reading and writing of blocks to all nodes.
 //!
 //! ```text
 //! count the matches ─► rewrite their blocks ─► when none is left, record the objects that may still have their bytes
@@ -11,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{BlockRecord, CatalogView, ObjectId};
+use catalog::{CatalogView, ObjectId};
 use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
 use search::error::chain;
 use seeded_bugs::SeededBug;
-use shard::compaction::{Compactor, Rewrite};
+use shard::compaction::{Claim, Compactor};
+use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
 
 use crate::erasures::{Erasures, Findings};
+use crate::probes::probe;
 use crate::{HOUR_NANOS, Host, must_wait, percent};
 
 #[derive(Debug)]
@@ -30,8 +33,24 @@ pub struct Eraser {
     failures: Mutex<BTreeMap<TenantId, String>>,
 }
 
-/// Blocks to rewrite, by the end of their latest span, with the traces to erase. `None`: the block is only moved.
-type Queue = BTreeMap<(u64, BlockId), Option<Arc<Findings>>>;
+/// Blocks to rewrite, by the end of their latest span.
+type Queue = BTreeMap<(u64, BlockId), Matches>;
+
+/// The traces to erase from one block; none if the block is only moved.
+#[derive(Debug, Default)]
+struct Matches {
+    /// The rules that found them.
+    queries: Arc<[String]>,
+    /// Ascending.
+    traces: Arc<[TraceId]>,
+}
+
+/// A claimed block and the traces to erase from it.
+#[derive(Debug)]
+pub struct Erasure {
+    claim: Claim,
+    matches: Matches,
+}
 
 #[derive(Debug, Default)]
 struct Progress {
@@ -57,6 +76,7 @@ struct Clean {
 /// The state of one call of [`Eraser::plan`].
 struct Round<'a> {
     host: &'a dyn Host,
+    runner: &'a dyn JobRunner,
     view: Arc<CatalogView>,
     queue: Queue,
     tainted: Option<Arc<BTreeSet<ObjectId>>>,
@@ -82,7 +102,7 @@ impl Eraser {
     }
 
     /// Runs once per `retention.interval`: lists the blocks to rewrite and checks whether the bucket is clean.
-    pub async fn plan(&self, host: &dyn Host) {
+    pub async fn plan(&self, host: &dyn Host, runner: &dyn JobRunner) {
         let findings = self.erasures.0.lock().findings.clone();
         let mut progress_by_tenant = std::mem::take(&mut *self.tenants.lock());
         let mut failures = std::mem::take(&mut *self.failures.lock());
@@ -93,6 +113,7 @@ impl Eraser {
         let view = host.catalog().view();
         let mut round = Round {
             host,
+            runner,
             view,
             queue: Queue::new(),
             tainted: None,
@@ -120,36 +141,35 @@ impl Eraser {
         self.erasures.0.lock().bucket = bucket;
     }
 
-    /// Rewrites the newest listed block; false if there is none.
+    /// Whether the last plan has blocks left.
+    pub fn has_planned(&self) -> bool {
+        !self.queue.lock().is_empty()
+    }
+
+    /// Claims the newest listed block.
+    pub fn next_planned(&self, compactor: &Compactor) -> Option<Erasure> {
+        std::iter::from_fn(|| self.queue.lock().pop_last()).find_map(|((_, block), matches)| {
+            let claim = compactor.claim(block)?;
+            Some(Erasure { claim, matches })
+        })
+    }
+
+    /// Has `runner` rewrite the claimed block, and commits the result.
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
-    pub async fn step(&self, host: &dyn Host, compactor: &Compactor) -> bool {
-        let Some(((_, block), findings)) = self.queue.lock().pop_last() else {
-            return false;
-        };
-        let Some(claim) = compactor.claim(block) else {
-            return true;
-        };
-        let (tenant, findings) = (claim.job().tenant.clone(), findings.unwrap_or_default());
-        let is_allowed = &|| {
+    pub async fn erase(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, erasure: Erasure) {
+        let (claim, Matches { queries, traces }) = (erasure.claim, erasure.matches);
+        let (tenant, block) = (claim.job().tenant.clone(), claim.job().inputs[0].id);
+        let is_allowed = || {
             let limits = host.limits();
             let erase = limits.erase_of(tenant.as_str());
-            findings.queries.iter().all(|query| erase.contains(query))
+            queries.iter().all(|query| erase.contains(query))
         };
-        if !is_allowed() {
-            return true;
-        }
-        let erased = Arc::clone(&findings.traces);
-        let keeps = Arc::new(move |trace: &TraceId| erased.binary_search(trace).is_err());
-        let rewrite = Rewrite {
-            keeps,
-            thins: false,
-            is_allowed,
-        };
-        match compactor.rewrite(claim, rewrite).await {
+        let job = JobSpec::Erase { block, traces };
+        match crate::rewrite(compactor, runner, claim, job, is_allowed).await {
             Ok(None) => {}
             Ok(Some(traces)) => {
-                let queries: Vec<_> = findings.queries.iter().map(|query| redact(query)).collect();
+                let queries: Vec<_> = queries.iter().map(|query| redact(query)).collect();
                 tracing::info!(%tenant, %block, traces, ?queries, "rewrote a block for erasure");
             }
             Err(error) => {
@@ -158,7 +178,6 @@ impl Eraser {
                 self.failures.lock().insert(tenant, failure);
             }
         }
-        true
     }
 }
 
@@ -184,7 +203,7 @@ impl Round<'_> {
         progress
             .cleared
             .retain(|block| is_stable && self.view.block(*block).is_some());
-        let (mut holders, mut traces, mut reason) = (Vec::new(), 0, None);
+        let (mut unknown, mut holders, mut traces, mut reason) = (Vec::new(), Vec::new(), 0, None);
         for record in self.view.blocks_of(tenant) {
             if findings.traces.is_empty() || progress.cleared.contains(&record.id) {
                 continue;
@@ -194,13 +213,23 @@ impl Round<'_> {
                 reason.get_or_insert_with(|| "the remaining blocks are checked for these traces next".to_owned());
                 continue;
             }
-            match held_traces(self.host, &self.view, record, &findings.traces).await {
-                Ok(0) => _ = progress.cleared.insert(record.id),
+            unknown.push(Arc::clone(record));
+        }
+        let probed = probe(self.runner, &self.view, tenant, &unknown, &findings.traces).await;
+        let queries: Arc<[String]> = findings.queries.as_slice().into();
+        for (record, held) in unknown.iter().zip(probed) {
+            match held {
+                Ok(held) if held.is_empty() => _ = progress.cleared.insert(record.id),
                 Ok(held) => {
-                    traces += held;
-                    holders.push((record.max_unix_nanos, record.id));
+                    traces += held.len() as u64;
+                    let matches = Matches {
+                        queries: Arc::clone(&queries),
+                        // The next round finds the others in the rewritten block.
+                        traces: held[..held.len().min(TRACES_MAX)].into(),
+                    };
+                    holders.push(((record.max_unix_nanos, record.id), matches));
                 }
-                Err(error) => reason = Some(format!("block {} cannot be read: {error:#}", record.id)),
+                Err(error) => reason = Some(format!("block {} cannot be read: {error}", record.id)),
             }
         }
         let is_delayed = must_wait(self.host, &mut progress.large_since, traces, findings.searched);
@@ -217,8 +246,7 @@ impl Round<'_> {
         } else if progress.before.is_none() {
             "their deletion starts with the next run of retention".to_owned()
         } else {
-            self.queue
-                .extend(holders.into_iter().map(|key| (key, Some(Arc::clone(findings)))));
+            self.queue.extend(holders);
             "their blocks are being rewritten".to_owned()
         };
         Some(format!(
@@ -260,38 +288,6 @@ impl Round<'_> {
             (orphans > 0).then(|| format!("{orphans} failed uploads are deleted after retention.orphan_age"))
         }
     }
-}
-
-/// Estimates from a block's trace filter how many of `traces` the block holds. Returns 0 if the block's trace ids show
-/// that all filter hits are false positives.
-async fn held_traces(
-    host: &dyn Host,
-    view: &CatalogView,
-    record: &BlockRecord,
-    traces: &Arc<[TraceId]>,
-) -> anyhow::Result<u64> {
-    let blocks = host.background_context().blocks;
-    let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
-    let filtering = move || {
-        let candidates = traces.iter().filter(|trace| filter.may_contain((*trace).into()));
-        candidates.copied().collect()
-    };
-    let candidates: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
-    if candidates.is_empty() {
-        return Ok(0);
-    }
-    let open = blocks.open(view, record).await?;
-    let groups: BTreeSet<usize> = candidates
-        .iter()
-        .flat_map(|trace| open.index().groups_of_trace(trace))
-        .collect();
-    for group in groups {
-        let ids = open.block().trace_ids(group).await?;
-        if ids.iter().any(|trace| candidates.binary_search(trace).is_ok()) {
-            return Ok(candidates.len() as u64);
-        }
-    }
-    Ok(0)
 }
 
 /// Objects that are pending deletion, and objects with a replaced or expired section.

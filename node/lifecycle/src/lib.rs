@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! every node      erase ─► Scanner ─► findings ─► hidden from every snapshot
-//! ring's leader                       findings ─► Eraser  ─┬► Compactor::rewrite ─► Replace
+//! ring's leader                       findings ─► Eraser  ─┬► a job on any node (RuleJobs) ─► check again ─► Replace
 //!                 thin_after, keep ─────────────► Thinner ─┘
 //! ```
 //! The settings are the desired state and the blocks record the progress. Nothing else is stored, so any node may crash
@@ -13,6 +13,7 @@
 //! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
 //! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped entirely.
 //! - No block is thinned by a selection that could not read everything.
+//! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
 //! - A rewrite changes no query result that is computed from summaries.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
@@ -20,6 +21,8 @@
 
 mod eraser;
 mod erasures;
+mod jobs;
+mod probes;
 mod scanner;
 mod thinner;
 pub mod trial;
@@ -35,9 +38,12 @@ use search::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
+use shard::compaction::{Claim, Compactor};
+use shard::jobs::{JobRunner, JobSpec};
 
-pub use self::eraser::Eraser;
+pub use self::eraser::{Eraser, Erasure};
 pub use self::erasures::{ErasureStatus, Erasures};
+pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
 
@@ -74,6 +80,25 @@ async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, r
         failed.missing.push(error.to_string());
         failed
     })
+}
+
+/// Runs a rewrite and commits it. `is_allowed` is checked before both, because rules and safeguards may change while
+/// the job runs. Returns the number of removed traces; `None` if nothing changed.
+async fn rewrite(
+    compactor: &Compactor,
+    runner: &dyn JobRunner,
+    claim: Claim,
+    job: JobSpec,
+    is_allowed: impl Fn() -> bool,
+) -> shard::Result<Option<u64>> {
+    if !is_allowed() {
+        return Ok(None);
+    }
+    let output = runner.run(job).await?;
+    match is_allowed() {
+        true => compactor.commit_rewrite(claim, output).await,
+        false => Ok(None),
+    }
 }
 
 /// Whether a deletion has to wait: it is large, and has been so in every round for less than `large_drop_wait`.

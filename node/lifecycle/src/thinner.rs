@@ -9,10 +9,12 @@ use anyhow::bail;
 use catalog::BlockRecord;
 use model::{TenantId, TraceId};
 use parking_lot::Mutex;
+use search::error::chain;
 use search::select::Target;
 use seeded_bugs::SeededBug;
 use settings::Limits;
-use shard::compaction::{Compactor, Rewrite};
+use shard::compaction::{Claim, Compactor};
+use shard::jobs::{JobRunner, JobSpec};
 use shard::retention::Safeguards;
 
 use crate::{HOUR_NANOS, Host, must_wait, nanos, percent, rules, select};
@@ -95,7 +97,8 @@ impl Thinner {
         let Some((overdue_blocks, newest)) = delayed.iter().max_by_key(|(overdue_blocks, _)| *overdue_blocks) else {
             return before.failure;
         };
-        let kept_share = match kept_traces(host, newest, &settings.of(newest.tenant.as_str())).await {
+        let limits = settings.of(newest.tenant.as_str());
+        let kept_share = match kept_traces(host, newest, &limits.keep, limits.keep_percent).await {
             Ok(kept) => format!(
                 "{:.1} % of the traces would stay",
                 percent(kept.len() as u64, newest.traces)
@@ -111,53 +114,57 @@ impl Thinner {
         ))
     }
 
-    /// Thins the next block that is due; false if there is none.
-    ///
-    /// Cancel: the block stays as it is, and the next round lists it again.
-    pub async fn step(&self, host: &dyn Host, compactor: &Compactor) -> bool {
-        let Some(record) = self.state.lock().due.pop() else {
-            return false;
-        };
-        if let Err(error) = self.thin(host, compactor, &record).await {
-            let failure = format!(
-                "block {} of tenant {} stays as it is: {error:#}",
-                record.id, record.tenant
-            );
-            tracing::warn!("thinning: {failure}");
-            self.state.lock().failure = Some(failure);
-        }
-        true
+    /// Whether the last plan has blocks left.
+    pub fn has_planned(&self) -> bool {
+        !self.state.lock().due.is_empty()
     }
 
-    async fn thin(&self, host: &dyn Host, compactor: &Compactor, record: &BlockRecord) -> anyhow::Result<()> {
+    /// Claims the next block that is due.
+    pub fn next_planned(&self, compactor: &Compactor) -> Option<Claim> {
+        std::iter::from_fn(|| self.state.lock().due.pop()).find_map(|record| compactor.claim(record.id))
+    }
+
+    /// Has `runner` thin the claimed block, and commits the result.
+    ///
+    /// Cancel: the block stays as it is, and the next round lists it again.
+    pub async fn thin(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, claim: Claim) {
+        let record = Arc::clone(&claim.job().inputs[0]);
         let limits = host.limits().of(record.tenant.as_str());
-        let is_allowed = &|| {
+        let is_allowed = || {
             let now = host.catalog().now();
             host.limits().of(record.tenant.as_str()) == limits
                 && self.safeguards.check(now).is_ok()
-                && due_at(record, &limits).is_some_and(|at| at <= now.unix_nanos)
+                && due_at(&record, &limits).is_some_and(|at| at <= now.unix_nanos)
         };
-        let Some(claim) = compactor.claim(record.id).filter(|_| is_allowed()) else {
-            return Ok(());
+        let job = JobSpec::Thin {
+            block: record.id,
+            keep: limits.keep.clone(),
+            keep_percent: limits.keep_percent,
         };
-        let kept = kept_traces(host, record, &limits).await?;
-        let keeps = Arc::new(move |trace: &TraceId| kept.binary_search(trace).is_ok());
-        let rewrite = Rewrite {
-            keeps,
-            thins: true,
-            is_allowed,
-        };
-        if let Some(removed) = compactor.rewrite(claim, rewrite).await? {
-            tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
+        match crate::rewrite(compactor, runner, claim, job, is_allowed).await {
+            Ok(None) => {}
+            Ok(Some(removed)) => {
+                tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
+            }
+            Err(error) => {
+                let (block, tenant) = (record.id, &record.tenant);
+                let failure = format!("block {block} of tenant {tenant} stays as it is: {}", chain(&error));
+                tracing::warn!("thinning: {failure}");
+                self.state.lock().failure = Some(failure);
+            }
         }
-        Ok(())
     }
 }
 
 /// The traces of a block to keep, ascending. Never empty, because the summary needs a block to be stored in.
-async fn kept_traces(host: &dyn Host, record: &BlockRecord, limits: &Limits) -> anyhow::Result<Vec<TraceId>> {
+pub(crate) async fn kept_traces(
+    host: &dyn Host,
+    record: &BlockRecord,
+    keep: &[String],
+    keep_percent: f64,
+) -> anyhow::Result<Vec<TraceId>> {
     let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant).await?);
-    let rules = rules(&limits.keep, Some(limits.keep_percent))?;
+    let rules = rules(keep, Some(keep_percent))?;
     let selection = select(host, &snapshot, Target::Blocks(&[record.id]), &rules).await;
     if let Some(missing) = selection.missing.first() {
         bail!("{missing}");

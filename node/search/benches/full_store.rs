@@ -152,7 +152,7 @@ async fn index(fixture: &Fixture) {
         scratch_dir: dir.path().to_owned(),
         memory: 128 << 20,
         metrics: Arc::default(),
-        damaged: Arc::default(),
+        state: Arc::default(),
     };
     let started = cpu_seconds();
     // Enough to show the growth: each run indexes about eight million traces.

@@ -9,6 +9,7 @@ use catalog::{Catalog, Command, GroupKey, RingTime};
 use model::{BlockId, Generation, LogIndex, ManualClock, ShardId};
 use shard::catalog_checkpoint::Root;
 use shard::command::ShardCommand;
+use shard::jobs::{LeaseRequest, LeaseResponse};
 use shard::shard_state::{Shard, ShardOptions};
 
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse};
@@ -54,6 +55,17 @@ pub fn catalog_command(bytes: &[u8]) {
 pub fn catalog_root(bytes: &[u8]) {
     let Ok(root) = Root::decode_plain(bytes) else { return };
     assert_eq!(Root::decode(&root.encode()).as_ref(), Ok(&root));
+}
+
+/// Decoded messages about the lease of a job must round-trip.
+pub fn job_lease(bytes: &[u8]) {
+    if let Ok(request) = LeaseRequest::decode(bytes) {
+        let again = request.encode();
+        assert_eq!(LeaseRequest::decode(&again).map(|request| request.encode()), Ok(again));
+    }
+    if let Ok(response) = LeaseResponse::decode(bytes) {
+        assert_eq!(LeaseResponse::decode(&response.encode()), Ok(response));
+    }
 }
 
 /// Decoded remote scan requests and responses must round-trip.

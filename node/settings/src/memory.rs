@@ -48,7 +48,7 @@ const IN_FLIGHT: Share = Share {
     most: ByteSize::mib(256),
     taken_percent: 200,
 };
-/// In addition, merged trace-id indexes and trace filters take a quarter of it each, and attribute names an eighth.
+/// Open blocks take seven eighths of it, trace filters three, merged trace-id indexes two, and attribute names one.
 const BLOCK_CACHE: Share = Share {
     percent: 6,
     least: ByteSize::mib(8),

@@ -100,6 +100,11 @@ impl OpenIndex {
         self.numbers.get(&(record.object, record.index.offset)).copied()
     }
 
+    /// The object and the offset of the index section of each block that the index was built from.
+    pub(crate) fn sections(&self) -> impl Iterator<Item = (ObjectId, u64)> {
+        self.numbers.keys().copied()
+    }
+
     /// The row groups that may hold a trace; takes one small read. Some of their blocks may have left the catalog.
     pub async fn find(&self, trace: &TraceId) -> Result<Vec<Place>> {
         Ok(self.index.find(trace).await?)
@@ -150,11 +155,15 @@ impl Blocks {
             reader,
             spool: Arc::new(SpoolReader::new(spool_dir)),
             // About 300 KB per block of a million spans.
-            open: Cache::with_weighter((cache_bytes / (256 << 10)).max(64) as usize, cache_bytes, ByBytes),
+            open: Cache::with_weighter(
+                (cache_bytes / (256 << 10)).max(64) as usize,
+                cache_bytes / 8 * 7,
+                ByBytes,
+            ),
             // In addition to `cache_bytes`; about 40 KB per million traces.
             indexes: Cache::with_weighter(256, (cache_bytes / 4).max(1 << 20), IndexByBytes),
-            // In addition to `cache_bytes`; 4 bytes per trace.
-            trace_filters: Cache::with_weighter(4096, (cache_bytes / 4).max(1 << 20), FilterByBytes),
+            // 4 bytes per trace. Flushes are compared with up to two hours of their shard: 144 MB at 50,000 spans a second.
+            trace_filters: filter_cache((cache_bytes / 8 * 3).max(1 << 20)),
             damaged_filters: AtomicU64::new(0),
         }
     }
@@ -303,6 +312,15 @@ impl Blocks {
     pub fn cached_bytes(&self) -> u64 {
         self.open.weight() + self.indexes.weight() + self.trace_filters.weight()
     }
+}
+
+/// A cache with one shard. By default it has four for each core, and never admits a filter that is larger than one of
+/// them, so that every flush would read the filters of full blocks again.
+fn filter_cache(bytes: u64) -> Cache<BlockId, Arc<TraceFilter>, FilterByBytes> {
+    let mut options = quick_cache::OptionsBuilder::new();
+    let options = options.shards(1).estimated_items_capacity(4096).weight_capacity(bytes);
+    let options = options.build().expect("both capacities are set");
+    Cache::with_options(options, FilterByBytes, Default::default(), Default::default())
 }
 
 /// The byte ranges of a block's index and filters in its object.

@@ -1,12 +1,14 @@
 //! Compaction: merges small blocks into large ones, so that a query opens few of them.
 //!
-//! [`choose`] picks the inputs: pure, from the catalog alone. [`Compactor`] merges them:
+//! [`due`] picks the inputs: pure, from the catalog alone. The ring's leader claims and commits, and any node merges
+//! ([`crate::jobs`]):
 //!
 //! ```text
-//! claim ─► open inputs ─► merge into a scratch file ─► split traces ─► Announce, upload ─► Replace{inputs, result}
+//! Compactor   plan ─► claim ─┐                                                          ┌► Replace{inputs, result}
+//! Merger                     └► open ─► merge into a file ─► split traces ─► Announce, upload
 //! ```
 //!
-//! A [`Rewrite`] takes the same steps with one input, and removes traces from it.
+//! A rewrite takes the same steps with one input, and removes traces from it.
 //!
 //! Invariants:
 //! - Concurrent merges need no coordination. [`catalog::Command::Replace`] is all or nothing, so of two merges that
@@ -21,11 +23,13 @@
 
 mod backoff;
 mod compactor;
+mod merger;
 mod picker;
 mod splits;
 
-pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome, Rewrite};
-pub use self::picker::{BLOCK_SPANS_MAX, Job, Rules, Window, choose, outstanding};
+pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome};
+pub use self::merger::{Merger, TracePredicate};
+pub use self::picker::{BLOCK_SPANS_MAX, Job, Rules, Window, due};
 
 #[cfg(test)]
 mod tests;

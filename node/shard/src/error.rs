@@ -8,6 +8,7 @@ use model::proto::Malformed;
 
 use crate::command::CommandError;
 use crate::head::StaleCatalog;
+use crate::jobs::JobFailure;
 
 /// How the caller should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,6 +70,9 @@ pub enum Error {
     /// The reader must retry with a newer catalog view.
     #[error(transparent)]
     Stale(#[from] StaleCatalog),
+    /// A leased job failed, or its lease was lost.
+    #[error(transparent)]
+    Job(#[from] JobFailure),
 }
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -111,6 +115,7 @@ impl Error {
                 Kind::Unavailable
             }
             Self::Refused(_) => Kind::Fenced,
+            Self::Job(failure) => failure.kind,
         }
     }
 
@@ -122,7 +127,11 @@ impl Error {
 
     /// The damaged object, if the error is permanent.
     pub fn damaged_object(&self) -> Option<&str> {
-        let Self::Block(error) = self else { return None };
+        let error = match self {
+            Self::Block(error) => error,
+            Self::Job(failure) => return failure.damaged_object.as_deref(),
+            _ => return None,
+        };
         match error {
             block::Error::Corrupt { object, .. }
             | block::Error::TooNew { object, .. }

@@ -19,10 +19,12 @@ pub struct HousekeepingMetrics {
     pub merged_blocks_in: AtomicU64,
     /// Output blocks of finished merges.
     pub merged_blocks_out: AtomicU64,
-    /// Bytes of row groups that merges read.
+    /// Bytes of row groups that merges read on this node.
     pub merged_bytes_in: AtomicU64,
-    /// Bytes of row groups that merges wrote.
+    /// Bytes of row groups that merges wrote on this node.
     pub merged_bytes_out: AtomicU64,
+    /// Bytes of row groups that thinning and erasure rewrote on this node.
+    pub rewritten_bytes_in: AtomicU64,
     /// Gauge: blocks that are due for a merge. Grows without bound if compaction is slower than ingest.
     pub outstanding_blocks: AtomicU64,
     /// Blocks that left the catalog because of their age.

@@ -3,135 +3,51 @@
 //! With them a lookup reads one small page per index instead of the index and filter of every block. Losing an index
 //! only slows lookups, and a lookup still checks in the catalog that an indexed block exists (`search::trace`).
 //!
-//! [`choose`] picks the blocks: pure. [`Indexer`] builds the index:
+//! [`plan`] picks the blocks: pure. The ring's leader plans and commits, and any node builds ([`crate::jobs`]):
 //!
 //! ```text
-//! coverage (directories) ─► choose ─► trace ids of new blocks, pages of old indexes ─► a scratch file
-//!                                             PutTraceIndex{old, new} ◄─ Announce, upload ◄─┘
+//! leader   coverage (directories) ─► plan ─┐                                                ┌► PutTraceIndex{old, new}
+//! worker                                   └► ids of new blocks, pages of old indexes ─► Announce, upload
 //! ```
-//!
 //! Invariants:
-//! - Indexes grow by doubling: a new index absorbs those that are not larger than itself. So a tenant has few, and a
-//!   trace id is written about once per doubling. It is read from its block once.
-//! - Memory holds only the trace ids of new blocks, however many traces the tenant has. [`TRACE_INDEXES_MAX`] indexes
-//!   of [`INDEX_ENTRIES_MAX`] entries hold seventeen billion traces.
+//! - Indexes grow by doubling: a new index absorbs those that are not larger than itself. So a trace id is written
+//!   about once per doubling. It is read from its block once.
+//! - The indexes of a large tenant are divided by hash range ([`crate::hash_cell`]). A lookup reads only those of its
+//!   trace's range, and the ranges are built concurrently.
+//! - Memory holds only the trace ids of new blocks, however many traces the tenant has.
 //! - Concurrent indexers need no coordination: [`Command::PutTraceIndex`] is all or nothing.
 //! - A crash or an error between any two steps leaves at most an orphan object, which [`crate::garbage_collector`]
 //!   deletes.
 //!
 //! Out of scope: the format of an index ([`block::trace_index`]), when the indexer runs (`server`).
 
-use std::collections::{BTreeMap, HashSet};
+mod builder;
+mod picker;
+
+use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::trace_index::{BLOCKS_MAX, ENTRIES_MAX, INDEX_ENTRIES_MAX, TraceIndexWriter};
-use catalog::{
-    BlockRecord, CatalogError, CatalogView, Command, ObjectId, ObjectRecord, TRACE_INDEXES_MAX, TraceIndexRecord,
-};
+use block::trace_index::ENTRIES_MAX;
+use catalog::{CatalogError, CatalogView, Command, ObjectId, TraceIndexRecord};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 
-use crate::blocks::{Blocks, location_of};
+pub use self::picker::{ExistingIndex, PlannedIndex, UNCOVERED_MAX, depth_of, entries, hashes_of, plan};
+use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
+use crate::hash_cell::HashCell;
 use crate::housekeeping::{HousekeepingMetrics, count};
-use crate::scratch::ScratchFile;
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
 use crate::store::Store;
-
-/// The number of unindexed blocks that triggers an index. Fewer are read concurrently: two small reads each, or none if
-/// cached, as this node's own flushes are.
-pub const UNCOVERED_MAX: usize = 16;
 
 /// Memory per trace of a new block while its index is built, including space for sorting.
 const ENTRY_BYTES: u64 = 16;
-
-/// An existing index and its live blocks.
-#[derive(Debug, Clone)]
-pub struct ExistingIndex {
-    pub object: ObjectId,
-    /// The blocks of the catalog that the index covers.
-    pub blocks: Vec<Arc<BlockRecord>>,
-}
-
-/// An index to be built, and the indexes that it replaces.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct PlannedIndex {
-    /// The indexes that it replaces.
-    pub old: Vec<ObjectId>,
-    /// The blocks to cover; empty if old indexes are only dropped.
-    pub blocks: Vec<Arc<BlockRecord>>,
-}
-
-/// Chooses the blocks of a tenant that get an index; `None` if no work is needed. Takes at most `new_entries_max`
-/// traces of unindexed blocks, which must fit in memory.
-pub fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_max: u64) -> Option<PlannedIndex> {
-    let covered: HashSet<BlockId> = indexes
-        .iter()
-        .flat_map(|index| &index.blocks)
-        .map(|record| record.id)
-        .collect();
-    let mut uncovered: Vec<_> = blocks.iter().filter(|record| !covered.contains(&record.id)).collect();
-    let mut choice = PlannedIndex {
-        old: indexes
-            .iter()
-            .filter(|index| index.blocks.is_empty())
-            .map(|index| index.object)
-            .collect(),
-        blocks: Vec::new(),
-    };
-    if uncovered.len() < UNCOVERED_MAX {
-        return (!choice.old.is_empty()).then_some(choice);
-    }
-    // Small blocks first, because each block saves a lookup the same reads.
-    // Blocks that do not fit into memory wait for the next index.
-    uncovered.sort_by_key(|record| (entries(record), record.id));
-    let mut planned = IndexSize::default();
-    for record in uncovered {
-        if (planned.blocks == 0 || planned.entries + entries(record) <= new_entries_max)
-            && planned.take(1, entries(record))
-        {
-            choice.blocks.push(Arc::clone(record));
-        }
-    }
-    let size = |index: &ExistingIndex| index.blocks.iter().map(|record| entries(record)).sum::<u64>();
-    let mut smaller: Vec<_> = indexes.iter().filter(|index| !index.blocks.is_empty()).collect();
-    smaller.sort_by_key(|index| (size(index), index.object));
-    for index in smaller {
-        if size(index) > planned.entries || !planned.take(index.blocks.len(), size(index)) {
-            break;
-        }
-        choice.old.push(index.object);
-        choice.blocks.extend(index.blocks.iter().map(Arc::clone));
-    }
-    choice.blocks.sort_by_key(|record| record.id);
-    // Checked before the work is done, because the catalog would refuse one more index.
-    let is_within_limit = indexes.len() - choice.old.len() < TRACE_INDEXES_MAX;
-    is_within_limit.then_some(choice)
-}
-
-/// The blocks and entries assigned to the planned index.
-#[derive(Debug, Default)]
-struct IndexSize {
-    blocks: usize,
-    entries: u64,
-}
-
-impl IndexSize {
-    fn take(&mut self, blocks: usize, entries: u64) -> bool {
-        let fits = self.blocks + blocks <= BLOCKS_MAX && self.entries + entries <= INDEX_ENTRIES_MAX;
-        if fits {
-            self.blocks += blocks;
-            self.entries += entries;
-        }
-        fits
-    }
-}
-
-/// The index entries of a block. A trace that covers several row groups has one in each.
-fn entries(record: &BlockRecord) -> u64 {
-    record.traces + u64::from(record.row_groups.end.saturating_sub(record.row_groups.start))
-}
+/// Directories of indexes that a new leader reads at once.
+const DIRECTORIES_IN_FLIGHT: usize = 8;
 
 /// The result of one indexing run for a tenant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -159,8 +75,35 @@ pub struct Indexer {
     /// Memory for trace ids while an index is built; exceeded only if a single block has more.
     pub memory: u64,
     pub metrics: Arc<HousekeepingMetrics>,
+    pub state: Arc<Mutex<IndexerState>>,
+}
+
+/// The leader's knowledge of the indexes.
+#[derive(Debug, Default)]
+pub struct IndexerState {
     /// Blocks whose traces could not be read. Lookups read them one by one.
-    pub damaged: Arc<Mutex<HashSet<BlockId>>>,
+    damaged: HashSet<BlockId>,
+    /// The blocks of each index, as in [`crate::blocks::OpenIndex::sections`], so that a directory is read once. A
+    /// damaged index has none.
+    sections: HashMap<ObjectId, Vec<(ObjectId, u64)>>,
+    /// The indexes of the last plan that have not been claimed.
+    planned: VecDeque<(TenantId, HashCell, PlannedIndex)>,
+    busy: HashSet<(TenantId, HashCell)>,
+}
+
+/// An exclusive claim on one cell of a tenant within this node. Released on drop.
+#[derive(Debug)]
+pub struct IndexClaim {
+    pub tenant: TenantId,
+    cell: HashCell,
+    index: PlannedIndex,
+    state: Arc<Mutex<IndexerState>>,
+}
+
+impl Drop for IndexClaim {
+    fn drop(&mut self) {
+        self.state.lock().busy.remove(&(self.tenant.clone(), self.cell));
+    }
 }
 
 impl std::fmt::Debug for Indexer {
@@ -170,39 +113,184 @@ impl std::fmt::Debug for Indexer {
 }
 
 impl Indexer {
-    /// Builds an index for the tenant if one is needed. Also loads the directories of its indexes into the cache that
-    /// lookups use.
+    /// Lists the indexes that are needed, round-robin over tenants, in place of the last plan. Visits every block.
+    ///
+    /// Errors: the directory of an index cannot be read; the other tenants are planned.
+    pub async fn plan(&self) -> Result<()> {
+        // The claims are read before the view, so that an index that is committed in between is not planned again.
+        let busy = self.state.lock().busy.clone();
+        let view = self.catalog.view();
+        let (mut tenants, mut outcome) = (Vec::new(), Ok(()));
+        for (tenant, _) in view.tenants() {
+            match self.read_directories(&view, tenant).await {
+                Ok(()) => tenants.push(tenant.clone()),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        let indexer = self.clone();
+        let planning = tokio::task::spawn_blocking(move || {
+            let mut planned = Vec::new();
+            for tenant in tenants {
+                let cells = indexer.plan_tenant(&view, &tenant).into_iter();
+                let free = cells.filter(|(cell, _)| !busy.contains(&(tenant.clone(), *cell)));
+                planned.extend(free.map(|(cell, index)| (tenant.clone(), cell, index)).enumerate());
+            }
+            planned.sort_by_key(|(turn, _)| *turn);
+            let mut state = indexer.state.lock();
+            state.damaged.retain(|id| view.block(*id).is_some());
+            state
+                .sections
+                .retain(|id, _| view.knows_object(*id) && !view.is_pending(*id));
+            state.planned = planned.into_iter().map(|(_, index)| index).collect();
+        });
+        planning.await.expect("planning does not panic");
+        outcome
+    }
+
+    /// Discards the plan when this node loses the ring's leadership.
+    pub fn on_leadership_lost(&self) {
+        let mut state = self.state.lock();
+        state.planned.clear();
+        state.sections = HashMap::new();
+    }
+
+    /// Whether the last plan has indexes left.
+    pub fn has_planned(&self) -> bool {
+        !self.state.lock().planned.is_empty()
+    }
+
+    /// Claims the next index of the last plan.
+    pub fn next_planned(&self) -> Option<IndexClaim> {
+        let (tenant, cell, index) = self.state.lock().planned.pop_front()?;
+        Some(self.claim(tenant, cell, index))
+    }
+
+    /// Has `runner` build the claimed index, and commits it.
     ///
     /// Errors: nothing has changed; an orphan object may be left. Cancel: the same.
+    pub async fn index(&self, claim: IndexClaim, runner: &dyn JobRunner) -> Result<Outcome> {
+        let job = JobSpec::Index {
+            tenant: claim.tenant.clone(),
+            old: claim.index.old.clone(),
+            blocks: claim.index.blocks.iter().map(|record| record.id).collect(),
+        };
+        let output = runner.run(job).await;
+        self.commit(&claim, output).await
+    }
+
+    /// Plans, builds and commits one index of a tenant, on this node and without a lease. For tools and tests.
     pub async fn run(&self, tenant: &TenantId) -> Result<Outcome> {
         let view = self.catalog.view();
-        let indexes = self.coverage(&view, tenant).await?;
-        let blocks: Vec<_> = {
-            let mut damaged = self.damaged.lock();
-            damaged.retain(|id| view.block(*id).is_some());
-            let is_intact = |record: &&Arc<BlockRecord>| !damaged.contains(&record.id);
-            view.blocks_of(tenant).filter(is_intact).map(Arc::clone).collect()
-        };
-        let entries_max = (self.memory / ENTRY_BYTES).min(ENTRIES_MAX as u64);
-        let Some(plan) = choose(&blocks, &indexes, entries_max) else {
+        self.read_directories(&view, tenant).await?;
+        let Some((cell, index)) = self.plan_tenant(&view, tenant).pop() else {
             return Ok(Outcome::Nothing);
         };
-        let new = self.write_index(&view, tenant, &plan).await?;
-        let PlannedIndex { old, .. } = plan;
-        let replaced = old.len();
-        let outcome = match &new {
+        let blocks: Vec<_> = index.blocks.iter().map(|record| record.id).collect();
+        let claim = self.claim(tenant.clone(), cell, index);
+        let output = self.build(tenant, claim.index.old.clone(), &blocks).await;
+        self.commit(&claim, output).await
+    }
+
+    fn claim(&self, tenant: TenantId, cell: HashCell, index: PlannedIndex) -> IndexClaim {
+        self.state.lock().busy.insert((tenant.clone(), cell));
+        IndexClaim {
+            tenant,
+            cell,
+            index,
+            state: Arc::clone(&self.state),
+        }
+    }
+
+    fn new_entries_max(&self) -> u64 {
+        (self.memory / ENTRY_BYTES).min(ENTRIES_MAX as u64)
+    }
+
+    /// Learns the blocks of the tenant's indexes that are new to this node.
+    async fn read_directories(&self, view: &CatalogView, tenant: &TenantId) -> Result<()> {
+        let is_new = |record: &&Arc<TraceIndexRecord>| !self.state.lock().sections.contains_key(&record.object.id);
+        let new = view.trace_indexes_of(tenant).filter(is_new);
+        let reading: Vec<_> = new.map(|record| self.read_directory(record)).collect();
+        let reading = stream::iter(reading).buffer_unordered(DIRECTORIES_IN_FLIGHT);
+        reading.try_collect().await
+    }
+
+    async fn read_directory(&self, record: &TraceIndexRecord) -> Result<()> {
+        match self.blocks.open_index(record).await {
+            Ok(index) => {
+                _ = self
+                    .state
+                    .lock()
+                    .sections
+                    .insert(record.object.id, index.sections().collect())
+            }
+            Err(error) if error.damaged_object().is_some() => self.mark_damaged(record, &error),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// A damaged index covers nothing, so the next plan drops it and indexes its blocks again.
+    fn mark_damaged(&self, record: &TraceIndexRecord, error: &Error) {
+        tracing::error!(
+            error = error as &dyn std::error::Error,
+            "a trace index is damaged; it is replaced"
+        );
+        self.state.lock().sections.insert(record.object.id, Vec::new());
+    }
+
+    fn plan_tenant(&self, view: &CatalogView, tenant: &TenantId) -> Vec<(HashCell, PlannedIndex)> {
+        let (mut indexes, mut position_of) = (Vec::new(), HashMap::new());
+        for record in view.trace_indexes_of(tenant) {
+            let (object, blocks) = (record.object.id, Vec::new());
+            let state = self.state.lock();
+            let sections = state.sections.get(&object).into_iter().flatten();
+            position_of.extend(sections.map(|section| (*section, indexes.len())));
+            indexes.push(ExistingIndex { object, blocks });
+        }
+        let mut uncovered = Vec::new();
+        for record in view.blocks_of(tenant) {
+            match position_of.get(&(record.object, record.index.offset)) {
+                Some(position) => indexes[*position].blocks.push(Arc::clone(record)),
+                None if self.state.lock().damaged.contains(&record.id) => {}
+                None => uncovered.push(Arc::clone(record)),
+            }
+        }
+        let depth = self.catalog.is_scaled_out().then(|| depth_of(view, tenant));
+        plan(uncovered, indexes, depth, self.new_entries_max())
+    }
+
+    async fn commit(&self, claim: &IndexClaim, output: Result<JobOutput>) -> Result<Outcome> {
+        let command = match output {
+            Ok(JobOutput::Change { command, damaged }) => {
+                self.state.lock().damaged.extend(damaged);
+                *command
+            }
+            Ok(JobOutput::Obsolete) => return Ok(Outcome::Lost),
+            Ok(JobOutput::Held(_)) => return Err(JobFailure::unexpected()),
+            Err(error) => {
+                let view = self.catalog.view();
+                let is_damaged = |index: &&Arc<TraceIndexRecord>| {
+                    error.damaged_object() == Some(self.store.path(&index.object.path).as_ref())
+                };
+                if let Some(index) = view.trace_indexes_of(&claim.tenant).find(is_damaged) {
+                    self.mark_damaged(index, &error);
+                }
+                return Err(error);
+            }
+        };
+        let Command::PutTraceIndex { old, new, .. } = &command else {
+            return Err(JobFailure::unexpected());
+        };
+        let (replaced, object) = (old.len(), new.as_ref().map(|new| new.object.id));
+        let outcome = match new {
             Some(new) => Outcome::Indexed {
                 blocks: new.blocks as usize,
                 replaced,
             },
+            None if replaced == 0 => return Ok(Outcome::Nothing),
             None => Outcome::Dropped(replaced),
         };
-        if new.is_none() && old.is_empty() {
-            return Ok(Outcome::Nothing);
-        }
-        let object = new.as_ref().map(|new| new.object.id);
-        let tenant = tenant.clone();
-        match self.catalog.change(Command::PutTraceIndex { tenant, old, new }).await {
+        match self.catalog.change(command).await {
             Ok(_) => {}
             // The reply may have been lost; the catalog shows whether the index was added.
             Err(_) if object.is_some_and(|object| self.catalog.view().knows_object(object)) => {}
@@ -211,113 +299,7 @@ impl Indexer {
             }
             Err(error) => return Err(error),
         }
-        if object.is_some() {
-            count(&self.metrics.trace_indexes_written, 1);
-        }
+        count(&self.metrics.trace_indexes_written, object.is_some().into());
         Ok(outcome)
-    }
-
-    /// The tenant's indexes, with their blocks that are still in the catalog. A damaged index covers nothing.
-    async fn coverage(&self, view: &CatalogView, tenant: &TenantId) -> Result<Vec<ExistingIndex>> {
-        let mut indexes = Vec::new();
-        for record in view.trace_indexes_of(tenant) {
-            let blocks = match self.blocks.open_index(record).await {
-                Ok(index) => {
-                    let covered = view.blocks_of(tenant).filter(|block| index.number_of(block).is_some());
-                    covered.map(Arc::clone).collect()
-                }
-                Err(error) if error.damaged_object().is_some() => {
-                    tracing::error!(
-                        error = &error as &dyn std::error::Error,
-                        "a trace index is damaged; it is replaced"
-                    );
-                    Vec::new()
-                }
-                Err(error) => return Err(error),
-            };
-            let object = record.object.id;
-            indexes.push(ExistingIndex { object, blocks });
-        }
-        Ok(indexes)
-    }
-
-    /// Writes and uploads an index; `None` if no block is left to cover. Blocks that an old index covers are not read.
-    pub async fn write_index(
-        &self,
-        view: &CatalogView,
-        tenant: &TenantId,
-        plan: &PlannedIndex,
-    ) -> Result<Option<TraceIndexRecord>> {
-        let mut writer = TraceIndexWriter::new(tenant);
-        let mut entries_by_block = BTreeMap::new();
-        let mut new: Vec<&Arc<BlockRecord>> = plan.blocks.iter().collect();
-        for record in view
-            .trace_indexes_of(tenant)
-            .filter(|index| plan.old.contains(&index.object.id))
-        {
-            // A damaged index covers nothing, so its blocks are read.
-            let Ok(index) = self.blocks.open_index(record).await else {
-                continue;
-            };
-            let mut kept = HashSet::new();
-            new.retain(|block| match index.number_of(block) {
-                Some(number) => {
-                    kept.insert(number);
-                    entries_by_block.insert(block.id, entries(block));
-                    false
-                }
-                None => true,
-            });
-            if !kept.is_empty() {
-                writer.add_index(index.index(), |number| kept.contains(&number))?;
-            }
-        }
-        for record in new {
-            match self.add(view, record, &mut writer).await {
-                Ok(()) => {
-                    entries_by_block.insert(record.id, entries(record));
-                }
-                Err(error) if error.damaged_object().is_some() => {
-                    tracing::error!(
-                        error = &error as &dyn std::error::Error,
-                        block = %record.id,
-                        "the traces of a damaged block cannot be indexed"
-                    );
-                    self.damaged.lock().insert(record.id);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        if entries_by_block.is_empty() {
-            return Ok(None);
-        }
-        let id = ObjectId((self.new_block_id)());
-        let (file, sink) = ScratchFile::create(self.scratch_dir.join(format!("{}.parquet", id.0)))?;
-        let runtime = tokio::runtime::Handle::current();
-        let writing = tokio::task::spawn_blocking(move || runtime.block_on(writer.write(sink)));
-        let (sink, directory, bytes) = writing.await.expect("writing an index does not panic")?;
-        let checksum = file.finish(sink)?;
-        self.catalog.change(Command::Announce { object: id }).await?;
-        let key = Store::trace_index_key(tenant, id.0);
-        let etag = self.store.upload_file(&key, file.path(), bytes).await?;
-        Ok(Some(TraceIndexRecord {
-            tenant: tenant.clone(),
-            object: ObjectRecord {
-                id,
-                path: Arc::from(key),
-                bytes,
-                footer: (directory..bytes).into(),
-                checksum,
-                etag,
-            },
-            blocks: u32::try_from(entries_by_block.len()).unwrap_or(u32::MAX),
-            entries: entries_by_block.values().sum(),
-            hashes: None,
-        }))
-    }
-
-    async fn add(&self, view: &CatalogView, record: &BlockRecord, writer: &mut TraceIndexWriter) -> Result<()> {
-        let open = self.blocks.open(view, record).await?;
-        Ok(writer.add(open.block(), &location_of(record)).await?)
     }
 }

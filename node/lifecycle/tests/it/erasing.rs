@@ -220,9 +220,9 @@ async fn erasing_everything_waits_a_day_and_can_be_cancelled() {
         "{reason}"
     );
     node.jump_to(DAY + HOUR);
-    node.eraser.plan(&node.host).await;
+    node.plan_erasure().await;
     node.configure("");
-    assert!(node.eraser.step(&node.host, &node.host.fixture.compactor()).await);
+    assert!(node.step().await);
     node.round().await;
     assert_eq!(query_results(&node.host.fixture).await, before);
 }

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 
 use catalog::RingTime;
+use futures::future::BoxFuture;
 use lifecycle::Host as _;
+use lifecycle::RuleJobs;
+use model::ManualClock;
 use object_store::ObjectStoreExt as _;
 use proptest::prelude::*;
 use query::source::TimeRange;
 use search::select::is_sampled;
 use settings::retention_rules::RetentionRules;
+use shard::jobs::{JobOutput, JobRunner, JobSpec};
 
 use crate::fixture::{NOW, SECOND, metrics_plan, text};
 use crate::node::{DAY, HOUR, MINUTE, Node, first_hours, id, span_of};
@@ -161,7 +165,7 @@ async fn a_wrong_clock_or_a_removed_rule_thins_nothing() {
     node.jump_to(due);
     node.thinner.plan(&node.host).await;
     node.configure("retention: 400d");
-    assert!(node.thinner.step(&node.host, &node.host.fixture.compactor()).await);
+    assert!(node.step().await);
     assert_eq!(node.stored().await.len(), 4);
 }
 
@@ -232,7 +236,7 @@ proptest! {
             for (step, merges) in (0..).zip(merges) {
                 node.jump_to(49 * HOUR + step * 10 * MINUTE);
                 node.thinner.plan(&node.host).await;
-                node.thinner.step(&node.host, &node.host.fixture.compactor()).await;
+                node.step().await;
                 if merges {
                     node.host.fixture.merge().await;
                 }
@@ -247,4 +251,32 @@ proptest! {
             assert_eq!(node.counted().await, usize::from(sent));
         });
     }
+}
+
+/// A worker that finishes its job just after the leader's clock has jumped.
+struct JumpsMeanwhile<'a>(RuleJobs<'a>, &'a ManualClock);
+
+impl JobRunner for JumpsMeanwhile<'_> {
+    fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
+        Box::pin(async {
+            let output = self.0.run(job).await;
+            assert!(matches!(output, Ok(JobOutput::Change { .. })), "{output:?}");
+            self.1.jump_to(NOW + 400 * DAY);
+            output
+        })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_workers_result_is_not_committed_once_a_safeguard_of_the_leader_is_on() {
+    let node = four_traces(ERRORS).await;
+    node.jump_to(49 * HOUR + 10 * MINUTE);
+    node.thinner.plan(&node.host).await;
+    let (host, compactor) = (&node.host, node.host.fixture.compactor());
+    let merger = compactor.merger();
+    assert!(
+        node.step_on(&JumpsMeanwhile(RuleJobs { host, merger }, &host.clock))
+            .await
+    );
+    assert_eq!(node.stored().await.len(), 4);
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::RingTime;
 use futures::future::BoxFuture;
-use lifecycle::{Eraser, Erasures, Host, Scanner, Thinner};
+use lifecycle::{Eraser, Erasures, Host, RuleJobs, Scanner, Thinner};
 use model::{Clock, ManualClock, TenantId, TraceId};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
@@ -16,6 +16,7 @@ use search::context::QueryContext;
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
+use shard::jobs::JobRunner;
 use shard::retention::{Retention, Safeguards};
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
@@ -154,13 +155,39 @@ impl Node {
         self.host.fixture.hidden = snapshot.hidden;
     }
 
+    pub(crate) async fn plan_erasure(&self) {
+        let (host, compactor) = (&self.host, self.host.fixture.compactor());
+        let merger = compactor.merger();
+        self.eraser.plan(host, &RuleJobs { host, merger }).await;
+    }
+
+    /// Rewrites the next planned block on this node; false if there is none.
+    pub(crate) async fn step(&self) -> bool {
+        let (host, compactor) = (&self.host, self.host.fixture.compactor());
+        let merger = compactor.merger();
+        self.step_on(&RuleJobs { host, merger }).await
+    }
+
+    /// Has `runner` rewrite the next planned block.
+    pub(crate) async fn step_on(&self, runner: &dyn JobRunner) -> bool {
+        let (host, compactor) = (&self.host, &self.host.fixture.compactor());
+        if let Some(erasure) = self.eraser.next_planned(compactor) {
+            self.eraser.erase(host, compactor, runner, erasure).await;
+        } else if let Some(claim) = self.thinner.next_planned(compactor) {
+            self.thinner.thin(host, compactor, runner, claim).await;
+        } else {
+            return false;
+        }
+        true
+    }
+
     /// Everything that a node does in one `retention.interval`, except merges. Returns the notice about thinning.
     pub(crate) async fn round(&mut self) -> Option<String> {
         self.scan().await;
-        let (host, compactor) = (&self.host, self.host.fixture.compactor());
-        self.eraser.plan(host).await;
+        let host = &self.host;
+        self.plan_erasure().await;
         let notice = self.thinner.plan(host).await;
-        while self.eraser.step(host, &compactor).await || self.thinner.step(host, &compactor).await {}
+        while self.step().await {}
         let retention = Retention {
             settings: host.settings().clone(),
             store: host.fixture.flusher.store.clone(),

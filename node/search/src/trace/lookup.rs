@@ -101,7 +101,10 @@ impl<'a> Lookup<'a> {
     fn read_open_blocks(self, places: TraceSources, readings: &mut Vec<Reading<'a>>) -> Vec<Arc<BlockRecord>> {
         let mut closed = Vec::new();
         let records = self.snapshot.blocks_in(places.window);
-        for record in records.filter(|record| record.may_contain(&self.trace)).map(Arc::clone) {
+        let hash = self.snapshot.tenant.placement_hash(&self.trace);
+        let may_hold =
+            |record: &&Arc<BlockRecord>| record.may_contain(&self.trace) && record.may_hold_hashes(Some((hash, hash)));
+        for record in records.filter(may_hold).map(Arc::clone) {
             match self.blocks.cached(record.id) {
                 Some(open) if open.may_contain_trace(&self.trace) => {
                     readings.push(Box::pin(async move { found_in(&record, self.read_open(&open).await) }));
@@ -124,7 +127,11 @@ impl<'a> Lookup<'a> {
             return closed;
         }
         let records = self.snapshot.view.trace_indexes_of(&self.snapshot.tenant);
-        let records: Vec<_> = records.map(Arc::clone).collect();
+        let hash = self.snapshot.tenant.placement_hash(&self.trace);
+        let records: Vec<_> = records
+            .filter(|index| index.may_hold_hash(hash))
+            .map(Arc::clone)
+            .collect();
         let opened = records.iter().map(|record| self.blocks.open_index(record));
         for index in futures::future::join_all(opened).await {
             let index = match index {

@@ -50,6 +50,64 @@ fn catalog() {
 }
 
 #[test]
+fn job_lease() {
+    use shard::jobs::{JobFailure, JobOutput, JobSpec, LeaseRequest, LeaseResponse};
+    replay("job_lease", fuzzing::job_lease, ROUNDS, || {
+        let fixture = two_blocks();
+        let blocks: Vec<_> = fixture.catalog.view().blocks().map(|record| record.id).collect();
+        let (block, traces) = (blocks[0], vec![model::TraceId([1; 16]), model::TraceId([2; 16])]);
+        let jobs = [
+            JobSpec::Merge { inputs: blocks.clone() },
+            JobSpec::Index {
+                tenant: fixture.tenant.clone(),
+                old: vec![catalog::ObjectId(block)],
+                blocks: blocks.clone(),
+            },
+            JobSpec::Thin {
+                block,
+                keep: vec!["{ status = error }".to_owned(), "{ }".to_owned()],
+                keep_percent: 0.5,
+            },
+            JobSpec::Erase {
+                block,
+                traces: traces.clone().into(),
+            },
+            JobSpec::Probe {
+                blocks: fixture.catalog.edit(|catalog| catalog.clone()),
+                traces: traces.clone().into(),
+            },
+        ];
+        let (lease, revision) = (u128::MAX - 7, 9);
+        let grants = jobs.map(|job| LeaseRequest::Grant { lease, revision, job });
+        let (ids, reason) = (blocks.clone(), DeleteReason::Operator);
+        let responses = [
+            LeaseResponse::Running,
+            LeaseResponse::Refused,
+            LeaseResponse::Failed(JobFailure {
+                damaged_object: Some("l0/a".to_owned()),
+                ..JobFailure::new(shard::Kind::Corrupt, "damaged")
+            }),
+            LeaseResponse::Done(JobOutput::Obsolete),
+            LeaseResponse::Done(JobOutput::Change {
+                command: Box::new(Command::Delete { ids, reason }),
+                damaged: blocks,
+            }),
+            LeaseResponse::Done(JobOutput::Held(vec![Ok(vec![]), Err("no".to_owned()), Ok(traces)])),
+        ];
+        let mut seeds = Vec::new();
+        for request in grants.into_iter().chain([LeaseRequest::Renew { lease }]) {
+            seeds.push(request.encode());
+            assert_eq!(LeaseRequest::decode(&request.encode()), Ok(request));
+        }
+        for response in responses {
+            seeds.push(response.encode());
+            assert_eq!(LeaseResponse::decode(&response.encode()), Ok(response));
+        }
+        seeds
+    });
+}
+
+#[test]
 fn catalog_root() {
     replay("catalog_root", fuzzing::catalog_root, ROUNDS, || {
         let fixture = two_blocks();

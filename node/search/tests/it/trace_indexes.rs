@@ -17,7 +17,7 @@ use search::snapshot::Snapshot;
 use search::trace::{TraceSources, WholeTrace, whole_trace};
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
-use shard::trace_index::{ExistingIndex, Indexer, Outcome, PlannedIndex, UNCOVERED_MAX, choose};
+use shard::trace_index::{ExistingIndex, Indexer, Outcome, PlannedIndex, UNCOVERED_MAX, plan};
 use tokio::sync::oneshot;
 
 use crate::store_fixture::{Fixture, HOUR, START, Span, tenant, trace};
@@ -44,6 +44,18 @@ fn record(n: u64, traces: u64) -> Arc<BlockRecord> {
         source: None,
         created_unix_nanos: 0,
     })
+}
+
+/// The index that a tenant without hash ranges gets next.
+fn choose(blocks: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_max: u64) -> Option<PlannedIndex> {
+    let covered: std::collections::HashSet<_> = indexes
+        .iter()
+        .flat_map(|index| &index.blocks)
+        .map(|record| record.id)
+        .collect();
+    let uncovered = blocks.iter().filter(|record| !covered.contains(&record.id));
+    let mut planned = plan(uncovered.cloned().collect(), indexes.to_vec(), None, new_entries_max);
+    planned.pop().map(|(_, index)| index)
 }
 
 fn object(n: u64) -> ObjectId {
@@ -112,6 +124,8 @@ fn an_index_is_bounded_and_drops_removed_blocks() {
         None,
         "the catalog would reject another index"
     );
+    let ranged = plan(blocks.clone(), full.clone(), Some(0), ENTRIES_MAX as u64);
+    assert_eq!(ranged.len(), 1, "indexes with a hash range have no such limit");
     assert_eq!(choose(&blocks, &full[1..], ENTRIES_MAX as u64).unwrap().old, []);
     let many: Vec<_> = (0..BLOCKS_MAX as u64 + 1).map(|n| record(n, 1)).collect();
     assert_eq!(choose(&many, &[], ENTRIES_MAX as u64).unwrap().blocks.len(), BLOCKS_MAX);
@@ -392,7 +406,11 @@ async fn the_collector_keeps_a_listed_index_and_deletes_an_orphaned_one() {
         blocks: some,
         old: vec![],
     };
-    let orphan = indexer.write_index(&view, &a, &plan).await.unwrap().unwrap();
+    let orphan = indexer
+        .write_index(&view, &a, &plan, &mut Vec::new())
+        .await
+        .unwrap()
+        .unwrap();
     let exists = |fixture: &Fixture, key: &str| fixture.objects().iter().any(|object| object.ends_with(key));
     let listed = fixture
         .view()
@@ -408,4 +426,34 @@ async fn the_collector_keeps_a_listed_index_and_deletes_an_orphaned_one() {
     collector.run().await.unwrap();
     assert!(exists(&fixture, &listed), "an index in the catalog is kept");
     assert!(!exists(&fixture, &orphan.object.path), "an orphaned index is deleted");
+}
+
+#[tokio::test]
+async fn a_lookup_reads_only_the_indexes_and_blocks_of_its_hash_range() {
+    let mut fixture = Fixture::new();
+    let a = tenant("a");
+    let (low, high): (Vec<u8>, Vec<u8>) = (0..255).partition(|n| a.placement_hash(&trace(*n)) < 1 << 63);
+    let indexer = fixture.indexer();
+    for half in [&low, &high] {
+        let spans: Vec<Span> = half.iter().map(|n| (*n, 1, START)).collect();
+        let indexed = fixture.flush(&[(&a, &spans)]).await;
+        let built = indexer.build(&a, Vec::new(), &indexed).await.unwrap();
+        let shard::jobs::JobOutput::Change { command, .. } = built else {
+            panic!("{built:?}")
+        };
+        fixture.catalog.change(*command).await.unwrap();
+    }
+    let unindexed: Vec<Span> = high.iter().map(|n| (*n, 2, START)).collect();
+    fixture.flush(&[(&a, &unindexed)]).await;
+    fixture.close_blocks();
+    let (blocks, reader) = slow_blocks(&fixture);
+    let (whole, _, reads) = in_steps(&reader, lookup(&fixture, &blocks, trace(low[60]))).await;
+    assert_eq!((whole.spans.len(), whole.missing.len()), (1, 0));
+    assert_eq!(
+        reads,
+        2 + 3,
+        "one directory and page; one block's index, filter and row group"
+    );
+    let other = lookup(&fixture, &fixture.blocks, trace(high[60])).await;
+    assert_eq!(other.spans.len(), 2);
 }

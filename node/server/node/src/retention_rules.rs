@@ -6,22 +6,24 @@
 //! | search for traces to be erased | every node | every [`SEARCH_EVERY`], and when the limits change |
 //! | wipe of the log | every node | see [`lifecycle::Erasures::is_wipe_due`] |
 //! | planning of the blocks to rewrite | the ring's leader | `retention.interval` |
-//! | the rewrites themselves | the ring's leader | alternating with merges, erasure first |
+//! | the rewrites themselves | every node, under the leader's leases | in turns with merges, erasure first |
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use lifecycle::{Eraser, Scanner, Thinner};
+use lifecycle::{Eraser, RuleJobs, Scanner, Thinner};
 use shard::catalog_client::CatalogClient as _;
-use shard::compaction::Compactor;
+use shard::compaction::{Compactor, Merger};
+use shard::jobs::{JobOutput, JobRunner as _, JobSpec, LeasedRunner};
 use wal::Wal;
 
 use super::Background;
 use super::read::ReadPath;
 use super::read::reader::Reader;
 use super::storage::Storage;
-use super::storage::housekeeping::{Rewrites, set_notice};
+use super::storage::housekeeping::set_notice;
+use super::storage::jobs::{Rewrites, Running};
 use super::storage::shards::Shards;
 
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
@@ -55,7 +57,6 @@ impl RuleTasks {
         });
         background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).search()));
         background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).wipe()));
-        background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).plan()));
         tasks
     }
 
@@ -136,13 +137,13 @@ impl RuleTasks {
         }
     }
 
-    async fn plan(self: Arc<Self>) {
+    async fn plan(self: Arc<Self>, runner: LeasedRunner) {
         let (reader, context) = (&*self.reader, &self.reader.node_context);
         loop {
             tokio::time::sleep(context.settings.retention.interval.duration()).await;
             let mut notice = None;
             if reader.ring.group().is_leader() {
-                self.eraser.plan(reader).await;
+                self.eraser.plan(reader, &runner).await;
                 notice = match self.may_thin().await {
                     Ok(true) => self.thinner.plan(reader).await,
                     Ok(false) => None,
@@ -173,9 +174,30 @@ impl RuleTasks {
 }
 
 impl Rewrites for RuleTasks {
-    fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool> {
-        Box::pin(async {
-            self.eraser.step(&*self.reader, compactor).await || self.thinner.step(&*self.reader, compactor).await
-        })
+    fn work<'a>(&'a self, merger: &'a Merger, job: JobSpec) -> BoxFuture<'a, shard::Result<JobOutput>> {
+        let host = &*self.reader;
+        Box::pin(async move { RuleJobs { host, merger }.run(job).await })
+    }
+
+    fn keep_planning(self: Arc<Self>, runner: LeasedRunner) -> BoxFuture<'static, ()> {
+        Box::pin(self.plan(runner))
+    }
+
+    fn has_planned(&self) -> bool {
+        self.eraser.has_planned() || self.thinner.has_planned()
+    }
+
+    fn start_next(self: Arc<Self>, compactor: Arc<Compactor>, runner: LeasedRunner) -> Option<Running> {
+        if let Some(erasure) = self.eraser.next_planned(&compactor) {
+            return Some(Box::pin(async move {
+                self.eraser.erase(&*self.reader, &compactor, &runner, erasure).await;
+                false
+            }));
+        }
+        let claim = self.thinner.next_planned(&compactor)?;
+        Some(Box::pin(async move {
+            self.thinner.thin(&*self.reader, &compactor, &runner, claim).await;
+            false
+        }))
     }
 }

@@ -4,6 +4,7 @@ mod clock_watch;
 pub(crate) mod disk;
 pub(crate) mod flusher;
 pub(crate) mod housekeeping;
+pub(crate) mod jobs;
 pub(crate) mod prefix_owner;
 pub(crate) mod scrub;
 pub(crate) mod shards;
@@ -20,7 +21,7 @@ use shard::retention::Safeguards;
 use tokio::sync::Semaphore;
 use wal::Wal;
 
-use self::housekeeping::Rewrites;
+use self::jobs::Rewrites;
 use self::scrub::DamagedLog;
 use self::shards::{ReplicaContext, Shards};
 use self::stored_blocks::StoredBlocks;
@@ -116,6 +117,10 @@ impl Storage {
                 housekeeping: Arc::clone(&metrics),
             }));
         });
-        housekeeping::start(context, self, ring, metrics, rewrites, background)
+        let worker = housekeeping::start(context, self, membership, metrics, rewrites, background)?;
+        if let Some(peers) = &membership.peers {
+            peers.service.serve_jobs(worker);
+        }
+        Ok(())
     }
 }

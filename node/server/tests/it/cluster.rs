@@ -59,6 +59,8 @@ pub(crate) struct Shape {
     pub(crate) share_after: &'static str,
     /// `retention.interval`: how often expired blocks are deleted.
     pub(crate) retention_interval: &'static str,
+    /// The section `compaction`, as YAML.
+    pub(crate) compaction: &'static str,
     /// Additional default limits as YAML, each preceded by a comma.
     pub(crate) limits: &'static str,
 }
@@ -71,6 +73,7 @@ pub(crate) const LIVE: Shape = Shape {
     follow_nodes: false,
     share_after: "0s",
     retention_interval: "10m",
+    compaction: "{}",
     limits: "",
 };
 
@@ -94,6 +97,7 @@ pub(crate) async fn start_with_clock(
         follow_nodes,
         share_after,
         retention_interval,
+        compaction,
         limits,
     } = shape;
     let mut settings = settings::parse(&format!(
@@ -104,6 +108,7 @@ cluster: {{plaintext: true, replicas: {replicas}}}
 shards: {{count: {shards}, follow_nodes: {follow_nodes}}}
 flush: {{tail_age: {tail_age}}}
 retention: {{interval: {retention_interval}}}
+compaction: {compaction}
 wal: {{segment_bytes: 8MiB, quota_bytes: 512MiB}}
 query: {{share_after: {share_after}}}
 limits: {{defaults: {{ingest_rate: 1GB, ingest_burst: 1GB{limits}}}}}

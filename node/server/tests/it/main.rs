@@ -16,6 +16,7 @@ mod damaged_log;
 mod distributed_queries;
 mod imports;
 mod issuer;
+mod jobs;
 mod jwt;
 mod live_limits;
 mod load;

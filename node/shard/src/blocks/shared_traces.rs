@@ -15,6 +15,7 @@ use block::TraceHash;
 use catalog::{BlockExtent, BlockRecord, CatalogView, SplitTraces};
 use futures::stream::{self, StreamExt};
 use hashbrown::HashSet;
+use model::times::JOINED_WITHIN_NANOS;
 use model::{TenantId, TimeCoverage, TraceId};
 
 use super::Blocks;
@@ -24,8 +25,8 @@ use crate::error::Result;
 /// split.
 pub const SPLIT_TRACES_MAX: usize = 16 * 1024;
 
-/// Maximum number of blocks that a new block is compared with. A shard flushes about thirty times an hour, and blocks
-/// are merged eight at a time.
+/// Maximum number of blocks that a new block is compared with. At high rates blocks are merged within a shard's hash
+/// range ([`crate::hash_cell`]), so an hour has a few dozen of them.
 pub const COMPARED_MAX: usize = 1024;
 /// Maximum number of filters read for one new block. The filters of this node's own flushes are in memory.
 pub const FILTERS_READ_MAX: usize = 128;
@@ -127,7 +128,21 @@ pub fn neighbours(
     hashes: Option<(u64, u64)>,
 ) -> Vec<Arc<BlockRecord>> {
     let is_near = |record: &&Arc<BlockRecord>| record.may_hold_hashes(hashes) && record.is_joined_with(times);
-    view.blocks_of(tenant).filter(is_near).map(Arc::clone).collect()
+    blocks_from(view, tenant, times)
+        .filter(is_near)
+        .map(Arc::clone)
+        .collect()
+}
+
+/// The blocks of a tenant that do not end more than an hour before `times` begin. For recent times these are few,
+/// however many blocks the tenant has.
+pub(crate) fn blocks_from<'a>(
+    view: &'a CatalogView,
+    tenant: &TenantId,
+    times: &TimeCoverage,
+) -> impl Iterator<Item = &'a Arc<BlockRecord>> + use<'a> {
+    let start = times.intervals().first().map_or(0, |(start, _)| *start);
+    view.blocks_ending_from(tenant, start.saturating_sub(JOINED_WITHIN_NANOS))
 }
 
 #[cfg(test)]

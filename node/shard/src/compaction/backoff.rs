@@ -25,8 +25,10 @@ pub(super) struct Backoff {
 }
 
 impl Backoff {
-    pub(super) fn contains(&self, id: BlockId, now: Duration) -> bool {
-        self.blocks.get(&id).is_some_and(|delay| now < delay.until)
+    /// The blocks whose backoff has not ended.
+    pub(super) fn waiting(&self, now: Duration) -> impl Iterator<Item = BlockId> {
+        let waiting = self.blocks.iter().filter(move |(_, delay)| now < delay.until);
+        waiting.map(|(id, _)| *id)
     }
 
     /// Records a failed merge; the block's backoff is at most `longest`.
@@ -54,6 +56,12 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Backoff {
+        fn contains(&self, id: BlockId, now: Duration) -> bool {
+            self.waiting(now).any(|waiting| waiting == id)
+        }
+    }
 
     #[test]
     fn the_backoff_doubles_up_to_a_bound() {

@@ -1,26 +1,24 @@
-//! Runs compaction jobs. Each claim is one merge, and several may run at once.
+//! The leader's part of compaction: plans merges, claims their inputs, and commits their results.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use block::{Block, BlockSummary, MergeOptions};
-use catalog::{BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord, TenantBlocks};
-use model::{BlockId, Clock, TenantId, TraceId};
+use catalog::{BlockRecord, CatalogView, Command, ObjectId};
+use model::{BlockId, Clock, TenantId};
 use parking_lot::Mutex;
 use settings::CompactionSettings;
 use tokio::sync::watch;
 
 use super::backoff::{self, Backoff};
-use super::picker::{Job, ROW_BYTES, Rules, choose, outstanding};
-use super::splits;
-use crate::blocks::{Blocks, OpenBlock};
+use super::merger::Merger;
+use super::picker::{Job, Rules, due};
+use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Kind, Result};
-use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
-use crate::scratch::ScratchFile;
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
 use crate::spool;
 use crate::store::Store;
 
@@ -50,20 +48,20 @@ impl std::fmt::Debug for CompactorOptions {
     }
 }
 
-/// Picks and runs merges. May be shared: [`Compactor::next`] never claims a block twice.
+/// Plans and commits merges. May be shared: a block is never claimed twice.
 #[derive(Debug)]
 pub struct Compactor {
     options: CompactorOptions,
     rules: Rules,
-    merge: MergeOptions,
+    merger: Merger,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
+    /// The merges of the last plan that have not been claimed.
+    planned: VecDeque<Job>,
     busy: HashSet<BlockId>,
-    /// Outstanding claims.
-    claims: u32,
     backoff: Backoff,
     /// For round-robin over tenants.
     last_tenant: Option<TenantId>,
@@ -85,29 +83,9 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         let mut state = self.state.lock();
-        state.claims -= 1;
         for input in &self.job.inputs {
             state.busy.remove(&input.id);
         }
-    }
-}
-
-/// Selects the traces that a rewrite of one block keeps.
-pub struct Rewrite<'a> {
-    pub keeps: TracePredicate,
-    /// Whether the result counts as thinned.
-    pub thins: bool,
-    /// Checked right before the catalog changes, because rules and safeguards may have changed since the rewrite began.
-    pub is_allowed: &'a (dyn Fn() -> bool + Sync),
-}
-
-type TracePredicate = Arc<dyn Fn(&TraceId) -> bool + Send + Sync>;
-
-impl std::fmt::Debug for Rewrite<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Rewrite")
-            .field("thins", &self.thins)
-            .finish_non_exhaustive()
     }
 }
 
@@ -122,13 +100,6 @@ pub enum Outcome {
     Stopped,
 }
 
-/// A merged block on local disk.
-struct Merged {
-    file: ScratchFile,
-    checksum: u64,
-    summary: BlockSummary,
-}
-
 impl Compactor {
     /// Empties the scratch directory.
     pub fn new(options: CompactorOptions) -> Result<Self> {
@@ -136,271 +107,172 @@ impl Compactor {
             path: options.scratch_dir.clone(),
             source,
         })?;
-        let rules = Rules::new(&options.settings);
-        let batch_rows = options.settings.job_memory_bytes() / 4 / ROW_BYTES;
-        let merge = MergeOptions {
-            batch_rows: MergeOptions::default()
-                .batch_rows
-                .min(u32::try_from(batch_rows).unwrap_or(u32::MAX)),
-        };
         Ok(Self {
+            rules: Rules::new(&options.settings),
+            merger: Merger::new(&options),
             options,
-            rules,
-            merge,
             state: Arc::default(),
         })
     }
 
-    /// Claims the next merge, round-robin over tenants. At most `jobs_max` claims exist at once, because each holds
-    /// memory and disk until it is dropped.
-    pub fn next(&self) -> Option<Claim> {
-        if !self.options.settings.enabled {
-            return None;
-        }
-        let view = self.options.catalog.view();
-        let now = self.options.clock.monotonic();
-        let ring_now = self.options.catalog.now().unix_nanos;
-        let mut state = self.state.lock();
-        if state.claims >= self.options.settings.jobs_max {
-            return None;
-        }
-        state.backoff.retain(|id| view.block(id).is_some());
-        let tenants: Vec<_> = view.tenants().collect();
-        let after = state.last_tenant.as_ref();
-        let first_tenant = after.map_or(0, |last| tenants.partition_point(|(tenant, _)| *tenant <= last));
-        for (tenant, blocks) in tenants[first_tenant..].iter().chain(&tenants[..first_tenant]) {
-            let is_free = |record: &&Arc<BlockRecord>| {
-                !state.busy.contains(&record.id) && !state.backoff.contains(record.id, now)
-            };
-            let rules = self.rules_of(tenant, blocks);
-            let Some(job) = choose(blocks.iter().filter(is_free), &rules, ring_now) else {
-                continue;
-            };
-            state.busy.extend(job.inputs.iter().map(|record| record.id));
-            state.last_tenant = Some((*tenant).clone());
-            state.claims += 1;
-            let state = Arc::clone(&self.state);
-            return Some(Claim { job, state });
-        }
-        None
+    /// This node's merger, for the jobs that are leased to it.
+    pub fn merger(&self) -> &Merger {
+        &self.merger
     }
 
-    /// Claims one block for [`Compactor::rewrite`]. `None` if the block is no longer in the catalog or is being merged.
+    /// Lists the merges that are due, round-robin over tenants, in place of the last plan. Visits every block. Returns
+    /// the backlog, which is also a metric: the blocks that are planned, claimed or backing off.
+    pub fn plan(&self) -> u64 {
+        let (catalog, now) = (&self.options.catalog, self.options.clock.monotonic());
+        // The claims are read before the view, so that a merge that ends in between is not planned again.
+        let mut state = self.state.lock();
+        let (mut taken, last_tenant) = (state.busy.clone(), state.last_tenant.clone());
+        let (view, ring_now) = (catalog.view(), catalog.now().unix_nanos);
+        state.backoff.retain(|id| view.block(id).is_some());
+        taken.extend(state.backoff.waiting(now));
+        drop(state);
+
+        let mut tenants = self.rules.by_tenant(&view, &*self.options.retention_of, ring_now);
+        let first = tenants.partition_point(|(tenant, _)| Some(*tenant) <= last_tenant.as_ref());
+        tenants.rotate_left(first);
+        let mut jobs = Vec::new();
+        for (tenant, rules) in tenants {
+            let free = view.blocks_of(tenant).filter(|record| !taken.contains(&record.id));
+            jobs.extend(due(free, &rules, ring_now).into_iter().enumerate());
+        }
+        jobs.sort_by_key(|(turn, _)| *turn);
+        let backlog = jobs.iter().map(|(_, job)| job.inputs.len()).sum::<usize>() + taken.len();
+        set_gauge(&self.options.metrics.outstanding_blocks, backlog as u64);
+        if self.options.settings.enabled {
+            self.state.lock().planned = jobs.into_iter().map(|(_, job)| job).collect();
+        }
+        backlog as u64
+    }
+
+    /// Discards the plan when this node loses the ring's leadership.
+    pub fn on_leadership_lost(&self) {
+        self.state.lock().planned.clear();
+        set_gauge(&self.options.metrics.outstanding_blocks, 0);
+    }
+
+    /// Whether the last plan has merges left.
+    pub fn has_planned(&self) -> bool {
+        !self.state.lock().planned.is_empty()
+    }
+
+    /// Claims the next merge of the last plan whose inputs are still free.
+    pub fn next_planned(&self) -> Option<Claim> {
+        loop {
+            let job = self.state.lock().planned.pop_front()?;
+            if let Some(claim) = self.claim_job(job) {
+                self.state.lock().last_tenant = Some(claim.job.tenant.clone());
+                return Some(claim);
+            }
+        }
+    }
+
+    /// Plans and claims the most urgent merge. For tools and tests; a node claims many merges from one plan.
+    pub fn next(&self) -> Option<Claim> {
+        self.plan();
+        self.next_planned()
+    }
+
+    /// Claims one block for a rewrite. `None` if the block is no longer in the catalog or is being merged.
     pub fn claim(&self, block: BlockId) -> Option<Claim> {
         let record = Arc::clone(self.options.catalog.view().block(block)?);
-        let mut state = self.state.lock();
-        if !state.busy.insert(block) {
-            return None;
-        }
-        state.claims += 1;
-        let job = Job {
+        self.claim_job(Job {
             tenant: record.tenant.clone(),
             inputs: vec![record],
-        };
-        Some(Claim {
-            job,
-            state: Arc::clone(&self.state),
         })
     }
 
-    /// Rewrites the claimed block with the kept traces, or deletes it if there are none. The result keeps the block's
-    /// summary and times. Returns the number of removed traces; `None` if nothing changed.
-    ///
-    /// Errors, cancel: the block is unchanged. The garbage collector deletes any upload.
-    pub async fn rewrite(&self, claim: Claim, rewrite: Rewrite<'_>) -> Result<Option<u64>> {
-        let (job, input) = (&claim.job, &claim.job.inputs[0]);
-        let Some(inputs) = self.open(job).await? else {
-            return Ok(None);
-        };
-        let object = ObjectId((self.options.new_block_id)());
-        let merged = self.merge(object, &inputs, Some(rewrite.keeps)).await?;
-        let mut removed = input.traces;
-        let is_done = match self.record(job, object, &inputs, &merged.summary).await? {
-            None => {
-                let delete = Command::Delete {
-                    ids: vec![input.id],
-                    reason: DeleteReason::Operator,
-                };
-                (rewrite.is_allowed)() && self.options.catalog.change(delete).await?.removed > 0
-            }
-            Some(mut record) => {
-                removed = removed.saturating_sub(record.traces);
-                record.extent.is_thinned |= rewrite.thins;
-                let object = self.upload(&record, &merged).await?;
-                (rewrite.is_allowed)() && self.replace(job, object, record).await? != Outcome::Lost
-            }
-        };
-        count(&self.options.metrics.blocks_rewritten, is_done.into());
-        Ok(is_done.then_some(removed))
-    }
-
-    fn rules_of(&self, tenant: &TenantId, blocks: &TenantBlocks) -> Rules {
-        self.rules
-            .for_tenant(blocks.iter(), (self.options.retention_of)(tenant))
-    }
-
-    /// Counts the compaction backlog and publishes it as a metric.
-    pub fn measure_outstanding(&self) -> u64 {
+    fn claim_job(&self, job: Job) -> Option<Claim> {
+        let mut state = self.state.lock();
         let view = self.options.catalog.view();
-        let now = self.options.catalog.now().unix_nanos;
-        let backlog = view
-            .tenants()
-            .map(|(tenant, blocks)| outstanding(blocks.iter(), &self.rules_of(tenant, blocks), now));
-        let backlog = backlog.sum();
-        set_gauge(&self.options.metrics.outstanding_blocks, backlog);
-        backlog
+        let is_free = |record: &Arc<BlockRecord>| view.block(record.id).is_some() && !state.busy.contains(&record.id);
+        if !job.inputs.iter().all(is_free) {
+            return None;
+        }
+        state.busy.extend(job.inputs.iter().map(|record| record.id));
+        let state = Arc::clone(&self.state);
+        Some(Claim { job, state })
     }
 
-    /// Runs a merge. It ends early when `stop` becomes true or its sender is dropped.
+    /// Has `runner` merge the claimed blocks, and commits the result.
     ///
-    /// Errors: the inputs back off, and [`Compactor::next`] picks them again later. The garbage collector deletes any
-    /// upload. Cancel: as after an error; the merging thread stops at its next read.
+    /// Errors: the inputs back off, and a later plan has them again. The garbage collector deletes any upload. Cancel:
+    /// the same, without the backoff.
+    pub async fn merge(&self, claim: Claim, runner: &dyn JobRunner) -> Result<Outcome> {
+        let inputs = claim.job.inputs.iter().map(|input| input.id).collect();
+        let output = runner.run(JobSpec::Merge { inputs }).await;
+        self.finish_merge(&claim.job, output).await
+    }
+
+    /// [`Compactor::merge`] on this node and without a lease. It ends early when `stop` becomes true or its sender is
+    /// dropped.
     pub async fn run(&self, claim: Claim, mut stop: watch::Receiver<bool>) -> Result<Outcome> {
-        let done = tokio::select! {
+        let inputs: Vec<_> = claim.job.inputs.iter().map(|input| input.id).collect();
+        let output = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => return Ok(Outcome::Stopped),
-            done = Box::pin(self.work(&claim.job)) => done,
+            output = Box::pin(self.merger.merge(&inputs)) => output,
+        };
+        self.finish_merge(&claim.job, output).await
+    }
+
+    async fn finish_merge(&self, job: &Job, output: Result<JobOutput>) -> Result<Outcome> {
+        let done = match output {
+            Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
+            Ok(JobOutput::Change { command, .. }) => self.replace(job, *command).await,
+            Ok(JobOutput::Held(_)) => Err(JobFailure::unexpected()),
+            Err(error) => Err(error),
         };
         let metrics = &self.options.metrics;
         match &done {
-            Ok(Outcome::Merged(_)) => count(&metrics.merges_done, 1),
-            Ok(Outcome::Lost) => count(&metrics.merges_lost, 1),
-            Ok(Outcome::Stopped) => {}
+            Ok(Outcome::Merged(_)) => {
+                count(&metrics.merges_done, 1);
+                count(&metrics.merged_blocks_in, job.inputs.len() as u64);
+                count(&metrics.merged_blocks_out, 1);
+            }
+            Ok(_) => count(&metrics.merges_lost, 1),
             Err(error) => {
                 count(&metrics.merges_failed, 1);
-                self.back_off(&claim.job, error);
+                self.back_off(job, error);
             }
         }
         done
     }
 
-    async fn work(&self, job: &Job) -> Result<Outcome> {
-        let Some(inputs) = self.open(job).await? else {
-            return Ok(Outcome::Lost);
+    /// Commits the `output` of a rewrite of the claimed block. Returns the number of removed traces; `None` if nothing
+    /// changed. The caller checks its rules and safeguards first, because they may have changed since the job began.
+    ///
+    /// Errors, cancel: the garbage collector deletes the upload, unless the change was committed.
+    pub async fn commit_rewrite(&self, claim: Claim, output: JobOutput) -> Result<Option<u64>> {
+        let command = match output {
+            JobOutput::Obsolete => return Ok(None),
+            JobOutput::Change { command, .. } => *command,
+            JobOutput::Held(_) => return Err(JobFailure::unexpected()),
         };
-        let object = ObjectId((self.options.new_block_id)());
-        let merged = self.merge(object, &inputs, None).await?;
-        let Some(record) = self.record(job, object, &inputs, &merged.summary).await? else {
-            return Err(Error::Ring("a merge of blocks with spans has none".to_owned()));
-        };
-        let (id, written) = (record.id, record.bytes);
-        let object = self.upload(&record, &merged).await?;
-        let outcome = self.replace(job, object, record).await?;
-        if outcome == Outcome::Merged(id) {
-            let metrics = &self.options.metrics;
-            count(&metrics.merged_blocks_in, job.inputs.len() as u64);
-            count(&metrics.merged_blocks_out, 1);
-            count(
-                &metrics.merged_bytes_in,
-                job.inputs.iter().map(|input| input.bytes).sum(),
-            );
-            count(&metrics.merged_bytes_out, written);
-        }
-        Ok(outcome)
-    }
-
-    async fn upload(&self, record: &BlockRecord, merged: &Merged) -> Result<ObjectRecord> {
-        let id = record.object;
-        self.options.catalog.change(Command::Announce { object: id }).await?;
-        let (key, bytes) = (Store::merged_key(&record.tenant, id), merged.summary.bytes);
-        let etag = self.options.store.upload_file(&key, merged.file.path(), bytes).await?;
-        Ok(ObjectRecord {
-            id,
-            path: Arc::from(key),
-            bytes,
-            // The footer follows the index section to the end of the object.
-            footer: (record.index.range().end..bytes).into(),
-            checksum: merged.checksum,
-            etag,
-        })
-    }
-
-    /// Opens the inputs; `None` if one has left the catalog.
-    async fn open(&self, job: &Job) -> Result<Option<Vec<Arc<OpenBlock>>>> {
-        let view = self.options.catalog.view();
-        let mut inputs = Vec::with_capacity(job.inputs.len());
-        for record in &job.inputs {
-            if view.block(record.id).is_none() {
-                return Ok(None);
+        let (kept, is_done) = match &command {
+            Command::Delete { .. } => (0, self.options.catalog.change(command).await?.removed > 0),
+            Command::Replace { records, .. } => {
+                let kept = records.iter().map(|record| record.traces).sum();
+                (kept, self.replace(&claim.job, command).await? != Outcome::Lost)
             }
-            inputs.push(self.options.blocks.open(&view, record).await?);
-        }
-        Ok(Some(inputs))
-    }
-
-    /// Merges into a scratch file, on a blocking thread.
-    async fn merge(
-        &self,
-        object: ObjectId,
-        inputs: &[Arc<OpenBlock>],
-        keeps: Option<TracePredicate>,
-    ) -> Result<Merged> {
-        let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
-        let (dir, options) = (self.options.scratch_dir.clone(), self.merge);
-        // Dropping this future drops `cancel_guard`, which cancels the thread.
-        let (cancel_guard, mut cancelled) = watch::channel(());
-        let runtime = tokio::runtime::Handle::current();
-        let thread = tokio::task::spawn_blocking(move || {
-            let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
-            let writing = async {
-                match keeps {
-                    Some(keeps) => block::rewrite(&inputs[0], &*keeps, sink).await,
-                    None => block::merge(&inputs, sink, options).await,
-                }
-            };
-            let merged = runtime.block_on(async {
-                tokio::select! {
-                    biased;
-                    _ = cancelled.changed() => None,
-                    merged = writing => Some(merged),
-                }
-            });
-            let Some(merged) = merged else { return Ok(None) };
-            let (sink, summary) = merged?;
-            let checksum = file.finish(sink)?;
-            Ok::<_, Error>(Some(Merged {
-                file,
-                checksum,
-                summary,
-            }))
-        });
-        let merged = thread.await.expect("a merge does not panic")?;
-        drop(cancel_guard);
-        Ok(merged.expect("a merge ends early only when its future is dropped"))
-    }
-
-    async fn record(
-        &self,
-        job: &Job,
-        object: ObjectId,
-        inputs: &[Arc<OpenBlock>],
-        summary: &BlockSummary,
-    ) -> Result<Option<BlockRecord>> {
-        let Some(section) = summary.sections.first().filter(|section| section.traces.is_some()) else {
-            return Ok(None);
+            _ => return Err(JobFailure::unexpected()),
         };
-        let view = self.options.catalog.view();
-        let listed = splits::of_result(&self.options.blocks, &view, job, inputs, &section.split_traces).await?;
-        let level = job.inputs.iter().map(|input| input.level).max().unwrap_or(0);
-        let record = record_of_section(section, (self.options.new_block_id)(), object, listed);
-        Ok(record.map(|mut record| {
-            record.level = level.saturating_add(1);
-            // The block's summary still counts removed spans, so queries and retention need the inputs' time range.
-            for input in &job.inputs {
-                record.min_unix_nanos = record.min_unix_nanos.min(input.min_unix_nanos);
-                record.max_unix_nanos = record.max_unix_nanos.max(input.max_unix_nanos);
-            }
-            record
-        }))
+        count(&self.options.metrics.blocks_rewritten, is_done.into());
+        Ok(is_done.then_some(claim.job.inputs[0].traces.saturating_sub(kept)))
     }
 
-    async fn replace(&self, job: &Job, object: ObjectRecord, record: BlockRecord) -> Result<Outcome> {
+    async fn replace(&self, job: &Job, command: Command) -> Result<Outcome> {
+        let Command::Replace { objects, records, .. } = &command else {
+            return Err(JobFailure::unexpected());
+        };
+        let ([object], [record]) = (&objects[..], &records[..]) else {
+            return Err(JobFailure::unexpected());
+        };
         let (id, object_id, key) = (record.id, object.id, Arc::clone(&object.path));
-        let command = Command::Replace {
-            old: job.inputs.iter().map(|input| input.id).collect(),
-            objects: vec![object],
-            records: vec![record],
-        };
         let outcome = self.options.catalog.change(command).await;
         let view = self.options.catalog.view();
         if outcome.is_ok() || view.knows_object(object_id) {

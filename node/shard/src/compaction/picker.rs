@@ -1,5 +1,5 @@
 //! The compaction policy: which blocks to merge next, trading write amplification against the number of blocks. Pure:
-//! blocks in, at most one job out.
+//! blocks in, jobs out.
 //!
 //! Blocks are merged with neighbours in time only, those that end in the same [`Window`], so that retention can drop
 //! old data without newer data in the same block holding it back. The less data a tenant sends, the longer its windows
@@ -14,6 +14,11 @@
 //!   to be rewritten. So a closed window ends with its full blocks and a few others, each over four times the size of
 //!   the next smaller one.
 //!
+//! At high rates a window is divided by hash range ([`HashCell`]), and these rules apply to each cell. Otherwise every
+//! flush would have to be compared with the Bloom filters of the whole cluster's last hour, instead of its shard's. A
+//! tenant that sends much stays divided. In a busy cluster the others are divided only while flushes are compared with
+//! the window; then the cells' remainders are merged with each other.
+//!
 //! Thinned blocks are merged only with each other, per day, once no block of that day is left to be thinned.
 //!
 //! Closed windows come first, oldest first. They receive only stragglers, so this work ends, and an open window waits
@@ -23,10 +28,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::times::JOINED_WITHIN_NANOS;
 use model::{BlockId, TenantId};
 use settings::CompactionSettings;
 
-use catalog::BlockRecord;
+use catalog::{BlockRecord, CatalogView};
+
+use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
 /// block is about 550 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
@@ -44,6 +52,11 @@ const CLASS_SPANS_MIN: u64 = 512;
 const WINDOW_SPANS: u64 = BLOCK_SPANS_MAX / 16;
 /// A tenant's retention covers at least this many windows, because a block is kept until its latest span expires.
 const WINDOWS_KEPT_MIN: u32 = 7;
+/// Blocks are divided into cells that each get at least this many spans in a window. The filters of a cell's hour then
+/// take 16 to 32 MB at ten spans a trace, and its remainder is one block among five or more.
+const CELL_SPANS: u64 = 4 * BLOCK_SPANS_MAX;
+/// In a busy cluster a tenant's recent blocks are divided into cells of at least this many spans an hour.
+const RECENT_CELL_SPANS: u64 = 256 << 10;
 /// The longest compaction window.
 const WINDOW_NANOS_MAX: u64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// A window is closed this long after its end: flushes of its last spans are in the catalog by then.
@@ -65,6 +78,10 @@ pub struct Rules {
     pub block_spans_max: u64,
     /// Bytes of memory that the inputs of one merge may need together. Two blocks are merged in any case.
     pub input_memory: u64,
+    /// The depth of the cells into which a window is divided.
+    pub depth: u32,
+    /// The same while new blocks are still compared with the window's, if that is deeper.
+    pub recent_depth: u32,
 }
 
 /// Blocks of one tenant and one window to be merged into one.
@@ -73,6 +90,13 @@ pub struct Job {
     pub tenant: TenantId,
     /// Oldest id first; at least two, except for a rewrite.
     pub inputs: Vec<Arc<BlockRecord>>,
+}
+
+impl Job {
+    /// Bytes of the inputs' row groups.
+    pub fn bytes(&self) -> u64 {
+        self.inputs.iter().map(|input| input.bytes).sum()
+    }
 }
 
 /// A time range whose blocks are merged with each other.
@@ -96,7 +120,35 @@ impl Rules {
             block_spans_max: BLOCK_SPANS_MAX,
             // The other half is for the output batch while it is laid out and encoded.
             input_memory: settings.job_memory_bytes() / 2,
+            depth: 0,
+            recent_depth: 0,
         }
+    }
+
+    /// The rules of each tenant of the catalog. `retention_of` returns a tenant's retention period.
+    pub fn by_tenant<'a>(
+        &self,
+        view: &'a CatalogView,
+        retention_of: &dyn Fn(&TenantId) -> Duration,
+        now_unix_nanos: u64,
+    ) -> Vec<(&'a TenantId, Self)> {
+        let last_hour = |tenant| -> u64 {
+            let recent = view.blocks_ending_from(tenant, now_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS));
+            recent
+                .filter(|record| !record.is_ahead())
+                .map(|record| record.spans)
+                .sum()
+        };
+        let depth_max = depth_of_shards(view);
+        let of_all = view.tenants().map(|(tenant, _)| last_hour(tenant)).sum();
+        let recent_depth_max = depth_for(of_all, CELL_SPANS).min(depth_max);
+        let rules = view.tenants().map(|(tenant, blocks)| {
+            let mut rules = self.for_tenant(blocks.iter(), retention_of(tenant));
+            rules.depth = rules.depth.min(depth_max);
+            rules.recent_depth = depth_for(last_hour(tenant), RECENT_CELL_SPANS).min(recent_depth_max);
+            (tenant, rules)
+        });
+        rules.collect()
     }
 
     /// The rules for a tenant with these `blocks` and retention `kept`: windows that hold about [`WINDOW_SPANS`], found
@@ -119,6 +171,7 @@ impl Rules {
         }
         Self {
             window_nanos: self.window_nanos * length,
+            depth: depth_for(spans / windows, CELL_SPANS),
             ..*self
         }
     }
@@ -143,6 +196,13 @@ impl Rules {
         }
     }
 
+    /// The cell of a block in its `window`.
+    fn cell_of(&self, record: &BlockRecord, window: Window, now_unix_nanos: u64) -> HashCell {
+        let is_recent = !self.is_closed(window, now_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS));
+        let depth = self.depth.max(if is_recent { self.recent_depth } else { 0 });
+        HashCell::of(record.extent.hashes, depth)
+    }
+
     /// A block's size in spans: its span count, or the count that its bytes correspond to if that is larger.
     fn size(&self, record: &BlockRecord) -> u64 {
         let by_bytes = u128::from(record.bytes) * u128::from(self.block_spans_max) / u128::from(self.block_bytes_max);
@@ -154,27 +214,16 @@ impl Rules {
     }
 }
 
-/// The next merge among the blocks of one tenant; `None` if none is needed. The result does not depend on the order of
-/// the blocks.
-pub fn choose<'a>(
-    blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
-    rules: &Rules,
-    now_unix_nanos: u64,
-) -> Option<Job> {
-    let first = due_jobs(blocks, rules, now_unix_nanos).next()?;
-    let mut inputs: Vec<_> = first.into_iter().map(|sized| Arc::clone(sized.record)).collect();
-    inputs.sort_by_key(|record| record.id);
-    let tenant = inputs.first()?.tenant.clone();
-    Some(Job { tenant, inputs })
-}
-
-/// The backlog of one tenant: how many of its blocks are due for a merge.
-pub fn outstanding<'a>(
-    blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
-    rules: &Rules,
-    now_unix_nanos: u64,
-) -> u64 {
-    due_jobs(blocks, rules, now_unix_nanos).flatten().count() as u64
+/// The merges that are due among the blocks of one tenant, the most urgent first. No two share an input. The result
+/// does not depend on the order of the blocks.
+pub fn due<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, rules: &Rules, now_unix_nanos: u64) -> Vec<Job> {
+    let jobs = due_jobs(blocks, rules, now_unix_nanos).map(|sized| {
+        let mut inputs: Vec<_> = sized.into_iter().map(|sized| Arc::clone(sized.record)).collect();
+        inputs.sort_by_key(|record| record.id);
+        let tenant = inputs[0].tenant.clone();
+        Job { tenant, inputs }
+    });
+    jobs.collect()
 }
 
 /// The inputs of each merge that is due, closed windows first.
@@ -183,8 +232,9 @@ fn due_jobs<'a>(
     rules: &Rules,
     now_unix_nanos: u64,
 ) -> impl Iterator<Item = Vec<Sized<'a>>> {
-    let windows = windows(blocks, rules).into_iter();
-    let (closed, open): (Vec<_>, Vec<_>) = windows.partition(|(window, _)| rules.is_closed(*window, now_unix_nanos));
+    let windows = windows(blocks, rules, now_unix_nanos).into_iter();
+    let (closed, open): (Vec<_>, Vec<_>) =
+        windows.partition(|((window, _), _)| rules.is_closed(*window, now_unix_nanos));
     let closed = closed.into_iter().flat_map(|(_, blocks)| jobs_of_closed(blocks, rules));
     closed.chain(open.into_iter().flat_map(|(_, blocks)| jobs_of_open(blocks, rules)))
 }
@@ -205,7 +255,8 @@ impl Sized<'_> {
 fn windows<'a>(
     blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>,
     rules: &Rules,
-) -> BTreeMap<Window, Vec<Sized<'a>>> {
+    now_unix_nanos: u64,
+) -> BTreeMap<(Window, HashCell), Vec<Sized<'a>>> {
     let mut windows = BTreeMap::<_, Vec<_>>::new();
     let mut unthinned_days = BTreeSet::new();
     for record in blocks {
@@ -215,10 +266,11 @@ fn windows<'a>(
         let size = rules.size(record);
         if !rules.is_full(size) {
             let window = rules.window_of(record);
-            windows.entry(window).or_default().push(Sized { size, record });
+            let cell = rules.cell_of(record, window, now_unix_nanos);
+            windows.entry((window, cell)).or_default().push(Sized { size, record });
         }
     }
-    windows.retain(|window, _| !matches!(window, Window::Thinned(day) if unthinned_days.contains(day)));
+    windows.retain(|(window, _), _| !matches!(window, Window::Thinned(day) if unthinned_days.contains(day)));
     windows
 }
 

@@ -12,6 +12,7 @@ use catalog::{BlockExtent, BlockRecord, CatalogView, SplitTraces};
 use model::{BlockId, TimeCoverage, TraceId};
 
 use super::picker::Job;
+use crate::blocks::shared_traces::blocks_from;
 use crate::blocks::{Blocks, OpenBlock};
 use crate::error::Result;
 
@@ -28,14 +29,16 @@ pub(super) async fn of_result(
     let is_other = |record: &&Arc<BlockRecord>| {
         !is_input(record.id) && job.inputs.iter().any(|input| input.may_share_traces(record))
     };
-    let others: Vec<_> = view.blocks_of(&job.tenant).filter(is_other).map(Arc::clone).collect();
+    let extent = BlockExtent::merged(job.inputs.iter().map(|input| &**input));
+    let others = blocks_from(view, &job.tenant, &extent.times).filter(is_other);
+    let others: Vec<_> = others.map(Arc::clone).collect();
     let candidates = match others.is_empty() {
         true => Vec::new(),
         false => candidates(job, inputs).await?,
     };
     let mut shared = blocks.find_shared(view, others, &candidates).await?;
     shared.add(split_in_result.iter().copied(), &TimeCoverage::default());
-    Ok(shared.into_record(BlockExtent::merged(job.inputs.iter().map(|input| &**input))))
+    Ok(shared.into_record(extent))
 }
 
 /// Traces that the inputs list, ascending. An input with [`SplitTraces::All`] contributes all its traces, at 16 bytes

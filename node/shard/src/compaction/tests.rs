@@ -1,6 +1,6 @@
 //! Tests of the compactor with real blocks: every span survives a merge, despite concurrent changes.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use settings::CompactionSettings;
 use tokio::sync::watch;
 
 use super::*;
+use crate::blocks::Blocks;
 use crate::catalog_client::CatalogClient;
 use crate::housekeeping::fixture::faults::{Lose, Refuse};
 use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trace};
@@ -83,12 +84,12 @@ async fn a_merged_block_holds_the_same_traces_as_its_inputs() {
     assert_eq!(before.0[&trace(1)].len(), 3, "a duplicate span counts once");
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    assert_eq!(compactor.measure_outstanding(), 5);
+    assert_eq!(compactor.plan(), 5);
     let outcomes = merge_all(&compactor).await;
     assert_eq!(outcomes.len(), 2, "one merge per tenant");
     assert_eq!(before, (fixture.traces(&a).await, fixture.traces(&b).await));
     let view = fixture.view();
-    assert_eq!((view.block_count(), compactor.measure_outstanding()), (2, 0));
+    assert_eq!((view.block_count(), compactor.plan()), (2, 0));
     let merged = view.blocks_of(&a).next().unwrap();
     assert_eq!(
         (merged.spans, merged.traces, merged.level, merged.source),
@@ -387,13 +388,10 @@ async fn claims_are_exclusive_and_round_robin_over_tenants() {
         }
     }
     fixture.advance(4 * HOUR);
-    let settings = CompactionSettings {
-        jobs_max: 6,
-        ..CompactionSettings::default()
-    };
-    let compactor = fixture.compactor(settings, "scratch");
+    let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     let mut claims = Vec::new();
-    while let Some(claim) = compactor.next() {
+    compactor.plan();
+    while let Some(claim) = compactor.next_planned() {
         claims.push(claim);
     }
     let claimed_tenants: Vec<_> = claims.iter().map(|claim| claim.job().tenant.as_str()).collect();
@@ -408,29 +406,64 @@ async fn claims_are_exclusive_and_round_robin_over_tenants() {
 }
 
 #[tokio::test]
-async fn concurrent_merges_are_bounded() {
-    let fixture = Fixture::new();
-    for name in ["a", "b", "c", "d"] {
-        let of = tenant(name);
-        for n in 0..2 {
-            fixture.flush(&[(&of, &[(n, 1, START)])]).await;
-        }
+async fn the_inputs_of_a_merge_are_read_concurrently() {
+    let mut fixture = Fixture::new();
+    for n in 0..block::MERGE_READS_IN_FLIGHT as u8 {
+        fixture.flush(&[(&tenant("a"), &[(n, 1, START)])]).await;
     }
     fixture.advance(2 * HOUR);
-    for jobs_max in 1..=3 {
-        let settings = CompactionSettings {
-            jobs_max,
-            ..CompactionSettings::default()
-        };
-        let compactor = fixture.compactor(settings, "scratch");
-        let mut claims: Vec<_> = std::iter::from_fn(|| compactor.next()).collect();
-        assert_eq!(claims.len(), jobs_max as usize);
-        claims.pop();
-        claims.extend(compactor.next());
-        assert_eq!(claims.len(), jobs_max as usize, "a released claim frees a slot");
-        assert!(compactor.next().is_none());
+    let reader = Arc::new(RoundTrips {
+        inner: block::StoreReader::new(fixture.inner.clone()),
+        depth: AtomicU64::new(0),
+    });
+    let blocks = Blocks::new(fixture.store.clone(), reader.clone(), fixture.dir.path(), 64 << 20);
+    fixture.blocks = Arc::new(blocks);
+    let outcomes = merge_all(&fixture.compactor(CompactionSettings::default(), "scratch")).await;
+    assert!(matches!(outcomes[..], [Outcome::Merged(_)]));
+    let round_trips = reader.depth.load(Ordering::Relaxed);
+    assert!(round_trips <= 6, "{round_trips} round trips in series");
+}
+
+/// A reader that measures the longest chain of reads in which each began after the one before had ended.
+#[derive(Debug)]
+struct RoundTrips {
+    inner: block::StoreReader,
+    depth: AtomicU64,
+}
+
+impl block::RangeReader for RoundTrips {
+    fn read<'a>(
+        &'a self,
+        object: &'a Arc<str>,
+        ranges: &'a [std::ops::Range<u64>],
+    ) -> futures::future::BoxFuture<'a, Result<Vec<bytes::Bytes>, block::Error>> {
+        Box::pin(async move {
+            let before = self.depth.load(Ordering::Relaxed);
+            // Concurrent reads all begin before the first one ends.
+            for _ in 0..8 {
+                tokio::task::yield_now().await;
+            }
+            self.depth.fetch_max(before + 1, Ordering::Relaxed);
+            self.inner.read(object, ranges).await
+        })
     }
-    assert_eq!(CompactionSettings::default().jobs_max, 2);
+}
+
+#[tokio::test]
+async fn a_merge_whose_inputs_were_replaced_meanwhile_uploads_nothing() {
+    let fixture = Fixture::new();
+    two_small_blocks(&fixture).await;
+    let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
+    let claim = compactor.next().unwrap();
+    let (ids, reason) = (vec![claim.job().inputs[0].id], DeleteReason::Operator);
+    fixture.inner.hold_reads.send_replace(true);
+    let mut run = Box::pin(compactor.run(claim, never_stop()));
+    assert!(futures::poll!(run.as_mut()).is_pending());
+    fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
+    fixture.inner.hold_reads.send_replace(false);
+    *fixture.inner.refuse.lock() = Refuse::Puts;
+    assert_eq!(run.await.unwrap(), Outcome::Lost);
+    assert_eq!(fixture.view().announced().count(), 0);
 }
 
 #[tokio::test]

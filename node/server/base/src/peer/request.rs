@@ -46,6 +46,8 @@ pub enum PeerRequest {
     },
     /// To any member of a generation without a leader: entries above `after` that it knows to be committed.
     Copy { group: GroupKey, after: LogIndex },
+    /// To any member, from the ring's leader: the lease of a job ([`shard::jobs::LeaseRequest`]). Needs feature level 2.
+    Job(Bytes),
     /// To any member: the lagging shard replicas that it knows of.
     Behind,
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
@@ -76,6 +78,8 @@ pub enum PeerResponse {
     },
     /// The result of a remote scan ([`search::remote_scan::RemoteScanResponse`]).
     ScanResult(Bytes),
+    /// The state of a leased job ([`shard::jobs::LeaseResponse`]).
+    Job(Bytes),
     /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
     /// The callee is not the leader; `leader` and `address` are hints.
@@ -124,6 +128,10 @@ impl PeerRequest {
             Self::Propose(command) => {
                 out.put_u8(2);
                 out.put_slice(command);
+            }
+            Self::Job(lease) => {
+                out.put_u8(30);
+                out.put_slice(lease);
             }
             Self::RingIndex => out.put_u8(4),
             Self::Behind => out.put_u8(7),
@@ -194,6 +202,7 @@ impl PeerRequest {
                 group: reader.group()?,
                 frame: reader.rest(),
             },
+            30 => Self::Job(reader.rest()),
             4 => Self::RingIndex,
             7 => Self::Behind,
             8 => Self::Copy {
@@ -219,6 +228,10 @@ impl PeerResponse {
         out.put_u8(FORMAT);
         match self {
             Self::Done => out.put_u8(1),
+            Self::Job(state) => {
+                out.put_u8(30);
+                out.put_slice(state);
+            }
             Self::Stored(left_out) => {
                 out.put_u8(10);
                 out.put_u64_le(left_out.spans);
@@ -296,6 +309,7 @@ impl PeerResponse {
         let mut reader = Reader::open(bytes)?;
         let reply = match reader.bytes.u8()? {
             1 => Self::Done,
+            30 => Self::Job(reader.rest()),
             10 => Self::Stored(TraceExcess {
                 spans: reader.bytes.u64()?,
                 full_trace: reader.trace_limit()?,
@@ -487,6 +501,7 @@ mod tests {
                 feature_level: 2,
             },
             PeerRequest::Propose(Bytes::from_static(b"command")),
+            PeerRequest::Job(Bytes::from_static(b"lease")),
             PeerRequest::RingIndex,
             PeerRequest::Behind,
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
@@ -534,6 +549,7 @@ mod tests {
     fn responses() -> Vec<PeerResponse> {
         let mut responses = vec![
             PeerResponse::Done,
+            PeerResponse::Job(Bytes::new()),
             PeerResponse::Stored(TraceExcess {
                 spans: 3,
                 full_trace: Some((TraceId([1; 16]), Limit::new("trace_spans_max", 50_000))),

@@ -73,7 +73,7 @@ impl Collector for Gauges {
             (
                 "objects_to_delete",
                 "Objects that wait for their deletion",
-                view.pending().count() as u64,
+                view.pending_count() as u64,
             ),
             ("catalog_revision", "Changes of the block catalog", view.revision()),
             (
@@ -110,7 +110,7 @@ impl Collector for Gauges {
             ),
             (
                 "compaction_outstanding_blocks",
-                "Blocks that are due for compaction",
+                "Blocks that are due for compaction; 0 on all nodes but the ring's leader",
                 load(&housekeeping.outstanding_blocks),
             ),
             (
@@ -185,13 +185,18 @@ impl Collector for Gauges {
             ),
             (
                 "compaction_bytes_in",
-                "Bytes that merges read",
+                "Bytes that merges read on this node",
                 load(&housekeeping.merged_bytes_in),
             ),
             (
                 "compaction_bytes_out",
-                "Bytes that merges wrote",
+                "Bytes that merges wrote on this node",
                 load(&housekeeping.merged_bytes_out),
+            ),
+            (
+                "compaction_rewritten_bytes",
+                "Bytes that thinning and erasure rewrote on this node",
+                load(&housekeeping.rewritten_bytes_in),
             ),
             (
                 "retention_blocks",

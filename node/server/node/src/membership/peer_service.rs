@@ -9,6 +9,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::{LogIndex, NodeId};
 use parking_lot::RwLock;
+use shard::jobs::{LeaseRequest, Worker};
 use tonic::Status;
 use wire::ingest::TraceExcess;
 
@@ -28,6 +29,7 @@ use crate::peer::request::{PeerRequest, PeerResponse};
 #[derive(Default)]
 pub(crate) struct PeerService {
     parts: RwLock<Option<Arc<PeerServiceParts>>>,
+    worker: RwLock<Option<Arc<Worker>>>,
 }
 
 pub(crate) struct PeerServiceParts {
@@ -50,18 +52,28 @@ impl PeerService {
         *self.parts.write() = Some(Arc::new(parts));
     }
 
+    /// Starts taking jobs from the ring's leader.
+    pub(crate) fn serve_jobs(&self, worker: Arc<Worker>) {
+        *self.worker.write() = Some(worker);
+    }
+
     /// Stops serving requests.
     pub(crate) fn close(&self) {
+        *self.worker.write() = None;
         *self.parts.write() = None;
     }
 }
 
 impl RequestHandler for PeerService {
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>> {
-        let parts = self.parts.read().clone();
+        let (parts, worker) = (self.parts.read().clone(), self.worker.read().clone());
         async move {
             let parts = parts.ok_or_else(|| Status::unavailable("the node is starting or stopping"))?;
             let request = PeerRequest::decode(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            if let (PeerRequest::Job(job), Some(worker)) = (&request, worker) {
+                let job = LeaseRequest::decode(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
+                return Ok(PeerResponse::Job(worker.handle(job).await.encode().into()).encode());
+            }
             Ok(parts.reply(&caller, request).await.encode())
         }
         .boxed()
@@ -109,6 +121,7 @@ impl PeerServiceParts {
                 self.position(self.ring.propose_for(caller.from, command).await)
             }
             (PeerRequest::RingIndex, _) => self.position(self.ring.group().read_index().await),
+            (PeerRequest::Job(_), _) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, "the node is starting")),
             // All other requests are for shards.
             (_, None) => self.not_leader(None),
             (PeerRequest::Trace(request), Some(shards)) => {

@@ -2,8 +2,8 @@
 //!
 //! | task | interval | ends |
 //! |---|---|---|
-//! | merges, alternating with rewrites | `compaction.interval`, and at once after a merge that found work | stop token; a running merge is dropped |
-//! | trace-id indexes | at the start, then `compaction.interval` | stop token |
+//! | planning and leasing of merges, trace-id indexes and rewrites ([`super::jobs`]) | `compaction.interval`, and at once when a plan is done | stop token |
+//! | the jobs themselves, on every node | when leased | their lease; stop token |
 //! | retention | `retention.interval` | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
 //! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
@@ -13,8 +13,8 @@
 //! Merges wait for the first catalog checkpoint: without one it is unknown which flushed blocks a merged one replaces,
 //! so a cluster that lost every disk could not be rebuilt ([`shard::rebuild`]).
 //!
-//! Except for cache eviction and the clock check, only the ring's leader runs these tasks: a second node would
-//! duplicate the work, and the catalog accepts each replacement only once.
+//! Except where the table says every node, only the ring's leader runs these tasks. They move no spans, and their
+//! safeguards are in its memory.
 //!
 //! Every task may be stopped between any two steps: the next run collects the leftovers.
 
@@ -22,34 +22,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use settings::Period;
 use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
 use shard::catalog_client::CatalogClient;
-use shard::compaction::{Compactor, CompactorOptions, Outcome};
+use shard::compaction::{Compactor, CompactorOptions};
 use shard::garbage_collector::{Collector, CollectorRun};
 use shard::housekeeping::HousekeepingMetrics;
+use shard::jobs::{Scheduler, Worker};
 use shard::retention::Retention;
 use shard::retention::large_deletions::LargeDrop;
-use shard::trace_index::{self, Indexer};
-use tokio::sync::watch;
+use shard::trace_index::Indexer;
 use tokio_util::sync::CancellationToken;
 
 use super::Storage;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
+use super::jobs::{ClusterWorkers, Dispatcher, JobKind, LocalJobs, Rewrites};
 use super::stored_blocks::StoredBlocks;
 use crate::context::NodeContext;
 use crate::node::Background;
-use crate::node::membership::ring::RingClient;
+use crate::node::membership::Membership;
 use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
 /// Retention intervals between two surveys of the bucket. Listing costs a request per thousand objects, so it runs less
 /// often than retention, which reads only the catalog.
 const COLLECT_EVERY: u32 = 6;
-
-/// During continuous compaction the backlog is measured once per this many merges.
-const MERGES_PER_MEASUREMENT: u32 = 16;
 
 /// Polling interval for the cluster's first block, while the store has no catalog checkpoint.
 const FIRST_CHECKPOINT_POLL: Duration = Duration::from_secs(1);
@@ -60,25 +57,19 @@ const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 const RETENTION_NOTICE: &str = "retention";
 
-/// Thinning and erasure, which need queries and are therefore implemented above storage. They alternate with merges.
-pub(crate) trait Rewrites: Send + Sync {
-    /// Rewrites the next pending blocks; returns false if there are none.
-    fn step<'a>(&'a self, compactor: &'a Compactor) -> BoxFuture<'a, bool>;
-}
-
 /// Whether this node leads the ring; checked before each job.
-type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
+pub(super) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Starts all maintenance tasks.
+/// Starts all maintenance tasks. Returns the worker for the jobs that other nodes lease to this one.
 pub(super) fn start(
     context: &NodeContext,
     storage: &Storage,
-    ring: &Arc<RingClient>,
+    membership: &Membership,
     metrics: Arc<HousekeepingMetrics>,
     rewrites: Arc<dyn Rewrites>,
     background: &Background,
-) -> anyhow::Result<()> {
-    let (settings, stored) = (&context.settings, &storage.stored);
+) -> anyhow::Result<Arc<Worker>> {
+    let (settings, stored, ring) = (&context.settings, &storage.stored, &membership.ring);
     let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
     let group = ring.group().clone();
     let is_leader: IsLeader = Arc::new(move || group.is_leader());
@@ -112,10 +103,6 @@ pub(super) fn start(
         let (is_leader, has_checkpoint) = (Arc::clone(&is_leader), Arc::clone(&has_checkpoint));
         Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
     };
-    for _ in 0..context.budgets.jobs_max {
-        let (compactor, rewrites) = (Arc::clone(&compactor), Arc::clone(&rewrites));
-        background.spawn(|stop| merge(compactor, rewrites, interval, Arc::clone(&may_merge), stop));
-    }
     let indexer = Indexer {
         store: stored.store.clone(),
         catalog: Arc::clone(&catalog),
@@ -124,9 +111,38 @@ pub(super) fn start(
         scratch_dir: compactor.scratch_dir().to_owned(),
         memory: context.budgets.job_memory.bytes() / 4,
         metrics: Arc::clone(&metrics),
-        damaged: Arc::default(),
+        state: Arc::default(),
     };
-    background.spawn(|stop| index(indexer, interval, Arc::clone(&is_leader), stop));
+    let jobs = Arc::new(LocalJobs {
+        compactor,
+        indexer,
+        rewrites: Arc::clone(&rewrites),
+    });
+    let jobs_max = context.budgets.jobs_max;
+    let worker = Worker::new(Arc::clone(&jobs) as _, Arc::clone(&catalog), jobs_max);
+    let closing = Arc::clone(&worker);
+    background.spawn(|stop| async move {
+        stop.cancelled().await;
+        closing.close().await;
+    });
+    let workers = Arc::new(ClusterWorkers {
+        ring: Arc::clone(ring),
+        peers: membership.transport(),
+        local: Arc::clone(&worker),
+    });
+    let new_id = Arc::clone(&storage.new_block_id);
+    let scheduler = Scheduler::new(workers, Arc::clone(&catalog), new_id, jobs_max);
+    background.spawn(|stop| stop.run_until_cancelled_owned(rewrites.keep_planning(scheduler.runner(None))));
+    let dispatcher = Arc::new(Dispatcher {
+        jobs,
+        scheduler,
+        is_leader: Arc::clone(&is_leader),
+        may_merge,
+        interval,
+    });
+    for kind in [JobKind::Merge, JobKind::Index, JobKind::Rewrite] {
+        background.spawn(|stop| Arc::clone(&dispatcher).run(kind, stop));
+    }
     let evict_every = settings.retention.interval.duration();
     background.spawn(|stop| evict(stored.clone(), Arc::clone(&catalog), evict_every, stop));
     let checkpointer = CatalogCheckpointer {
@@ -160,93 +176,12 @@ pub(super) fn start(
         has_checkpoint,
     };
     background.spawn(|stop| deleters.run(is_leader, stop));
-    Ok(())
+    Ok(worker)
 }
 
 async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: Duration, stop: CancellationToken) {
     while sleep_unless_stopped(interval, &stop).await {
-        stored.evict(&catalog.view()).await;
-    }
-}
-
-/// Runs merges one after the other, and sleeps when none is due.
-async fn merge(
-    compactor: Arc<Compactor>,
-    rewrites: Arc<dyn Rewrites>,
-    interval: Duration,
-    may_merge: IsLeader,
-    stop: CancellationToken,
-) {
-    // The compactor is cancelled through a watch channel, not the token.
-    let (cancel, cancelled) = watch::channel(false);
-    let mut merges = 0_u32;
-    loop {
-        let rewriting = async { may_merge() && rewrites.step(&compactor).await };
-        let Some(has_rewritten) = stop.run_until_cancelled(rewriting).await else {
-            return;
-        };
-        let pause = match may_merge().then(|| compactor.next()).flatten() {
-            None if has_rewritten => Duration::ZERO,
-            None => interval,
-            Some(claim) => {
-                let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
-                let outcome = tokio::select! {
-                    () = stop.cancelled() => {
-                        cancel.send_replace(true);
-                        return;
-                    }
-                    outcome = compactor.run(claim, cancelled.clone()) => outcome,
-                };
-                match outcome {
-                    Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
-                    Ok(Outcome::Lost) => {
-                        tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog")
-                    }
-                    Ok(Outcome::Stopped) => return,
-                    Err(error) => {
-                        tracing::warn!(%tenant, inputs, error = &error as &dyn std::error::Error, "a merge failed");
-                    }
-                }
-                Duration::ZERO
-            }
-        };
-        // Measure the backlog only occasionally: that visits every block of every tenant.
-        merges = merges.wrapping_add(1);
-        if !pause.is_zero() || merges.is_multiple_of(MERGES_PER_MEASUREMENT) {
-            compactor.measure_outstanding();
-        }
-        if !sleep_unless_stopped(pause, &stop).await {
-            return;
-        }
-    }
-}
-
-/// Indexes one tenant after the other. The first round brings the directories of all indexes into memory.
-async fn index(indexer: Indexer, interval: Duration, is_leader: IsLeader, stop: CancellationToken) {
-    loop {
-        let view = indexer.catalog.view();
-        for (tenant, _) in view.tenants() {
-            if !is_leader() {
-                break;
-            }
-            let outcome = tokio::select! {
-                () = stop.cancelled() => return,
-                outcome = indexer.run(tenant) => outcome,
-            };
-            match outcome {
-                Ok(trace_index::Outcome::Indexed { blocks, replaced }) => {
-                    tracing::info!(%tenant, blocks, replaced, "indexed the traces of blocks");
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    indexer.metrics.runs_failed.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(%tenant, error = &error as &dyn std::error::Error, "trace-id indexing failed");
-                }
-            }
-        }
-        if !sleep_unless_stopped(interval, &stop).await {
-            return;
-        }
+        stored.evict(catalog.view()).await;
     }
 }
 
@@ -285,7 +220,7 @@ impl Deleters {
             }
             until_survey -= 1;
             self.checkpoint().await;
-            self.expire().await;
+            stop.run_until_cancelled(self.expire()).await;
         }
     }
 

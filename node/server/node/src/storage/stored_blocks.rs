@@ -77,8 +77,10 @@ impl StoredBlocks {
     }
 
     /// Evicts from the caches the objects that have left the catalog, whichever node deleted them.
-    pub(super) async fn evict(&self, view: &CatalogView) {
-        let named = Objects::named(view, &self.store);
+    pub(super) async fn evict(&self, view: Arc<CatalogView>) {
+        let store = self.store.clone();
+        let listing = tokio::task::spawn_blocking(move || Objects::named(&view, &store));
+        let named = listing.await.expect("listing a catalog does not panic");
         self.columns.keep_only(&named);
         if let Some(on_disk) = &self.on_disk {
             let files = on_disk.keep_only(named).await;

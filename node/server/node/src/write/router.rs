@@ -258,6 +258,7 @@ impl Router {
             Ok(PeerResponse::Refused(refusal)) => Err(WriteError::Refused(refusal)),
             Ok(
                 PeerResponse::At(_)
+                | PeerResponse::Job(_)
                 | PeerResponse::Trace(_)
                 | PeerResponse::Tail { .. }
                 | PeerResponse::Behind(_)

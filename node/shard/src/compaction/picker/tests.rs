@@ -53,6 +53,14 @@ fn merged(id: u128, job: &Job, now: u64) -> Arc<BlockRecord> {
     })
 }
 
+fn choose(blocks: &[Arc<BlockRecord>], rules: &Rules, now: u64) -> Option<Job> {
+    due(blocks, rules, now).into_iter().next()
+}
+
+fn outstanding(blocks: &[Arc<BlockRecord>], rules: &Rules, now: u64) -> u64 {
+    due(blocks, rules, now).iter().map(|job| job.inputs.len() as u64).sum()
+}
+
 fn ids(job: Option<Job>) -> Vec<u128> {
     job.map(|job| job.inputs.iter().map(|input| input.id.0).collect())
         .unwrap_or_default()
@@ -356,4 +364,29 @@ fn window_length_follows_a_tenants_volume_and_retention() {
     assert_eq!(hours(5_000_000, 14), 1);
     assert_eq!(hours(10, 0), 1, "never shorter than the configured window");
     assert_eq!(hours(10, 3_650), 7 * 24);
+}
+
+#[test]
+fn recent_blocks_of_a_busy_cluster_are_merged_within_their_hash_range() {
+    let of_shard = |n: u64| {
+        let first = (n % 2) << 63;
+        let mut record = (*record(u128::from(n), 100_000, SECOND)).clone();
+        record.extent.hashes = Some((first + n, first + ((1 << 63) - 99)));
+        Arc::new(record)
+    };
+    let blocks: Vec<_> = (0..6).map(of_shard).collect();
+    let jobs = |depth, recent_depth, now| -> Vec<_> {
+        let rules = Rules {
+            depth,
+            recent_depth,
+            ..rules()
+        };
+        due(&blocks, &rules, now).into_iter().map(Some).map(ids).collect()
+    };
+    let (apart, together) = (vec![vec![0, 2, 4], vec![1, 3, 5]], vec![vec![0, 1, 2, 3, 4, 5]]);
+    assert_eq!(jobs(0, 0, CLOSED), together);
+    assert_eq!(jobs(0, 1, CLOSED + HOUR - 1), apart);
+    assert_eq!(jobs(0, 1, CLOSED + HOUR), together, "no flush is compared with them");
+    assert_eq!(jobs(1, 0, CLOSED + DAY), apart, "the tenant sends much");
+    assert_eq!(jobs(5, 0, CLOSED), apart, "no cell is narrower than its blocks");
 }

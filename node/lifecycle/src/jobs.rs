@@ -1,0 +1,112 @@
+//! A worker's part of thinning and erasure: reads blocks and writes them again, and commits nothing.
+//!
+//! A job carries the rules or the trace ids by which the leader has decided. This node's own limits, findings and
+//! clock play no part, so nodes whose settings differ for a moment delete no more than the leader alone would.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use catalog::{BlockRecord, CatalogView};
+use futures::future::BoxFuture;
+use model::{BlockId, TraceId};
+use search::error::chain;
+use shard::compaction::Merger;
+use shard::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, TRACES_MAX};
+use shard::{Kind, Result};
+
+use crate::Host;
+use crate::thinner::kept_traces;
+
+/// Runs the jobs of thinning and erasure on this node.
+#[derive(Clone, Copy)]
+pub struct RuleJobs<'a> {
+    pub host: &'a dyn Host,
+    pub merger: &'a Merger,
+}
+
+impl std::fmt::Debug for RuleJobs<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RuleJobs").finish_non_exhaustive()
+    }
+}
+
+impl JobRunner for RuleJobs<'_> {
+    fn run(&self, job: JobSpec) -> BoxFuture<'_, Result<JobOutput>> {
+        match job {
+            JobSpec::Thin {
+                block,
+                keep,
+                keep_percent,
+            } => Box::pin(self.thin(block, keep, keep_percent)),
+            JobSpec::Erase { block, traces } => Box::pin(self.erase(block, traces)),
+            JobSpec::Probe { blocks, traces } => Box::pin(async move { Ok(self.probe(blocks.view(), &traces).await) }),
+            JobSpec::Merge { .. } | JobSpec::Index { .. } => Box::pin(async { Err(JobFailure::unexpected()) }),
+        }
+    }
+}
+
+impl RuleJobs<'_> {
+    async fn thin(self, block: BlockId, keep: Vec<String>, keep_percent: f64) -> Result<JobOutput> {
+        let Some(record) = self.host.catalog().view().block(block).map(Arc::clone) else {
+            return Ok(JobOutput::Obsolete);
+        };
+        let kept = kept_traces(self.host, &record, &keep, keep_percent).await;
+        // Mostly a neighbouring block or a shard is unreadable, so another node would fail too.
+        let kept = kept.map_err(|error| JobFailure::new(Kind::Corrupt, format!("{error:#}")))?;
+        let keeps = Arc::new(move |trace: &TraceId| kept.binary_search(trace).is_ok());
+        self.merger.rewrite(block, keeps, true).await
+    }
+
+    async fn erase(self, block: BlockId, traces: Arc<[TraceId]>) -> Result<JobOutput> {
+        let keeps = Arc::new(move |trace: &TraceId| traces.binary_search(trace).is_err());
+        let output = self.merger.rewrite(block, keeps, false).await;
+        // The message becomes part of the condition `Erased`.
+        output.map_err(|error| JobFailure::new(error.kind(), chain(&error)).into())
+    }
+
+    async fn probe(self, view: &CatalogView, traces: &Arc<[TraceId]>) -> JobOutput {
+        let (mut blocks, mut listed) = (Vec::new(), 0);
+        for record in view.blocks() {
+            // The next block may hold all of `traces`.
+            if !blocks.is_empty() && listed + traces.len() > TRACES_MAX {
+                break;
+            }
+            let held = held_traces(self.host, view, record, traces).await;
+            listed += held.as_ref().map_or(0, Vec::len);
+            blocks.push(held.map_err(|error| format!("{error:#}")));
+        }
+        JobOutput::Held(blocks)
+    }
+}
+
+/// Those of `traces` that a block's trace filter may hold; none if the block's trace ids show that all are false
+/// positives.
+async fn held_traces(
+    host: &dyn Host,
+    view: &CatalogView,
+    record: &BlockRecord,
+    traces: &Arc<[TraceId]>,
+) -> anyhow::Result<Vec<TraceId>> {
+    let blocks = host.background_context().blocks;
+    let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
+    let filtering = move || {
+        let candidates = traces.iter().filter(|trace| filter.may_contain((*trace).into()));
+        candidates.copied().collect()
+    };
+    let candidates: Vec<TraceId> = tokio::task::spawn_blocking(filtering).await?;
+    if candidates.is_empty() {
+        return Ok(candidates);
+    }
+    let open = blocks.open(view, record).await?;
+    let groups: BTreeSet<usize> = candidates
+        .iter()
+        .flat_map(|trace| open.index().groups_of_trace(trace))
+        .collect();
+    for group in groups {
+        let ids = open.block().trace_ids(group).await?;
+        if ids.iter().any(|trace| candidates.binary_search(trace).is_ok()) {
+            return Ok(candidates);
+        }
+    }
+    Ok(Vec::new())
+}

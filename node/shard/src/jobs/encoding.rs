@@ -1,0 +1,242 @@
+//! The encoding of lease messages: a format byte, then protobuf fields without a schema file.
+//!
+//! Field 1 is the kind of message, and the meaning of the others depends on it. An unknown kind is an error; unknown
+//! fields are skipped.
+
+use catalog::{Catalog, Command, ObjectId};
+use model::proto::{write_bytes, write_fixed64, write_varint_field};
+use model::versioned::{DecodeError, each_field, fields_of, find_field, get_u128};
+use model::{BlockId, TenantId, TraceId};
+
+use super::{JobFailure, JobOutput, JobSpec, LeaseRequest, LeaseResponse};
+use crate::error::Kind;
+
+const FORMAT: u8 = 1;
+/// A failure names its kind by the position in this list.
+const KINDS: [Kind; 4] = [Kind::Unavailable, Kind::Corrupt, Kind::Fenced, Kind::Internal];
+
+type Result<T> = std::result::Result<T, DecodeError>;
+
+impl LeaseRequest {
+    pub fn encode(&self) -> Vec<u8> {
+        let (Self::Grant { lease, .. } | Self::Renew { lease }) = self;
+        let mut out = vec![FORMAT];
+        write_bytes(&mut out, 2, &lease.to_be_bytes());
+        let kind = match self {
+            Self::Renew { .. } => 1,
+            Self::Grant { revision, job, .. } => {
+                write_varint_field(&mut out, 3, *revision);
+                put_job(&mut out, job)
+            }
+        };
+        write_varint_field(&mut out, 1, kind);
+        out
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        let message = Message(fields_of(FORMAT, bytes)?);
+        let lease = message.id(2)?.0;
+        let job = match message.varint(1)? {
+            1 => return Ok(Self::Renew { lease }),
+            2 => JobSpec::Merge {
+                inputs: message.ids(4)?,
+            },
+            3 => JobSpec::Index {
+                tenant: TenantId::new(&text(message.bytes(4)?)?)?,
+                old: message.ids(5)?.into_iter().map(ObjectId).collect(),
+                blocks: message.ids(6)?,
+            },
+            4 => JobSpec::Thin {
+                block: message.id(4)?,
+                keep: message.texts(5)?,
+                keep_percent: Some(f64::from_bits(message.field(6)?.fixed64()?))
+                    .filter(|percent| (0.0..=100.0).contains(percent))
+                    .ok_or(DecodeError::OutOfRange("percentage"))?,
+            },
+            5 => JobSpec::Erase {
+                block: message.id(4)?,
+                traces: traces(message.bytes(5)?)?.into(),
+            },
+            6 => JobSpec::Probe {
+                blocks: Catalog::decode(message.bytes(4)?)?,
+                traces: traces(message.bytes(5)?)?.into(),
+            },
+            _ => return Err(DecodeError::OutOfRange("kind")),
+        };
+        let revision = message.varint(3)?;
+        Ok(Self::Grant { lease, revision, job })
+    }
+}
+
+/// Writes a job's fields and returns its kind.
+fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
+    match job {
+        JobSpec::Merge { inputs } => {
+            put_ids(out, 4, inputs);
+            2
+        }
+        JobSpec::Index { tenant, old, blocks } => {
+            write_bytes(out, 4, tenant.as_str().as_bytes());
+            put_ids(out, 5, old.iter().map(|object| &object.0));
+            put_ids(out, 6, blocks);
+            3
+        }
+        JobSpec::Thin {
+            block,
+            keep,
+            keep_percent,
+        } => {
+            put_ids(out, 4, [block]);
+            keep.iter().for_each(|query| write_bytes(out, 5, query.as_bytes()));
+            write_fixed64(out, 6, keep_percent.to_bits());
+            4
+        }
+        JobSpec::Erase { block, traces } => {
+            put_ids(out, 4, [block]);
+            put_traces(out, 5, traces);
+            5
+        }
+        JobSpec::Probe { blocks, traces } => {
+            write_bytes(out, 4, &blocks.encode());
+            put_traces(out, 5, traces);
+            6
+        }
+    }
+}
+
+impl LeaseResponse {
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = vec![FORMAT];
+        let kind = match self {
+            Self::Running => 1,
+            Self::Refused => 2,
+            Self::Failed(failure) => {
+                write_bytes(&mut out, 2, failure.message.as_bytes());
+                let kind = KINDS.iter().position(|kind| *kind == failure.kind);
+                write_varint_field(&mut out, 3, kind.expect("every kind is listed") as u64);
+                if let Some(path) = &failure.damaged_object {
+                    write_bytes(&mut out, 4, path.as_bytes());
+                }
+                3
+            }
+            Self::Done(JobOutput::Obsolete) => 4,
+            Self::Done(JobOutput::Change { command, damaged }) => {
+                write_bytes(&mut out, 2, &command.encode());
+                put_ids(&mut out, 3, damaged);
+                5
+            }
+            Self::Done(JobOutput::Held(blocks)) => {
+                for held in blocks {
+                    match held {
+                        Ok(traces) => put_traces(&mut out, 2, traces),
+                        Err(reason) => write_bytes(&mut out, 3, reason.as_bytes()),
+                    }
+                }
+                6
+            }
+        };
+        write_varint_field(&mut out, 1, kind);
+        out
+    }
+
+    pub fn decode(bytes: &[u8]) -> Result<Self> {
+        let message = Message(fields_of(FORMAT, bytes)?);
+        Ok(match message.varint(1)? {
+            1 => Self::Running,
+            2 => Self::Refused,
+            3 => {
+                let kind = usize::try_from(message.varint(3)?).ok().and_then(|at| KINDS.get(at));
+                Self::Failed(JobFailure {
+                    message: text(message.bytes(2)?)?,
+                    kind: *kind.ok_or(DecodeError::OutOfRange("kind of failure"))?,
+                    damaged_object: message.texts(4)?.pop(),
+                })
+            }
+            4 => Self::Done(JobOutput::Obsolete),
+            5 => Self::Done(JobOutput::Change {
+                command: Box::new(Command::decode(message.bytes(2)?)?),
+                damaged: message.ids(3)?,
+            }),
+            6 => {
+                let mut blocks = Vec::new();
+                each_field(message.0, |entry| {
+                    match entry.number {
+                        2 => blocks.push(Ok(traces(entry.bytes()?)?)),
+                        3 => blocks.push(Err(text(entry.bytes()?)?)),
+                        _ => {}
+                    }
+                    Ok(())
+                })?;
+                Self::Done(JobOutput::Held(blocks))
+            }
+            _ => return Err(DecodeError::OutOfRange("kind")),
+        })
+    }
+}
+
+fn put_ids<'a>(out: &mut Vec<u8>, number: u32, ids: impl IntoIterator<Item = &'a BlockId>) {
+    let bytes: Vec<u8> = ids.into_iter().flat_map(|id| id.0.to_be_bytes()).collect();
+    write_bytes(out, number, &bytes);
+}
+
+fn put_traces(out: &mut Vec<u8>, number: u32, traces: &[TraceId]) {
+    let bytes: Vec<u8> = traces.iter().flat_map(|trace| trace.0).collect();
+    write_bytes(out, number, &bytes);
+}
+
+/// The fields of a message.
+struct Message<'a>(&'a [u8]);
+
+impl<'a> Message<'a> {
+    fn field(&self, number: u32) -> Result<model::proto::Entry<'a>> {
+        find_field(self.0, number)?.ok_or(DecodeError::Missing("a field of a job"))
+    }
+
+    fn varint(&self, number: u32) -> Result<u64> {
+        Ok(self.field(number)?.varint()?)
+    }
+
+    fn bytes(&self, number: u32) -> Result<&'a [u8]> {
+        Ok(self.field(number)?.bytes()?)
+    }
+
+    fn id(&self, number: u32) -> Result<BlockId> {
+        get_u128(&self.field(number)?, "id").map(BlockId)
+    }
+
+    fn ids(&self, number: u32) -> Result<Vec<BlockId>> {
+        let ids = packed(self.bytes(number)?)?.iter();
+        Ok(ids.map(|id| BlockId(u128::from_be_bytes(*id))).collect())
+    }
+
+    fn texts(&self, number: u32) -> Result<Vec<String>> {
+        let mut texts = Vec::new();
+        each_field(self.0, |entry| {
+            if entry.number == number {
+                texts.push(text(entry.bytes()?)?);
+            }
+            Ok(())
+        })?;
+        Ok(texts)
+    }
+}
+
+fn text(bytes: &[u8]) -> Result<String> {
+    String::from_utf8(bytes.to_vec()).map_err(|_| DecodeError::OutOfRange("text"))
+}
+
+/// Trace ids must ascend, because they are searched by bisection: a missed one would not be erased.
+fn traces(bytes: &[u8]) -> Result<Vec<TraceId>> {
+    let traces: Vec<_> = packed(bytes)?.iter().copied().map(TraceId).collect();
+    let is_sorted = traces.is_sorted();
+    is_sorted
+        .then_some(traces)
+        .ok_or(DecodeError::Inconsistent("trace ids out of order"))
+}
+
+fn packed(bytes: &[u8]) -> Result<&[[u8; 16]]> {
+    match bytes.as_chunks() {
+        (values, []) => Ok(values),
+        _ => Err(DecodeError::OutOfRange("ids")),
+    }
+}
