@@ -63,6 +63,8 @@ struct Inner {
     objects: InMemory,
     rates: Mutex<FaultRates>,
     rng: Mutex<Rng>,
+    /// The delay of the next upload of a merged block.
+    next_merge_millis: Mutex<Option<u64>>,
 }
 
 /// Clones share the bucket.
@@ -76,11 +78,22 @@ impl Bucket {
             objects: InMemory::new(),
             rates: Mutex::default(),
             rng: Mutex::new(Rng::of(seed, "bucket")),
+            next_merge_millis: Mutex::default(),
         }))
     }
 
     pub(crate) fn set_fault_rates(&self, rates: FaultRates) {
         *self.0.rates.lock() = rates;
+    }
+
+    /// Delays the next upload of a merged block, and no other request.
+    pub(crate) fn delay_next_merge(&self, millis: u64) {
+        *self.0.next_merge_millis.lock() = Some(millis);
+    }
+
+    /// Whether that upload has not begun yet.
+    pub(crate) fn delays_next_merge(&self) -> bool {
+        self.0.next_merge_millis.lock().is_some()
     }
 
     /// The true contents, without faults, for the checker.
@@ -163,6 +176,11 @@ impl fmt::Display for Bucket {
 #[async_trait]
 impl ObjectStore for Bucket {
     async fn put_opts(&self, location: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
+        let is_merged = location.parts().any(|part| part.as_ref() == "blocks");
+        let delay = self.0.next_merge_millis.lock().take_if(|_| is_merged);
+        if let Some(millis) = delay {
+            self.pause(millis).await;
+        }
         self.send_request("put", location).await?;
         let put = self.0.objects.put_opts(location, payload, options).await;
         self.send_reply().await?;

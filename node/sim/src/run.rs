@@ -1,6 +1,7 @@
 //! One run: a cluster is bootstrapped and grows, faults are injected under client load, all faults end, and then every
 //! acknowledged span must be found.
 
+mod lost_lease;
 mod orphans;
 mod retention_rules;
 
@@ -377,6 +378,9 @@ impl Run {
         self.clients.deduplicates_retries = self.deduplicates_retries();
         self.query_all(true)?;
         self.clients.deduplicates_retries = false;
+        if self.scenario.loses_a_lease && !self.is_over() {
+            self.merge_under_a_lost_lease()?;
+        }
         if self.scenario.collects_orphans && !self.is_over() {
             self.check_orphan_collection()?;
         }

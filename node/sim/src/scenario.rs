@@ -82,6 +82,8 @@ pub(crate) struct Scenario {
     pub(crate) collects_orphans: bool,
     /// Whether a trace is erased and blocks are thinned at the end.
     pub(crate) has_rules: bool,
+    /// Whether a merge loses its lease at the end.
+    pub(crate) loses_a_lease: bool,
     /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
     pub(crate) is_graceful: bool,
     /// Sorted by time.
@@ -114,6 +116,7 @@ impl Scenario {
             collects_orphans: later.per_mille(250),
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
+            loses_a_lease: machines >= 3 && seed % 10 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),
         };
