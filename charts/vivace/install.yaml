@@ -15,7 +15,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -34,7 +34,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 ---
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: "1"
@@ -424,7 +424,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
   name: tracingclusters.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -4406,7 +4406,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
   name: tracingtenants.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -5160,7 +5160,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -5179,7 +5179,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -5259,7 +5259,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -5277,7 +5277,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -5294,7 +5294,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -5311,7 +5311,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator-read}
@@ -5325,7 +5325,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator}
@@ -5341,7 +5341,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -5362,7 +5362,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vivace-operator-leader}
@@ -5377,7 +5377,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -5391,7 +5391,7 @@ spec:
       labels:
         app.kubernetes.io/name: vivace-operator
         app.kubernetes.io/instance: vivace-operator
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.2.0"
         app.kubernetes.io/part-of: tracing
         app.kubernetes.io/managed-by: Helm
     spec:
@@ -5402,7 +5402,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: vivace-operator:0.1.0
+          image: vivace-operator:0.2.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -5448,7 +5448,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -5473,7 +5473,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
