@@ -50,12 +50,32 @@ async fn backlogs_stay_flat_at_600_000_spans_a_second_on_twelve_nodes() {
 }
 
 #[tokio::test]
+async fn backlogs_stay_flat_at_five_million_spans_a_second_on_a_hundred_nodes() {
+    let mut model = Model::new(Cluster {
+        spans_per_second: 5_000_000,
+        nodes: 100,
+        workers: 100,
+        retention_hours: 1,
+        ..LARGE
+    });
+    model.run(3).await;
+    let periods = [model.run(1).await, model.run(1).await];
+    println!("{periods:?}");
+    assert_flat(&periods);
+    assert!(periods[1].busiest_share < 1.0 / 80.0, "{periods:?}");
+}
+
+#[tokio::test]
 async fn the_flushes_of_many_tenants_are_compared_with_filters_that_fit_into_the_cache() {
     let cluster = Cluster { tenants: 10, ..LARGE };
     let mut model = Model::new(cluster);
-    model.run(1).await;
-    let report = model.run(2).await;
-    assert!(report.filter_bytes < FILTER_CACHE_BYTES, "{report:?}");
+    model.run(2).await;
+    let (before, after) = (model.run(1).await, model.run(1).await);
+    assert!(before.filter_bytes.max(after.filter_bytes) < FILTER_CACHE_BYTES);
+    assert!(
+        after.merge_backlog <= before.merge_backlog * 5 / 4,
+        "{before:?}, then {after:?}"
+    );
 }
 
 #[tokio::test]
