@@ -257,8 +257,8 @@ impl Cluster {
         None
     }
 
-    /// Waits until the cluster has `nodes` reachable members, every shard has `copies` caught-up replicas, and no shard
-    /// is moving.
+    /// Waits until the cluster has `nodes` reachable members, every shard has `copies` caught-up replicas, no shard is
+    /// moving, and the number of shards has followed the nodes unless it is fixed.
     pub(super) async fn settled(&self, nodes: usize, copies: u64) {
         let what = format!("{nodes} nodes with {copies} copies of each shard, and nothing moving");
         let last = std::sync::Mutex::new(Value::Null);
@@ -272,13 +272,20 @@ impl Cluster {
             let shards = view["shards"]["total"].as_u64().unwrap();
             // A shard with fewer replicas than configured is never healthy, even if all of them are caught up.
             let is_healthy = copies < self.copies || view["shards"]["healthy"] == view["shards"]["total"];
+            let is_fixed =
+                view["format"].as_u64() < Some(2) || self.members[0].settings["shards"]["follow_nodes"] == false;
+            let has_all_shards = if is_fixed {
+                shards >= SHARDS
+            } else {
+                shards == nodes.max(2) as u64
+            };
             let is_settled = members.len() == nodes
                 && members
                     .iter()
                     .all(|member| member["reachable"] == true && member["shardsBehind"] == 0)
                 && view["shards"]["moving"] == 0
                 && is_healthy
-                && shards >= SHARDS
+                && has_all_shards
                 && held == shards * copies;
             *last.lock().unwrap() = view.clone();
             is_settled

@@ -92,6 +92,7 @@ async fn span_metrics_count_every_span_once_across_restarts_and_moves() {
     let mut cluster = Cluster::new(test);
     let prometheus = Prometheus::start(Tool::PackagedPrometheus, &cluster.scratch).await;
     cluster.span_metrics = settings(&prometheus, &[]);
+    cluster.sections = vec![("shards", json!({"count": 4, "follow_nodes": false}))];
     let mut tally = Tally {
         prometheus,
         acknowledged: 0,
@@ -113,7 +114,7 @@ async fn span_metrics_count_every_span_once_across_restarts_and_moves() {
     load.disable_resends();
     tally.stored_twice = 2 * IN_FLIGHT_MAX;
     for number in 0..3 {
-        cluster.set(number, "shards", json!({"count": SHARDS}));
+        cluster.set(number, "shards", json!({"count": SHARDS, "follow_nodes": false}));
         restart(&mut cluster, &load, number).await;
     }
     eventually("more shards", SETTLE_SECONDS, async || {
