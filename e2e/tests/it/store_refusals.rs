@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
@@ -10,6 +12,8 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value as AttributeValue;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Node, Scratch};
@@ -195,6 +199,49 @@ async fn a_store_without_bulk_deletes_is_supported() {
     fixture.start().await.stop().await.unwrap();
     let left = server.memory().objects(server.bucket(), "");
     assert!(!left.iter().any(|(key, _)| key.contains("probe-")), "{left:?}");
+}
+
+/// MinIO may reset the connection after it has refused the probe's conditional write.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reset_of_the_probes_delete_does_not_stop_the_start() {
+    let mut fixture = fixture("store_refusals::reset", json!({}));
+    let server = S3Server::start(S3Options::default()).await.unwrap();
+    let upstream = server.endpoint().trim_start_matches("http://").to_owned();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let storage = Settings::of(&server).for_node(&fixture.scratch.path().join("secrets"));
+    fixture.options.settings["storage"] = storage.unwrap();
+    fixture.options.settings["storage"]["s3"]["endpoint"] = json!(format!("http://{}", proxy.local_addr().unwrap()));
+    let was_reset = Arc::new(AtomicBool::new(false));
+    let flag = Arc::clone(&was_reset);
+    tokio::spawn(async move {
+        while let Ok((client, _)) = proxy.accept().await {
+            let store = TcpStream::connect(&upstream).await.unwrap();
+            tokio::spawn(forward_but_reset_one_delete(client, store, Arc::clone(&flag)));
+        }
+    });
+    fixture.start().await.stop().await.unwrap();
+    assert!(was_reset.load(Ordering::Relaxed));
+}
+
+async fn forward_but_reset_one_delete(
+    mut client: TcpStream,
+    mut store: TcpStream,
+    was_reset: Arc<AtomicBool>,
+) -> std::io::Result<()> {
+    let (mut request, mut response) = (vec![0; 4096], vec![0; 4096]);
+    loop {
+        tokio::select! {
+            count = client.read(&mut request) => match &request[..count?] {
+                [] => return Ok(()),
+                bytes if bytes.starts_with(b"DELETE") && !was_reset.swap(true, Ordering::Relaxed) => return client.set_zero_linger(),
+                bytes => store.write_all(bytes).await?,
+            },
+            count = store.read(&mut response) => match &response[..count?] {
+                [] => return Ok(()),
+                bytes => client.write_all(bytes).await?,
+            },
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,7 @@ mod keys;
 mod uploads;
 pub mod watch;
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,10 +153,13 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
         let conditional = PutPayload::from(content.clone().into_bytes());
         let conditional = store.put_opts(&key, conditional, PutMode::Create.into()).await;
         // Delete first, so that a failure of the next check leaves nothing behind.
-        store
-            .delete(&key)
-            .await
-            .map_err(|error| advice::explain(Step::Delete, &key, &error))?;
+        let mut deleted = store.delete(&key).await;
+        // Some releases of MinIO reset the connection after refusing a conditional write, and the client retries only
+        // reads on a reset.
+        if deleted.as_ref().is_err_and(is_reset) {
+            deleted = store.delete(&key).await;
+        }
+        deleted.map_err(|error| advice::explain(Step::Delete, &key, &error))?;
         match conditional {
             Err(StoreError::AlreadyExists { .. } | StoreError::Precondition { .. }) => {}
             Ok(_) => bail!(
@@ -183,11 +187,19 @@ pub async fn probe(store: &dyn ObjectStore, prefix: &ObjectPath, name: &str) -> 
 }
 
 fn is_full(error: &StoreError) -> bool {
-    use std::io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(io_kind(error), Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+}
+
+fn is_reset(error: &StoreError) -> bool {
+    matches!(io_kind(error), Some(ErrorKind::ConnectionReset | ErrorKind::BrokenPipe))
+}
+
+/// The kind of the I/O error among the causes.
+fn io_kind(error: &StoreError) -> Option<ErrorKind> {
     let error: &(dyn std::error::Error + 'static) = error;
     std::iter::successors(Some(error), |&cause| cause.source())
         .find_map(|cause| cause.downcast_ref::<std::io::Error>())
-        .is_some_and(|io| matches!(io.kind(), StorageFull | QuotaExceeded))
+        .map(std::io::Error::kind)
 }
 
 #[cfg(test)]
