@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::kube::machine::Machine;
+use vivace_e2e::kube::machine::{HOST_ADDRESS, Machine};
 use vivace_e2e::kube::{charts, condition, documents, operator_bin};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Scratch, former_bin, vivace_bin};
+use vivace_e2e::s3::{ACCESS_KEY, S3Options, S3Server, SECRET_KEY};
 use vivace_e2e::spans::Workload;
 use vivace_e2e::stores::create_bucket;
 use vivace_e2e::tools::Tool;
@@ -31,10 +32,9 @@ fn full_image_name(name: &str, tag: &str) -> String {
     format!("docker.io/library/{name}:{tag}")
 }
 
-/// Starts a Kubernetes node with MinIO, the operator, and the program as "vivace:next" and under its version.
+/// Starts a Kubernetes node with the operator, and the program as "vivace:next" and under its version.
 async fn start(scratch: &Scratch) -> Machine {
     let (bin, operator) = (vivace_bin().unwrap(), operator_bin().unwrap());
-    let minio = Tool::Minio.obtain().unwrap();
     let began = Instant::now();
     let machine = Machine::start(scratch).await.unwrap();
     println!("a Kubernetes node is ready after {:?}", began.elapsed());
@@ -42,12 +42,10 @@ async fn start(scratch: &Scratch) -> Machine {
         ("vivace", VERSION, &bin),
         ("vivace", "next", &bin),
         ("vivace-operator", VERSION, &operator),
-        ("minio", "1", &minio),
     ] {
         let image = Image::of(&full_image_name(name, tag), program).unwrap();
         machine.import(&image).await.unwrap();
     }
-    deploy_minio(&machine).await;
     deploy_operator(&machine).await;
     machine
 }
@@ -56,7 +54,7 @@ fn context<'a>(machine: &Machine, logs: &'a (dyn Fn() -> String + Sync)) -> Scen
     ScenarioContext {
         kube: machine.kube.clone(),
         urls: None,
-        store: json!({"bucket": "traces", "endpoint": "http://minio.minio.svc:9000", "forcePathStyle": true}),
+        store: Value::Null,
         keys: ["traces", "change-me"],
         has_images: true,
         logs,
@@ -68,13 +66,25 @@ fn logs(machine: &Machine) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, Kubernetes, MinIO and the last release's binary; full tier"]
+#[ignore = "needs root, Kubernetes and the last release's binary; full tier"]
 async fn the_operator_upgrades_the_last_release_under_load() {
     let former = Image::of(&full_image_name("vivace", "former"), &former_bin().unwrap()).unwrap();
     let scratch = Scratch::new("real_node-upgrade").unwrap();
     let machine = start(&scratch).await;
     machine.import(&former).await.unwrap();
-    context(&machine, &|| logs(&machine)).run_upgrade_scenario().await;
+    // Not MinIO, whose connection resets can keep the last release from starting.
+    let options = S3Options {
+        listen: (HOST_ADDRESS, 0).into(),
+        ..S3Options::default()
+    };
+    let s3 = S3Server::start(options).await.unwrap();
+    let logs = || logs(&machine);
+    let context = ScenarioContext {
+        store: json!({"bucket": s3.bucket(), "endpoint": s3.endpoint(), "forcePathStyle": true}),
+        keys: [ACCESS_KEY, SECRET_KEY],
+        ..context(&machine, &logs)
+    };
+    context.run_upgrade_scenario().await;
     machine.stop().await.unwrap();
 }
 
@@ -83,6 +93,7 @@ async fn the_operator_upgrades_the_last_release_under_load() {
 async fn a_manifest_becomes_pods_that_keep_every_span() {
     let scratch = Scratch::new("real_node-manifest").unwrap();
     let machine = start(&scratch).await;
+    deploy_minio(&machine).await;
     let logs = || logs(&machine);
     let context = context(&machine, &logs);
     let ledger = Arc::new(Ledger::new(Workload::starting_now(11), [(0, TENANT.to_owned())]));
@@ -103,6 +114,8 @@ async fn a_manifest_becomes_pods_that_keep_every_span() {
 
 /// Runs MinIO as a pod behind the Service that examples/minio.yaml names.
 async fn deploy_minio(machine: &Machine) {
+    let image = Image::of(&full_image_name("minio", "1"), &Tool::Minio.obtain().unwrap());
+    machine.import(&image.unwrap()).await.unwrap();
     let kube = &machine.kube;
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "minio"}});
     kube.apply(&namespace).await.unwrap();

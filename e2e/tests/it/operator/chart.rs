@@ -90,7 +90,11 @@ pub(super) async fn upgrade_and_reinstall(harness: &Harness) {
     harness.kube.apply(&operator).await.unwrap();
     let path = path_of(&operator).unwrap();
     let before = uid(&path).await;
-    run_helm(&helm, harness, &[&INSTALL[..], &["--take-ownership"]].concat());
+    run_helm(
+        &helm,
+        harness,
+        &[&INSTALL[..], &["--take-ownership", "--force-conflicts"]].concat(),
+    );
     assert_eq!((before.is_some(), uid(&path).await), (true, before));
     assert_eq!((kept.is_some(), uid(DEFINITION).await), (true, kept));
 }

@@ -9,24 +9,27 @@ use vivace_e2e::spans::Workload;
 use super::{PODS, ScenarioContext, TENANT, lifecycle};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+const FORMER_VERSION: &str = "0.1.0";
 
 impl ScenarioContext<'_> {
     /// Needs the images "vivace:former" and "vivace:next".
     pub(crate) async fn run_upgrade_scenario(&self) {
         let mut manifests = lifecycle::manifests(self);
         let spec = &mut manifests.last_mut().unwrap()["spec"];
+        spec["version"] = json!(FORMER_VERSION);
         spec["image"] = json!({"tag": "former"});
         spec["upgrade"]["finalize"] = json!("Manual");
         let ledger = Arc::new(Ledger::new(Workload::starting_now(14), [(0, TENANT.to_owned())]));
         self.deploy_and_verify("the last release", &manifests, &ledger).await;
         let load = self.load(&ledger).await;
-        for tag in ["next", "former", "next"] {
-            self.change(json!({"spec": {"image": {"tag": tag}}})).await;
+        for (tag, version) in [("next", VERSION), ("former", FORMER_VERSION), ("next", VERSION)] {
+            self.change(json!({"spec": {"version": version, "image": {"tag": tag}}}))
+                .await;
             let found = self.ready().await;
             for pod in self.kube.items(PODS).await.unwrap() {
                 assert_eq!(pod["spec"]["containers"][0]["image"], format!("vivace:{tag}"));
             }
-            assert!(found["status"]["finalizedVersion"].is_null(), "{:#}", found["status"]);
+            assert_ne!(found["status"]["finalizedVersion"], VERSION);
             load.check(&format!("the nodes run vivace:{tag}")).await;
         }
         self.change(json!({"metadata": {"annotations": {"tracing.vivace.dev/finalize": VERSION}}}))
