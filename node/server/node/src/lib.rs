@@ -84,7 +84,7 @@ use write::WritePath;
 pub const FEATURE_LEVEL: u32 = SCALE_OUT_LEVEL;
 /// The feature level from which a cluster divides its work: multiplexed peer connections, shards that follow the nodes, scans at the
 /// leaders, and background jobs on every node. Below it, nodes speak and store only what level 1 knows.
-pub(crate) const SCALE_OUT_LEVEL: u32 = crate::peer::MULTIPLEX_LEVEL;
+pub(crate) const SCALE_OUT_LEVEL: u32 = peer::MULTIPLEX_LEVEL;
 /// Timeout for transferring leaderships at shutdown.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
