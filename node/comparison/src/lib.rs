@@ -17,6 +17,7 @@
 
 pub mod answer;
 mod cache;
+mod codec;
 mod critical_path;
 mod differences;
 mod extract;

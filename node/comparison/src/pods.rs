@@ -1,7 +1,6 @@
 //! The pod inventory: which pods sent spans, when, and which release they run, according to their resource attributes.
 
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 
 use model::Scope;
@@ -10,6 +9,7 @@ use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, TimeRange};
 use query::trace_reader::TraceReader;
 use query::value::Static;
+use twox_hash::XxHash3_64;
 
 use crate::facts::{first_text, text};
 use crate::{is_incoming, is_within};
@@ -77,10 +77,9 @@ impl Pod {
         }
     }
 
+    /// Ids travel between nodes, so every build must compute the same.
     pub(crate) fn id(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        self.hash(&mut hasher);
-        hasher.finish()
+        XxHash3_64::oneshot(&query::codec::encode(self))
     }
 
     /// An identifier that is equal for pods that run the same code; empty if unknown.
@@ -122,9 +121,9 @@ fn split_hash(name: &str) -> Option<(&str, &str)> {
 /// The first and last start of a pod's spans, in unix nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Activity {
-    first: u64,
+    pub(crate) first: u64,
     /// The first start of a server or consumer span.
-    first_incoming: u64,
+    pub(crate) first_incoming: u64,
     pub(crate) last: u64,
 }
 
@@ -192,8 +191,13 @@ impl Inventory {
                 found
             }
         };
+        self.merge_within(&found, budget)
+    }
+
+    /// Merges another inventory, and charges the new pods to the budget.
+    pub fn merge_within(&mut self, other: &Self, budget: &Budget) -> query::Result<()> {
         let before = self.pods.len();
-        self.merge(&found);
+        self.merge(other);
         budget.hold((self.pods.len() - before) * POD_BYTES)
     }
 

@@ -28,7 +28,7 @@ pub(crate) const SELECTED: u8 = 1;
 pub(crate) const OUTSIDE: u8 = 2;
 pub(crate) const STRATA_PER_ROOT: u8 = 3;
 pub(crate) const ROOTS_MAX: usize = 8;
-const STRATA: usize = ROOTS_MAX * STRATA_PER_ROOT as usize;
+pub(crate) const STRATA: usize = ROOTS_MAX * STRATA_PER_ROOT as usize;
 
 /// One pass over the traces of a window.
 #[derive(Debug, Clone)]
@@ -109,7 +109,7 @@ impl Scan {
 
 /// The sampling level of each stratum.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct Levels([u32; STRATA]);
+pub(crate) struct Levels(pub(crate) [u32; STRATA]);
 
 impl Levels {
     /// Whether these levels keep every trace that `other` keeps.
@@ -136,6 +136,17 @@ pub struct Sample {
 }
 
 impl Sample {
+    pub(crate) fn of(requests: Requests, levels: Levels, skipped_keys: BTreeSet<String>) -> Self {
+        let mut sample = Self {
+            requests,
+            levels,
+            skipped_keys,
+            ..Self::default()
+        };
+        sample.count(0);
+        sample
+    }
+
     /// Whether traces were left out.
     pub fn is_partial(&self) -> bool {
         self.levels != Levels::default()
@@ -157,12 +168,24 @@ impl Sample {
     /// Halves the traces that a stratum keeps.
     fn raise_level(&mut self, stratum: usize) {
         self.levels.0[stratum] += 1;
+        self.apply_levels();
+    }
+
+    /// Removes the requests that the levels do not keep.
+    fn apply_levels(&mut self) {
         let levels = self.levels;
         self.requests
             .retain(|request| levels.keeps(request.stratum, &request.trace));
         self.counts = [0; STRATA];
         self.count(0);
     }
+}
+
+/// The state from which another node collects its part of a sample.
+#[derive(Debug, Clone, Copy)]
+pub struct Sampling {
+    pub(crate) requests_max: usize,
+    pub(crate) levels: Levels,
 }
 
 /// Gathers a [`Sample`] from many threads.
@@ -181,6 +204,35 @@ impl Collector {
         }
     }
 
+    /// A collector for a part of another collector's sample.
+    pub fn for_part(sampling: Sampling) -> Self {
+        let collector = Self::new(sampling.requests_max);
+        collector.sample.lock().levels = sampling.levels;
+        collector
+    }
+
+    pub fn sampling(&self) -> Sampling {
+        Sampling {
+            requests_max: self.requests_max,
+            levels: self.sample.lock().levels,
+        }
+    }
+
+    /// Adds the sample of other traces. A part overflows a level only if the whole does, so the result is the sample
+    /// that one collector would have gathered.
+    ///
+    /// Errors: those of the budget.
+    pub fn merge(&self, part: &Sample, budget: &Budget) -> query::Result<()> {
+        let sample = &mut *self.sample.lock();
+        if !part.levels.includes(&sample.levels) {
+            let both = sample.levels.0.iter_mut().zip(part.levels.0);
+            both.for_each(|(own, other)| *own = other.max(*own));
+            sample.apply_levels();
+        }
+        sample.skipped_keys.extend(part.skipped_keys.iter().cloned());
+        self.add(sample, &part.requests, budget)
+    }
+
     /// Adds the requests of the chunk's complete traces. Returns the split traces that have to be joined and added as
     /// well.
     ///
@@ -197,7 +249,12 @@ impl Collector {
 
         let sample = &mut *self.sample.lock();
         sample.skipped_keys.extend(extracted.skipped_keys.iter().cloned());
-        sample.append(&extracted.requests);
+        self.add(sample, &extracted.requests, budget)?;
+        Ok(extracted.split.clone())
+    }
+
+    fn add(&self, sample: &mut Sample, requests: &Requests, budget: &Budget) -> query::Result<()> {
+        sample.append(requests);
         while let Some(full) = sample.counts.iter().position(|count| *count > self.requests_max) {
             sample.raise_level(full);
         }
@@ -206,7 +263,7 @@ impl Collector {
         let bytes = 2 * sample.requests.heap_bytes();
         budget.hold(bytes)?;
         sample.held_bytes = bytes;
-        Ok(extracted.split.clone())
+        Ok(())
     }
 
     /// Returns the sample and leaves the collector empty.

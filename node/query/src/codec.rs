@@ -5,16 +5,20 @@
 //!
 //! Invariants: values round-trip; malformed bytes are rejected, and allocation is proportional to the input's size.
 //!
-//! Out of scope: counts of `compare()`, which stay on the node that received the query ([`MetricsPlan::may_travel`]).
+//! The counts of `compare()` are not part of a [`MetricsPartial`]'s encoding, which earlier releases read too. They are
+//! sent as [`WithComparisons`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::proto::write_varint;
-use model::{BlockId, ByteReader, SpanId, TraceId};
+use model::{BlockId, ByteReader, Scope, SpanId, TraceId};
 
 use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use crate::ast::Function;
+use crate::budget::Limits;
+use crate::field::{Field, Intrinsic, Name, Spelling, scope_from_word, scope_word};
+use crate::metrics::attributes::{AttributeCounts, Comparison};
 use crate::metrics::exemplars::ExemplarTraces;
 use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
 use crate::metrics::sketch::Sketch;
@@ -133,6 +137,24 @@ impl Codec for f64 {
     }
 }
 
+impl Codec for f32 {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.to_le_bytes());
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        read_with(from, ByteReader::array).map(Self::from_le_bytes)
+    }
+}
+
+impl Codec for Arc<str> {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_text(self, out);
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        read_text(from).map(Self::from)
+    }
+}
+
 impl Codec for String {
     fn write(&self, out: &mut Vec<u8>) {
         write_text(self, out);
@@ -143,12 +165,35 @@ impl Codec for String {
 }
 
 fn write_text(text: &str, out: &mut Vec<u8>) {
-    text.len().write(out);
-    out.extend_from_slice(text.as_bytes());
+    write_bytes(text.as_bytes(), out);
+}
+
+/// Appends bytes with their length.
+pub fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    bytes.len().write(out);
+    out.extend_from_slice(bytes);
+}
+
+/// Reads the output of [`write_bytes`] without copying it.
+pub fn read_bytes<'a>(from: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
+    read_with(from, ByteReader::bytes)
+}
+
+/// The encoding of one value.
+pub fn encode(value: &impl Codec) -> Vec<u8> {
+    let mut out = Vec::new();
+    value.write(&mut out);
+    out
+}
+
+/// Decodes one value that takes all of `bytes`.
+pub fn decode<T: Codec>(mut bytes: &[u8]) -> Result<T, Malformed> {
+    let value = T::read(&mut bytes)?;
+    bytes.is_empty().then_some(value).ok_or(Malformed)
 }
 
 fn read_text<'a>(from: &mut &'a [u8]) -> Read<&'a str> {
-    std::str::from_utf8(read_with(from, ByteReader::bytes)?).map_err(|_| Malformed)
+    std::str::from_utf8(read_bytes(from)?).map_err(|_| Malformed)
 }
 
 impl Codec for TraceId {
@@ -199,6 +244,35 @@ impl<T: Codec> Codec for Box<T> {
     }
 }
 
+impl<T: Codec> Codec for Arc<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        (**self).write(out);
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        T::read(from).map(Self::new)
+    }
+}
+
+impl<T: Codec, const N: usize> Codec for [T; N] {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.iter().for_each(|item| item.write(out));
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        let items = (0..N).map(|_| T::read(from)).collect::<Read<Vec<T>>>()?;
+        items.try_into().map_err(|_| Malformed)
+    }
+}
+
+impl<T: Codec + Ord> Codec for BTreeSet<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.len().write(out);
+        self.iter().for_each(|item| item.write(out));
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        Ok(Vec::read(from)?.into_iter().collect())
+    }
+}
+
 impl<T: Codec> Codec for Vec<T> {
     fn write(&self, out: &mut Vec<u8>) {
         self.len().write(out);
@@ -242,16 +316,17 @@ impl<A: Codec, B: Codec> Codec for (A, B) {
 }
 
 /// Implements [`Codec`] for a struct, encoding the fields in the order given.
+#[macro_export]
 macro_rules! impl_codec {
     ($($type:ident { $($field:ident),+ })+) => {
-        $(impl Codec for $type {
+        $(impl $crate::codec::Codec for $type {
             fn write(&self, out: &mut Vec<u8>) {
                 // Without `..`, so that a new field cannot be forgotten.
                 let Self { $($field),+ } = self;
-                $($field.write(out);)+
+                $($crate::codec::Codec::write($field, out);)+
             }
-            fn read(from: &mut &[u8]) -> Read<Self> {
-                Ok(Self { $($field: Codec::read(from)?),+ })
+            fn read(from: &mut &[u8]) -> ::std::result::Result<Self, $crate::codec::Malformed> {
+                Ok(Self { $($field: $crate::codec::Codec::read(from)?),+ })
             }
         })+
     };
@@ -274,6 +349,64 @@ impl_codec! {
     SearchRequest { window, limit, spans_per_spanset, after }
     Intervals { first_unix_nanos, step_nanos, count, bounds, instant }
     MetricsRequest { intervals, exemplars }
+    Limits { spans_max, bytes_max, memory_max, join_steps_max, samples_max, series_max }
+    Field { of_parent, name }
+    AttributeCounts { values, totals, too_many }
+    Comparison { attributes }
+}
+
+impl Codec for Scope {
+    fn write(&self, out: &mut Vec<u8>) {
+        write_text(scope_word(*self), out);
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        scope_from_word(read_text(from)?).ok_or(Malformed)
+    }
+}
+
+impl Codec for Name {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Attribute(scope, key) => {
+                (0_u8, *scope).write(out);
+                key.write(out);
+            }
+            Self::Intrinsic(which, spelling) => {
+                (1_u8, *spelling == Spelling::Scoped).write(out);
+                write_text(which.scoped().or(which.bare()).unwrap_or_default(), out);
+            }
+        }
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        match u8::read(from)? {
+            0 => Ok(Self::Attribute(Codec::read(from)?, Codec::read(from)?)),
+            1 => {
+                let (is_scoped, word) = (bool::read(from)?, read_text(from)?);
+                let which = Intrinsic::from_scoped(word).or_else(|| Intrinsic::from_bare(word));
+                let spelling = if is_scoped { Spelling::Scoped } else { Spelling::Bare };
+                Ok(Self::Intrinsic(which.ok_or(Malformed)?, spelling))
+            }
+            _ => Err(Malformed),
+        }
+    }
+}
+
+/// A partial result whose encoding includes the counts of `compare()`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct WithComparisons(pub MetricsPartial);
+
+impl Codec for WithComparisons {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+        self.0.legs.iter().for_each(|leg| leg.comparison.write(out));
+    }
+    fn read(from: &mut &[u8]) -> Read<Self> {
+        let mut partial = MetricsPartial::read(from)?;
+        for leg in &mut partial.legs {
+            leg.comparison = Codec::read(from)?;
+        }
+        Ok(Self(partial))
+    }
 }
 
 impl Codec for Marks {
@@ -453,13 +586,13 @@ impl Codec for MetricsPlan {
         if count == 0 || count as usize > crate::limits::INTERVALS_MAX || step_nanos == 0 {
             return Err(Malformed);
         }
-        let plan = Self::new(&query, request).map_err(|_| Malformed)?;
-        if plan.may_travel() { Ok(plan) } else { Err(Malformed) }
+        Self::new(&query, request).map_err(|_| Malformed)
     }
 }
 
 impl MetricsPlan {
-    /// Whether another node may evaluate a part of the plan.
+    /// Whether the encoding of a [`MetricsPartial`] holds all of the plan's results; false if it needs
+    /// [`WithComparisons`].
     pub fn may_travel(&self) -> bool {
         let compares = |leg: &super::metrics::Leg| matches!(leg.first.function, Function::Compare { .. });
         !self.legs.iter().any(compares)
@@ -623,6 +756,13 @@ mod tests {
 
         let compares = crate::parse("{ } | compare({ status = error })").unwrap();
         assert!(!MetricsPlan::new(&compares, request).unwrap().may_travel());
+    }
+
+    #[test]
+    fn fields_round_trip() {
+        Intrinsic::ALL.iter().for_each(|which| check(&Field::intrinsic(*which)));
+        let scopes = crate::field::PRECEDENCE.into_iter().map(Some).chain([None]);
+        scopes.for_each(|scope| check(&Field::attribute(scope, "a b")));
     }
 
     #[test]

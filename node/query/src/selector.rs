@@ -4,12 +4,22 @@ use model::TraceId;
 
 use crate::ast::Body;
 use crate::budget::Budget;
+use crate::codec::{Codec, Malformed};
 use crate::error::{Error, Result};
 use crate::plan::{SearchPlan, SearchRequest};
 use crate::source::{Chunk, TimeRange};
 
 #[derive(Clone, Debug)]
 pub struct TraceSelector(SearchPlan);
+
+impl Codec for TraceSelector {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.text().to_owned().write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        Self::parse(&String::read(from)?).map_err(|_| Malformed)
+    }
+}
 
 impl TraceSelector {
     /// Errors: as [`crate::parse`], and [`Error::Invalid`] for a metrics query or an empty text.

@@ -4,6 +4,7 @@
 //! collection keeps its smallest entries, so that it does not depend on the order of chunks, and reports that it was
 //! truncated.
 
+mod codec;
 mod entry;
 mod list;
 mod merge;

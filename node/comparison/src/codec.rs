@@ -1,0 +1,193 @@
+//! Serialization of scans, pod inventories and samples between nodes, in the encoding of [`query::codec`].
+//!
+//! Invariant: every index in a decoded value is within its table.
+
+use std::hash::Hash;
+
+use query::codec::{Codec, Malformed};
+use query::impl_codec;
+
+use crate::facts::{Dictionary, Fact, Measure, Operation, Request, Requests};
+use crate::pods::{Activity, Inventory, Pod};
+use crate::scan::{Levels, PodSet, ROOTS_MAX, STRATA, Sample, Sampling, Scan, Side, Unit};
+
+/// A stratum at this level keeps no trace.
+const LEVEL_MAX: u32 = u64::BITS + 1;
+/// A measure is encoded as its position here.
+const MEASURES: [Measure; 8] = [
+    Measure::Failed,
+    Measure::Error,
+    Measure::Calls,
+    Measure::Retries,
+    Measure::Awaited,
+    Measure::Duration,
+    Measure::Time,
+    Measure::Attribute,
+];
+
+impl_codec! {
+    Pod { service, environment, namespace, workload, template, version, image_tag, name }
+    Activity { first, first_incoming, last }
+    Inventory { pods }
+    Operation { service, name, caller }
+    Fact { measure, service, name, detail }
+    Side { pods, filter }
+    Scan { window, unit, service }
+    Sampling { requests_max, levels }
+}
+
+impl Codec for Measure {
+    fn write(&self, out: &mut Vec<u8>) {
+        (*self as u8).write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        MEASURES.get(usize::from(u8::read(from)?)).copied().ok_or(Malformed)
+    }
+}
+
+impl Codec for PodSet {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Listed(ids) => {
+                out.push(0);
+                ids.write(out);
+            }
+            Self::SameService(like, name) => {
+                out.push(1);
+                like.write(out);
+                name.write(out);
+            }
+        }
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        match u8::read(from)? {
+            0 => Ok(Self::Listed(Codec::read(from)?)),
+            1 => Ok(Self::SameService(Codec::read(from)?, Codec::read(from)?)),
+            _ => Err(Malformed),
+        }
+    }
+}
+
+impl Codec for Unit {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Requests(sides) => {
+                out.push(0);
+                sides.write(out);
+            }
+            Self::Traces {
+                search,
+                selected,
+                roots,
+            } => {
+                out.push(1);
+                search.write(out);
+                selected.write(out);
+                roots.write(out);
+            }
+        }
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        match u8::read(from)? {
+            0 => Ok(Self::Requests(Codec::read(from)?)),
+            1 => Ok(Self::Traces {
+                search: Codec::read(from)?,
+                selected: Codec::read(from)?,
+                roots: Some(Vec::read(from)?)
+                    .filter(|roots| roots.len() <= ROOTS_MAX)
+                    .ok_or(Malformed)?,
+            }),
+            _ => Err(Malformed),
+        }
+    }
+}
+
+impl Codec for Levels {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let levels = Self(Codec::read(from)?);
+        let is_valid = levels.0.iter().all(|level| *level <= LEVEL_MAX);
+        is_valid.then_some(levels).ok_or(Malformed)
+    }
+}
+
+impl<T: Codec + Clone + Eq + Hash> Codec for Dictionary<T> {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.entries.write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let mut dictionary = Self::default();
+        for _ in 0..usize::read(from)? {
+            dictionary.intern(&T::read(from)?);
+        }
+        Ok(dictionary)
+    }
+}
+
+impl Codec for Requests {
+    fn write(&self, out: &mut Vec<u8>) {
+        // The copy lacks the names of requests that sampling has removed.
+        let mut used = Self::default();
+        used.append(self, |_| true);
+        used.operations.write(out);
+        used.facts.write(out);
+        used.rows.len().write(out);
+        for request in &used.rows {
+            (request.trace, request.start_unix_nanos).write(out);
+            (request.pod, (request.operation, request.stratum)).write(out);
+            request.values.len().write(out);
+            used.values_of(request).iter().for_each(|value| value.write(out));
+        }
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let mut requests = Self {
+            operations: Codec::read(from)?,
+            facts: Codec::read(from)?,
+            ..Self::default()
+        };
+        for _ in 0..usize::read(from)? {
+            let (trace, start_unix_nanos) = Codec::read(from)?;
+            let (pod, (operation, stratum)) = <(u64, (u32, u8))>::read(from)?;
+            let values = Vec::<(u32, f32)>::read(from)?;
+            let is_valid = (operation as usize) < requests.operations.entries.len()
+                && usize::from(stratum) < STRATA
+                && (values.iter()).all(|(fact, _)| (*fact as usize) < requests.facts.entries.len());
+            if !is_valid {
+                return Err(Malformed);
+            }
+            requests.rows.push(Request {
+                trace,
+                start_unix_nanos,
+                pod,
+                operation,
+                stratum,
+                values: requests.values.len()..requests.values.len() + values.len(),
+            });
+            requests.values.extend(values);
+        }
+        Ok(requests)
+    }
+}
+
+impl Codec for Sample {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.requests.write(out);
+        self.levels.write(out);
+        self.skipped_keys.write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        Ok(Self::of(Codec::read(from)?, Codec::read(from)?, Codec::read(from)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn measures_are_listed_in_the_order_of_their_codes() {
+        assert_eq!(MEASURES.map(|measure| measure as u8), [0, 1, 2, 3, 4, 5, 6, 7]);
+    }
+}

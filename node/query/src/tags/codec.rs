@@ -1,0 +1,69 @@
+//! Serialization of tag names and tag values between nodes.
+//!
+//! A collection's limit is not sent: the receiver merges the entries into a collection with its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::{KINDS, TagNames, TagValues};
+use crate::codec::{Codec, Malformed, read_bytes, write_bytes};
+
+impl Codec for TagNames {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.is_cut.write(out);
+        self.scopes.write(out);
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let mut names = Self {
+            is_cut: Codec::read(from)?,
+            ..Self::default()
+        };
+        for (scope, ascending) in BTreeMap::<_, BTreeSet<Arc<str>>>::read(from)? {
+            names.add_ascending(scope, &Vec::from_iter(ascending));
+        }
+        Ok(names)
+    }
+}
+
+impl Codec for TagValues {
+    fn write(&self, out: &mut Vec<u8>) {
+        let mut values = self.clone();
+        values.sort();
+        (values.is_cut, values.ceiling.is_some()).write(out);
+        values.sorted.len().write(out);
+        let entries = values.sorted.iter();
+        let entries = entries.map(|entry| (entry.kind(), entry.text(&values.texts)));
+        for (kind, text) in values
+            .ceiling
+            .iter()
+            .map(|(kind, text)| (*kind, &**text))
+            .chain(entries)
+        {
+            kind.write(out);
+            write_bytes(text, out);
+        }
+    }
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let ((is_cut, has_ceiling), count) = <((bool, bool), usize)>::read(from)?;
+        let mut values = Self {
+            is_cut,
+            ..Self::default()
+        };
+        if has_ceiling {
+            let (kind, text) = read_value(from)?;
+            values.ceiling = Some((kind, text.into()));
+        }
+        for _ in 0..count {
+            let (kind, text) = read_value(from)?;
+            values.add_text(kind, text);
+        }
+        Ok(values)
+    }
+}
+
+fn read_value<'a>(from: &mut &'a [u8]) -> Result<(u8, &'a [u8]), Malformed> {
+    let (kind, text) = (u8::read(from)?, read_bytes(from)?);
+    (usize::from(kind) < KINDS.len())
+        .then_some((kind, text))
+        .ok_or(Malformed)
+}
