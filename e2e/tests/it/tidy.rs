@@ -30,7 +30,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-shard",
         &["block", "catalog", "model", "seeded-bugs", "settings", "wire"],
     ),
-    ("vivace-search", &["block", "catalog", "model", "query", "shard"]),
+    (
+        "vivace-search",
+        &["block", "catalog", "comparison", "model", "query", "shard"],
+    ),
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["compat", "model", "wire"]),
     ("vivace-comparison", &["model", "query"]),

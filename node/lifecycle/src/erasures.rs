@@ -41,6 +41,27 @@ pub(crate) struct Findings {
     pub(crate) changed_at: Duration,
 }
 
+/// The traces that one query hides.
+#[derive(Debug, Default)]
+pub struct Hiding {
+    /// Ascending.
+    pub traces: Arc<[TraceId]>,
+    /// The `erase` rules that found them.
+    pub rules: Vec<String>,
+    /// The warning for the answer, if other traces may match too.
+    pub gap: Option<String>,
+}
+
+impl Hiding {
+    fn of(findings: &Findings, incomplete: Option<&str>) -> Self {
+        Self {
+            traces: Arc::clone(&findings.traces),
+            rules: findings.queries.clone(),
+            gap: incomplete.map(|reason| format!("traces that are to be erased may be shown: {reason}")),
+        }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Erasures(pub(crate) Mutex<State>);
 
@@ -78,18 +99,35 @@ fn incomplete<'f>(findings: Option<&'f Arc<Findings>>, queries: &[String]) -> Op
 impl Erasures {
     /// Hides the traces that the tenant's `erase` has found. The snapshot is partial until everything was searched.
     pub fn hide(&self, snapshot: &mut Snapshot, limits: &LimitSettings) {
-        let queries = limits.erase_of(snapshot.tenant.as_str());
-        if queries.is_empty() || snapshot.is_empty() {
-            return;
+        self.apply(self.hiding(&snapshot.tenant, limits), snapshot);
+    }
+
+    /// The first half of [`Erasures::hide`], for a snapshot that other nodes help to take.
+    pub fn hiding(&self, tenant: &TenantId, limits: &LimitSettings) -> Hiding {
+        let queries = limits.erase_of(tenant.as_str());
+        if queries.is_empty() {
+            return Hiding::default();
         }
-        // Inserting the entry makes the scanner aware of a tenant whose spans are all live on other nodes.
-        let findings = Arc::clone(self.0.lock().findings.entry(snapshot.tenant.clone()).or_default());
-        snapshot.hidden = Arc::clone(&findings.traces);
-        if let Some(reason) = incomplete(Some(&findings), queries) {
-            snapshot
-                .missing
-                .push(format!("traces that are to be erased may be shown: {reason}"));
+        let findings = self.0.lock().findings.get(tenant).cloned().unwrap_or_default();
+        Hiding::of(&findings, incomplete(Some(&findings), queries))
+    }
+
+    /// The second half of [`Erasures::hide`].
+    pub fn apply(&self, hiding: Hiding, snapshot: &mut Snapshot) {
+        (snapshot.hidden, snapshot.hidden_by) = (hiding.traces, hiding.rules);
+        if let Some(gap) = hiding.gap.filter(|_| !snapshot.is_empty()) {
+            // Inserting the entry makes the scanner aware of a tenant whose spans are all live on other nodes.
+            self.0.lock().findings.entry(snapshot.tenant.clone()).or_default();
+            snapshot.missing.push(gap);
         }
+    }
+
+    /// This node's findings, for another node's query that hides the matches of `rules`. `None` until this node has
+    /// searched all blocks for those rules.
+    pub fn found_by(&self, tenant: &TenantId, rules: &[String]) -> Option<Hiding> {
+        let findings = Arc::clone(self.0.lock().findings.get(tenant)?);
+        let is_known = findings.is_searched && rules.iter().all(|rule| findings.queries.contains(rule));
+        is_known.then(|| Hiding::of(&findings, findings.problem.as_deref()))
     }
 
     /// The tenants that have an `erase`, among the `stored` tenants, the tenants named in the limits, and the tenants

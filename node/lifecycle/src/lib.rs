@@ -42,7 +42,7 @@ use shard::compaction::{Claim, Compactor};
 use shard::jobs::{JobRunner, JobSpec};
 
 pub use self::eraser::{Eraser, Erasure};
-pub use self::erasures::{ErasureStatus, Erasures};
+pub use self::erasures::{ErasureStatus, Erasures, Hiding};
 pub use self::jobs::RuleJobs;
 pub use self::scanner::Scanner;
 pub use self::thinner::Thinner;
@@ -58,8 +58,14 @@ pub trait Host: Send + Sync {
     fn settings(&self) -> &RetentionSettings;
     fn catalog(&self) -> &dyn CatalogClient;
     fn clock(&self) -> &dyn Clock;
-    /// All of a tenant's spans, hidden ones too.
-    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
+    /// A tenant's spans, hidden ones too, for one selection: the leaders of other nodes' live spans have already
+    /// evaluated `rules`, so the snapshot serves no other rules, and no other target.
+    fn unfiltered_snapshot<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        target: Target<'_>,
+        rules: &Rules,
+    ) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
     /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;
 }

@@ -1,4 +1,6 @@
 //! Searches for the traces that match `erase`, on every node: the live spans in each pass, and each block once.
+//!
+//! Live spans are searched where they are; only the ids of the matches travel ([`search::live_scan`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -100,17 +102,23 @@ impl Progress {
 
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {
         let rules = rules(&self.findings.queries, None)?;
-        let mut snapshot = host.unfiltered_snapshot(tenant).await?;
-        // An unreachable shard must not make every block count as unreadable.
-        let unavailable = std::mem::take(&mut snapshot.missing).pop();
+        let mut snapshot = host.unfiltered_snapshot(tenant, Target::Live, &rules).await?;
+        let mut unavailable = std::mem::take(&mut snapshot.missing).pop();
         let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());
         self.seen.retain(|block| snapshot.view.block(*block).is_some());
         self.unreadable.retain(|block, _| snapshot.view.block(*block).is_some());
 
         let live = self.add(select(host, &snapshot, Target::Live, &rules).await);
         let batch = self.next_batch(&snapshot, traces_max, now);
+        let mut has_merged = false;
         if !batch.is_empty() {
-            match self.add(select(host, &snapshot, Target::Blocks(&batch), &rules).await) {
+            let target = Target::Blocks(&batch);
+            let mut of_batch = host.unfiltered_snapshot(tenant, target, &rules).await?;
+            // An unreachable shard must not make every block count as unreadable.
+            unavailable = unavailable.or(std::mem::take(&mut of_batch.missing).pop());
+            // The batch's blocks are those of the first snapshot. The output of a merge since then is searched next.
+            has_merged = batch.iter().any(|block| of_batch.view.block(*block).is_none());
+            match self.add(select(host, &Arc::new(of_batch), target, &rules).await) {
                 Some(reason) => self
                     .unreadable
                     .extend(batch.iter().map(|block| (*block, (now, reason.clone())))),
@@ -120,7 +128,7 @@ impl Progress {
                 }
             }
         }
-        let has_more = !self.next_batch(&snapshot, traces_max, now).is_empty();
+        let has_more = has_merged || !self.next_batch(&snapshot, traces_max, now).is_empty();
         let seen = snapshot.blocks().filter(|record| self.seen.contains(&record.id));
         self.findings.searched = seen.map(|record| record.traces).sum();
         self.findings.is_searched |= !has_more;

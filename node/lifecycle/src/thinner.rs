@@ -163,9 +163,9 @@ pub(crate) async fn kept_traces(
     keep: &[String],
     keep_percent: f64,
 ) -> anyhow::Result<Vec<TraceId>> {
-    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant).await?);
-    let rules = rules(keep, Some(keep_percent))?;
-    let selection = select(host, &snapshot, Target::Blocks(&[record.id]), &rules).await;
+    let (rules, target) = (rules(keep, Some(keep_percent))?, Target::Blocks(&[record.id]));
+    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant, target, &rules).await?);
+    let selection = select(host, &snapshot, target, &rules).await;
     if let Some(missing) = selection.missing.first() {
         bail!("{missing}");
     }

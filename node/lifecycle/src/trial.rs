@@ -11,6 +11,7 @@ use block::{Columns, RowGroup};
 use catalog::BlockRecord;
 use model::TraceId;
 use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
 use search::select::{SAMPLED, Selection, Target, select};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
@@ -43,8 +44,53 @@ pub struct Share {
 
 /// Runs `proposed`, which must be within the limits of the settings, on the newest blocks that are not thinned.
 ///
+/// `snapshot_for` takes the snapshot for a plan of [`search::select::Rules::remote_plan`].
+///
 /// Errors: a query does not parse, the budget is exhausted, a block cannot be read to sample trace sizes.
-pub async fn run(snapshot: &Arc<Snapshot>, proposed: &RetentionRules, context: &QueryContext) -> search::Result<Trial> {
+pub async fn run<E, F>(
+    snapshot_for: impl Fn(Option<RemotePlan>) -> F,
+    proposed: &RetentionRules,
+    context: &QueryContext,
+) -> Result<Trial, E>
+where
+    E: From<search::Error>,
+    F: Future<Output = Result<Arc<Snapshot>, E>>,
+{
+    let snapshot = snapshot_for(None).await?;
+    let records = newest_blocks(&snapshot);
+    let mut ids: Vec<_> = records.iter().map(|record| record.id).collect();
+    let sizes = sample_trace_sizes(&snapshot, &records, context).await?;
+    let mut trial = Trial::default();
+    for (verb, queries, sample) in [
+        ("keep", &proposed.keep, proposed.keep_percent),
+        ("erase", &proposed.erase, 0.0),
+    ] {
+        if queries.is_empty() && sample == 0.0 {
+            continue;
+        }
+        let rules = rules(queries, Some(sample)).map_err(search::Error::from)?;
+        let latest = snapshot_for(rules.remote_plan(Target::Blocks(&ids), &snapshot.view)).await?;
+        if ids.iter().any(|block| latest.view.block(*block).is_none()) {
+            // Some were merged meanwhile.
+            ids = newest_blocks(&latest).iter().map(|record| record.id).collect();
+        }
+        let selection = select(&latest, Target::Blocks(&ids), &rules, context).await?;
+        let mut add_row = |rule, counts: &dyn Fn(u64) -> bool| trial.rows.push(share(rule, &selection, &sizes, counts));
+        for (number, query) in queries.iter().enumerate() {
+            add_row(format!("{verb} {query}"), &|bits| bits & 1 << number != 0);
+        }
+        if sample > 0.0 {
+            add_row(format!("{verb} {sample} % of the others"), &|bits| bits == SAMPLED);
+        }
+        add_row(format!("{verb}, all together"), &|_| true);
+        trial.traces = selection.traces;
+        trial.missing.extend(selection.missing);
+    }
+    trial.blocks = ids.len();
+    Ok(trial)
+}
+
+fn newest_blocks(snapshot: &Snapshot) -> Vec<Arc<BlockRecord>> {
     let mut records: Vec<_> = snapshot
         .blocks()
         .filter(|record| !record.extent.is_thinned)
@@ -57,32 +103,7 @@ pub async fn run(snapshot: &Arc<Snapshot>, proposed: &RetentionRules, context: &
         spans += record.spans;
         spans - record.spans < SPANS_MAX
     });
-    let ids: Vec<_> = records.iter().map(|record| record.id).collect();
-    let sizes = sample_trace_sizes(snapshot, &records, context).await?;
-    let mut trial = Trial {
-        blocks: ids.len(),
-        ..Trial::default()
-    };
-    for (verb, queries, sample) in [
-        ("keep", &proposed.keep, proposed.keep_percent),
-        ("erase", &proposed.erase, 0.0),
-    ] {
-        if queries.is_empty() && sample == 0.0 {
-            continue;
-        }
-        let selection = select(snapshot, Target::Blocks(&ids), &rules(queries, Some(sample))?, context).await?;
-        let mut add_row = |rule, counts: &dyn Fn(u64) -> bool| trial.rows.push(share(rule, &selection, &sizes, counts));
-        for (number, query) in queries.iter().enumerate() {
-            add_row(format!("{verb} {query}"), &|bits| bits & 1 << number != 0);
-        }
-        if sample > 0.0 {
-            add_row(format!("{verb} {sample} % of the others"), &|bits| bits == SAMPLED);
-        }
-        add_row(format!("{verb}, all together"), &|_| true);
-        trial.traces = selection.traces;
-        trial.missing.extend(selection.missing);
-    }
-    Ok(trial)
+    records
 }
 
 /// OTLP bytes of the traces in the first row group of some blocks.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::TenantId;
 use query::budget::Budget;
 use shard::blocks::Blocks;
 
@@ -21,4 +22,21 @@ pub struct QueryContext {
     pub budget: Budget,
     /// Other nodes that can scan blocks. `None`: scan locally only.
     pub scanners: Option<Arc<dyn RemoteScanners>>,
+}
+
+impl QueryContext {
+    /// Runs `work` on a query thread, scheduled fairly with other tenants.
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        tenant: &TenantId,
+        work: impl FnOnce(&Budget) -> query::Result<T> + Send + 'static,
+    ) -> query::Result<T> {
+        let (slot, budget) = (self.scheduler.of(tenant), self.budget.clone());
+        let thread = self.scheduler.spawn(move || {
+            slot.take();
+            work(&budget.pausing(Arc::new(move || slot.yield_if_due())))
+        });
+        // A runtime that is shutting down drops the work.
+        thread.await.unwrap_or(Err(query::Error::Cancelled))
+    }
 }

@@ -13,7 +13,7 @@ mod remote;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use model::BlockId;
+use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
@@ -95,6 +95,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
 
     /// Whether other nodes may scan chunks for this query.
     fn runs_remotely(&self) -> bool {
+        false
+    }
+
+    /// Whether nodes below feature level 2 know this kind of query.
+    fn runs_on_earlier_releases(&self) -> bool {
         false
     }
 
@@ -200,11 +205,7 @@ pub(crate) async fn run<W: ScanOperator>(
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
         snapshot: Arc::clone(snapshot),
-        context: QueryContext {
-            // Scan locally during an erasure: another node may not know all hidden traces yet.
-            scanners: context.scanners.clone().filter(|_| snapshot.hidden.is_empty()),
-            ..context.clone()
-        },
+        context: context.clone(),
         jobs,
         job_events: Notify::new(),
         state: Mutex::new(State {
@@ -423,25 +424,28 @@ impl<W: ScanOperator> Shared<W> {
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let (input, budget) = (InputChunk::Table(TableChunk::new(&table)), &self.context.budget);
                 let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
-                let outcome = hidden::without(&self.snapshot.hidden, input, budget, visit);
+                let outcome = hidden::without(&self.snapshot.hidden, None, input, budget, visit);
                 drop(table);
                 slot.release();
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
                 }
             }
-            Job::RowGroup { block, group, .. } => {
+            Job::RowGroup { block, group, id, .. } => {
                 let fetch_context = self.fetch_context(budget, slot);
                 let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetch_context.clone());
                 slot.take();
                 let erased = hidden::in_row_group(&self.snapshot.hidden, block, *group);
+                let only = id.and(self.snapshot.only_in_blocks.as_deref());
+                let only = only.map(|traces| hidden::in_row_group(traces, block, *group));
                 let is_wanted = match job.outside() {
-                    None => Ok(erased.is_empty() || self.operator.may_match(job, &chunk)),
+                    _ if only.is_some_and(<[_]>::is_empty) => Ok(false),
+                    None => Ok((erased.is_empty() && only.is_none()) || self.operator.may_match(job, &chunk)),
                     Some(_) if !self.operator.may_match(job, &chunk) => Ok(false),
                     Some(parts) => parts.is_confirmed(&chunk, &fetch_context),
                 };
                 let outcome = is_wanted.and_then(|is_wanted| match is_wanted {
-                    true => hidden::without(erased, InputChunk::Group(&chunk), budget, |chunk| {
+                    true => hidden::without(erased, only, InputChunk::Group(&chunk), budget, |chunk| {
                         self.operator.scan_chunk(job, chunk, part, budget)
                     }),
                     false => Ok(ChunkOutcome::Skipped),
@@ -452,6 +456,9 @@ impl<W: ScanOperator> Shared<W> {
                     ChunkOutcome::Skipped => cost.row_groups_skipped = 1,
                     ChunkOutcome::Inspected(inspected) => (cost.row_groups, cost.inspected) = (1, inspected),
                 }
+            }
+            Job::Trace(trace) if self.snapshot.scanned.claimed.contains(trace) => {
+                cost.missing.clone_from(&self.snapshot.missing);
             }
             Job::Trace(trace) => {
                 self.start_thread();
@@ -481,6 +488,11 @@ impl<W: ScanOperator> Shared<W> {
                 }
             }
             Job::Join { traces, places, .. } => {
+                let is_own = |trace: &TraceId| !self.snapshot.scanned.claimed.contains(trace);
+                let traces: &Vec<TraceId> = &traces.iter().copied().filter(is_own).collect();
+                if traces.is_empty() {
+                    return Ok(cost);
+                }
                 let fetch_context = self.fetch_context(budget, slot);
                 slot.take();
                 let (blocks, missing) =

@@ -6,13 +6,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use catalog::{Catalog, Command, GroupKey, RingTime};
+use comparison::pods::Inventory;
+use comparison::scan::{Collector, Sample};
 use model::{BlockId, Generation, LogIndex, ManualClock, ShardId};
+use query::budget::Budget;
+use query::codec::{Codec, WithComparisons, decode, encode};
+use query::tags::{TagNames, TagValues};
 use shard::catalog_checkpoint::Root;
 use shard::command::ShardCommand;
 use shard::jobs::{LeaseRequest, LeaseResponse};
 use shard::shard_state::{Shard, ShardOptions};
 
+use crate::live_scan::{LiveScanRequest, LiveScanResponse};
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse};
+use crate::select::Selection;
+use crate::trace::WholeTrace;
 
 const GROUP: GroupKey = GroupKey {
     shard: ShardId(0),
@@ -66,6 +74,40 @@ pub fn job_lease(bytes: &[u8]) {
     if let Ok(response) = LeaseResponse::decode(bytes) {
         assert_eq!(LeaseResponse::decode(&response.encode()), Ok(response));
     }
+}
+
+/// A decoded value must round-trip.
+fn partial_result<T: Codec>(bytes: &[u8]) -> Option<T> {
+    let again = encode(&decode::<T>(bytes).ok()?);
+    let value = decode::<T>(&again).expect("re-encoded bytes are valid");
+    assert_eq!(encode(&value), again);
+    Some(value)
+}
+
+/// Decoded messages of live scans must round-trip, and so must a result as each of its types.
+pub fn live_scan(bytes: &[u8]) {
+    if let Ok(request) = LiveScanRequest::decode(bytes) {
+        let again = request.encode();
+        let request = LiveScanRequest::decode(&again).expect("re-encoded bytes are valid");
+        assert_eq!(request.encode(), again);
+    }
+    let Ok(response) = LiveScanResponse::decode(&Bytes::copy_from_slice(bytes)) else {
+        return;
+    };
+    assert_eq!(LiveScanResponse::decode(&response.encode()).as_ref(), Ok(&response));
+    let LiveScanResponse::Scanned(result) = response else {
+        return;
+    };
+    let found = &result.found;
+    partial_result::<WithComparisons>(found);
+    partial_result::<TagNames>(found);
+    partial_result::<TagValues>(found);
+    partial_result::<Selection>(found);
+    partial_result::<Inventory>(found);
+    if let Some(sample) = partial_result::<Sample>(found) {
+        _ = Collector::new(1).merge(&sample, &Budget::default());
+    }
+    _ = WholeTrace::default().add_encoded(found);
 }
 
 /// Decoded remote scan requests and responses must round-trip.

@@ -1,14 +1,15 @@
 //! Query execution over the heads of shards and the blocks in the object store.
 //!
 //! Takes a [`snapshot::Snapshot`] of the catalog and the live spans, plans which chunks to read ([`scan_plan`]), and
-//! runs the scan on local threads ([`executor`]) and on other nodes ([`remote_scan`]). [`chunk`] adapts `block` to
-//! `query`; those crates do not depend on each other. The modules import each other without cycles, which a test
-//! checks.
+//! runs the scan on local threads ([`executor`]) and on other nodes: at the leaders that hold the live spans
+//! ([`live_scan`]) and at the nodes that cache the blocks ([`remote_scan`]). [`chunk`] adapts `block` to `query`; those
+//! crates do not depend on each other. The modules import each other without cycles, which a test checks.
 //!
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 
 pub mod caches;
 pub mod chunk;
+pub mod compare;
 pub mod context;
 pub mod error;
 pub mod executor;
@@ -16,7 +17,10 @@ pub mod fair_scheduler;
 #[doc(hidden)]
 pub mod fuzzing;
 mod job;
+pub mod live_scan;
+pub mod live_worker;
 pub mod metrics_query;
+pub mod remote_plan;
 pub mod remote_scan;
 pub mod remote_worker;
 pub mod scan;
@@ -29,6 +33,7 @@ mod split_traces;
 mod stage;
 pub mod stats;
 pub mod summary;
+pub mod tags;
 mod tail_parts;
 pub mod trace;
 pub mod whole_traces;

@@ -11,6 +11,7 @@ use hashbrown::HashSet;
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
+use query::codec::{WithComparisons, decode};
 use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, SpanKey, metrics_chunk};
 use query::source::Chunk;
 
@@ -18,7 +19,8 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
-use crate::remote_scan::{self, RemotePlan, RemoteQuery};
+use crate::remote_plan::RemotePlan;
+use crate::remote_scan::{self, RemoteQuery};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
@@ -119,10 +121,35 @@ pub async fn measure(
     let mut stats = ScanStats::default();
     let scan = Arc::new(MetricsScan::new(plan, split_handling, observer));
     let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
-    while let Some((jobs, stage)) = planner.next(&mut stats).await {
+    // A leader that scans for another node reads blocks only to learn which live spans are copies.
+    let counts_blocks = snapshot.only_in_blocks.is_none() || split_handling == SplitTraceHandling::Join;
+    let mut tails = None;
+    let into = Arc::clone(&scan);
+    let merge = move |found: &[u8], budget: &Budget| match decode(found) {
+        Ok(WithComparisons(partial)) => {
+            into.merge_remote(remote_scan::RemoteMatches::Metrics(partial, Vec::new()), budget)
+        }
+        Err(_) => Ok(false),
+    };
+    let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
+    leaders.merge(tenant, context, &mut stats, merge).await?;
+    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
+        if !counts_blocks && stage.number == 0 {
+            let live: Vec<Job> = jobs.extract_if(.., |job| job.home().is_none()).collect();
+            tails = Some((live, stage.split.clone()));
+        }
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
         planner.check_projected_bytes(&context.budget)?;
+    }
+    if let Some((jobs, split)) = tails {
+        scan.discard_sums(&context.budget);
+        stats.inspected = query::Inspected::default();
+        scan.stages.enter(Stage {
+            split,
+            ..Stage::default()
+        });
+        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
     }
     let compared = std::mem::take(&mut planner.compared);
     let jobs = scan.joins(context.scheduler.at_once());
@@ -131,7 +158,8 @@ pub async fn measure(
     }
     let seen = std::mem::take(&mut *scan.seen.lock());
     context.budget.release(seen.held);
-    if stats.missing.is_empty() && stats.row_groups_skipped == 0 && snapshot.hidden.is_empty() {
+    let saw_all_rows = snapshot.hidden.is_empty() && snapshot.only_in_blocks.is_none();
+    if stats.missing.is_empty() && stats.row_groups_skipped == 0 && saw_all_rows {
         context
             .caches
             .shared_traces
@@ -204,6 +232,12 @@ impl MetricsScan {
             }),
             observer,
         }
+    }
+
+    fn discard_sums(&self, budget: &Budget) {
+        let mut sums = self.sums.lock();
+        sums.partial = MetricsPartial::new(&self.plan);
+        budget.release(std::mem::take(&mut sums.held));
     }
 
     /// Whether the job's chunk may hold traces that have to be joined or deduplicated.
@@ -306,8 +340,11 @@ impl ScanOperator for MetricsScan {
     }
 
     fn runs_remotely(&self) -> bool {
+        self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed()
+    }
+
+    fn runs_on_earlier_releases(&self) -> bool {
         self.plan.may_travel()
-            && (self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed())
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {

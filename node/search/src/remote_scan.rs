@@ -14,22 +14,23 @@
 //!   node, which alone knows all their locations, joins them;
 //! - a node that fails, is too slow, does not know a block or runs another version only adds latency: the coordinating
 //!   node scans the remaining row groups;
+//! - the request names the hidden traces, and a node that cannot hide them refuses it;
 //! - a block of another tenant is reported as unknown.
 //!
 //! Out of scope: node selection and transport (`server`); tag name and value lookups, which serve autocompletion and
 //! run locally.
 
 use std::fmt;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::{BlockId, NodeId, TenantId, TraceId};
+use query::SplitCandidate;
 use query::answer::{Place, TraceMatch};
-use query::codec::{Codec, Malformed};
-use query::metrics::{MetricsPartial, MetricsPlan};
-use query::{Inspected, SearchPlan, SplitCandidate};
+use query::codec::{Codec, Malformed, WithComparisons, read_bytes, write_bytes};
+use query::metrics::MetricsPartial;
 
+use crate::remote_plan::{Hidden, RemotePlan};
 use crate::stats::ScanStats;
 
 const FORMAT: u8 = 2;
@@ -38,6 +39,8 @@ const FORMAT: u8 = 2;
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
     /// Resolves when the query has run long enough to be worth distributing. Most queries end earlier.
     fn share_delay(&self) -> BoxFuture<'static, ()>;
+    /// Whether all nodes can hide traces and scan for comparisons, including TraceQL's `compare()`.
+    fn is_scaled_out(&self) -> bool;
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
     /// Sends an encoded [`RemoteScanRequest`] and returns the response; `None` on failure or timeout.
@@ -47,12 +50,6 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     /// Called when the query is waiting only for `node`. Resolves when the wait times out; `node` then receives no
     /// scans for a while.
     fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()>;
-}
-
-#[derive(Debug, Clone)]
-pub enum RemotePlan {
-    Search(Arc<SearchPlan>),
-    Metrics(Arc<MetricsPlan>),
 }
 
 /// Row groups that another node is to scan.
@@ -70,6 +67,7 @@ pub struct RemoteScanRequest {
     pub groups: Vec<(BlockId, Vec<usize>)>,
     /// Traces that may have spans in other chunks.
     pub split: Vec<TraceId>,
+    pub hidden: Hidden,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -78,6 +76,8 @@ pub enum RemoteMatches {
     Search(Vec<TraceMatch>, Vec<SplitCandidate>),
     /// Partial aggregates, and split traces to be joined.
     Metrics(MetricsPartial, Vec<TraceId>),
+    /// An encoded part of a comparison, and split traces to be joined, each with the latest start in its chunks.
+    Compared(Vec<u8>, Vec<(TraceId, u64)>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -97,15 +97,10 @@ impl RemoteScanRequest {
         self.floor.write(&mut out);
         self.groups.write(&mut out);
         self.split.write(&mut out);
-        match &self.plan {
-            RemotePlan::Search(plan) => {
-                0_u8.write(&mut out);
-                plan.write(&mut out);
-            }
-            RemotePlan::Metrics(plan) => {
-                1_u8.write(&mut out);
-                plan.write(&mut out);
-            }
+        self.plan.write(&mut out);
+        // An optional last field, which nodes below feature level 2 refuse.
+        if self.hidden != Hidden::NONE {
+            self.hidden.write(&mut out);
         }
         out.into()
     }
@@ -115,10 +110,11 @@ impl RemoteScanRequest {
         let tenant = TenantId::new(&String::read(from)?).map_err(|_| Malformed)?;
         let (series_max, bytes_max) = (Codec::read(from)?, Codec::read(from)?);
         let (floor, groups, split) = (Codec::read(from)?, Codec::read(from)?, Codec::read(from)?);
-        let plan = match u8::read(from)? {
-            0 => RemotePlan::Search(Arc::new(Codec::read(from)?)),
-            1 => RemotePlan::Metrics(Arc::new(Codec::read(from)?)),
-            _ => return Err(Malformed),
+        let plan = Codec::read(from)?;
+        let hidden = if from.is_empty() {
+            Hidden::NONE
+        } else {
+            Codec::read(from)?
         };
         expect_end(from)?;
         Ok(Self {
@@ -129,6 +125,7 @@ impl RemoteScanRequest {
             floor,
             groups,
             split,
+            hidden,
         })
     }
 }
@@ -136,29 +133,7 @@ impl RemoteScanRequest {
 impl RemoteScanResponse {
     pub fn encode(&self) -> Bytes {
         let mut out = vec![FORMAT];
-        let ScanStats {
-            inspected,
-            bytes,
-            reads,
-            // The coordinating node has already counted the blocks from the catalog.
-            blocks: _,
-            block_bytes: _,
-            blocks_outside: _,
-            blocks_summarised: _,
-            row_groups,
-            row_groups_skipped,
-            jobs,
-            jobs_done,
-            joined: _,
-            // Each node has a budget of its own.
-            memory_bytes: _,
-            missing,
-        } = &self.stats;
-        inspected.write(&mut out);
-        (*bytes, *reads).write(&mut out);
-        (*row_groups, *row_groups_skipped).write(&mut out);
-        (*jobs, *jobs_done).write(&mut out);
-        missing.write(&mut out);
+        self.stats.write_scanned(&mut out);
         self.unknown_blocks.write(&mut out);
         match &self.found {
             RemoteMatches::Search(traces, split) => {
@@ -167,8 +142,18 @@ impl RemoteScanResponse {
                 split.write(&mut out);
             }
             RemoteMatches::Metrics(partial, joins) => {
-                1_u8.write(&mut out);
-                partial.write(&mut out);
+                // Nodes below feature level 2 know only kind 1.
+                if partial.legs.iter().all(|leg| leg.comparison.attributes.is_empty()) {
+                    1_u8.write(&mut out);
+                    partial.write(&mut out);
+                } else {
+                    (2_u8, WithComparisons(partial.clone())).write(&mut out);
+                }
+                joins.write(&mut out);
+            }
+            RemoteMatches::Compared(found, joins) => {
+                3_u8.write(&mut out);
+                write_bytes(found, &mut out);
                 joins.write(&mut out);
             }
         }
@@ -177,24 +162,13 @@ impl RemoteScanResponse {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let from = &mut after_version(bytes)?;
-        let inspected = Inspected::read(from)?;
-        let ((bytes, reads), (row_groups, row_groups_skipped)) = Codec::read(from)?;
-        let (jobs, jobs_done) = Codec::read(from)?;
-        let stats = ScanStats {
-            inspected,
-            bytes,
-            reads,
-            row_groups,
-            row_groups_skipped,
-            jobs,
-            jobs_done,
-            missing: Codec::read(from)?,
-            ..ScanStats::default()
-        };
+        let stats = ScanStats::read_scanned(from)?;
         let unknown_blocks = Codec::read(from)?;
         let found = match u8::read(from)? {
             0 => RemoteMatches::Search(Codec::read(from)?, Codec::read(from)?),
             1 => RemoteMatches::Metrics(Codec::read(from)?, Codec::read(from)?),
+            2 => RemoteMatches::Metrics(WithComparisons::read(from)?.0, Codec::read(from)?),
+            3 => RemoteMatches::Compared(read_bytes(from)?.to_vec(), Codec::read(from)?),
             _ => return Err(Malformed),
         };
         expect_end(from)?;

@@ -3,24 +3,30 @@
 use std::sync::Arc;
 
 use catalog::CatalogView;
+use comparison::scan::Collector;
 use futures::StreamExt as _;
+use model::TraceId;
+use query::codec::encode;
 
+use crate::compare::{Inventories, request_visitor};
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::job::row_group_jobs;
-use crate::remote_scan::{RemotePlan, RemoteScanRequest, RemoteScanResponse};
+use crate::remote_plan::RemotePlan;
+use crate::remote_scan::{RemoteMatches, RemoteScanRequest, RemoteScanResponse};
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
 use crate::stats::ScanStats;
-use crate::{metrics_query, search};
+use crate::{metrics_query, search, whole_traces};
 
-/// Scans the row groups of a request.
+/// Scans the row groups of a request. `hidden` are the traces that its [`RemoteScanRequest::hidden`] stands for.
 ///
 /// Errors: budget errors. Unreadable data is reported in [`ScanStats::missing`].
 pub async fn run(
     remote_scan: RemoteScanRequest,
     view: Arc<CatalogView>,
+    hidden: Arc<[TraceId]>,
     context: &QueryContext,
 ) -> Result<RemoteScanResponse> {
     let mut unknown_blocks = Vec::new();
@@ -49,11 +55,8 @@ pub async fn run(
     }
     jobs.sort_by_key(|job| std::cmp::Reverse(job.latest_start()));
     let snapshot = Arc::new(Snapshot {
-        view,
-        tenant: remote_scan.tenant,
-        tails: Vec::new(),
-        hidden: Arc::default(),
-        missing: Vec::new(),
+        hidden,
+        ..Snapshot::of_blocks(view, &remote_scan.tenant)
     });
     let split = SplitSet::of(remote_scan.split);
     let found = match &remote_scan.plan {
@@ -62,6 +65,24 @@ pub async fn run(
         }
         RemotePlan::Metrics(plan) => {
             metrics_query::measure_row_groups(&snapshot, plan, split, jobs, context, &mut stats).await?
+        }
+        RemotePlan::Pods(window, filter) => {
+            let parts = Arc::<Inventories>::default();
+            let visitor = parts.visitor(*window, filter.as_ref());
+            whole_traces::scan_row_groups(&snapshot, *window, split, jobs, context, visitor, &mut stats).await?;
+            RemoteMatches::Compared(encode(&parts.finish()), Vec::new())
+        }
+        RemotePlan::Requests(scan, sampling) => {
+            let collector = Arc::new(Collector::for_part(*sampling));
+            let (visitor, window) = (request_visitor(scan, &collector), scan.window);
+            let joins =
+                whole_traces::scan_row_groups(&snapshot, window, split, jobs, context, visitor, &mut stats).await?;
+            let encoding = context.compute(&snapshot.tenant, move |_| Ok(encode(&collector.finish())));
+            RemoteMatches::Compared(encoding.await?, joins)
+        }
+        _ => {
+            let message = "this kind of query is not run on the row groups of another node".to_owned();
+            return Err(query::Error::Invalid { message }.into());
         }
     };
     Ok(RemoteScanResponse {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
+use query::codec::{Codec, decode};
 use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
@@ -26,6 +27,14 @@ pub struct Scanned<T> {
     pub stats: ScanStats,
     /// Why the scan ended early: cancellation, or a limit.
     pub cut: Option<query::Error>,
+}
+
+impl<T> Scanned<T> {
+    /// The parts, and statistics that report an early end as missing data.
+    pub(crate) fn into_partial(mut self) -> (Vec<T>, ScanStats) {
+        self.stats.missing.extend(self.cut.map(|error| error.to_string()));
+        (self.parts, self.stats)
+    }
 }
 
 /// Receives the parts collected since its last call.
@@ -52,13 +61,54 @@ where
     T: Default + Send + 'static,
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
-    let mut stats = ScanStats::default();
+    resume(Scanned::default(), snapshot, window, context, observer, work).await
+}
+
+/// [`scan`], beginning with the parts that the leaders of other tails have sent.
+pub(crate) async fn scan_after_leaders<T, F>(
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    context: &QueryContext,
+    observer: Option<ScanObserver<T>>,
+    work: F,
+) -> Result<Scanned<T>>
+where
+    T: Codec + Default + Send + 'static,
+    F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
+{
+    let (parts, mut stats) = (Arc::<Mutex<Vec<T>>>::default(), ScanStats::default());
+    let into = Arc::clone(&parts);
+    let merge = move |found: &[u8], _: &Budget| Ok(decode(found).map(|part| into.lock().push(part)).is_ok());
+    let merged = snapshot
+        .scanned
+        .merge(&snapshot.tenant, context, &mut stats, merge)
+        .await;
+    let parts = std::mem::take(&mut *parts.lock());
+    let cut = merged.err();
+    resume(Scanned { parts, stats, cut }, snapshot, window, context, observer, work).await
+}
+
+async fn resume<T, F>(
+    Scanned {
+        parts,
+        mut stats,
+        mut cut,
+    }: Scanned<T>,
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    context: &QueryContext,
+    observer: Option<ScanObserver<T>>,
+    work: F,
+) -> Result<Scanned<T>>
+where
+    T: Default + Send + 'static,
+    F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
+{
     let scan = Arc::new(Scan {
         work,
-        parts: Mutex::default(),
+        parts: Mutex::new(parts),
         observer,
     });
-    let mut cut = None;
     let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Ignore, &mut stats);
     while cut.is_none()
         && let Some((jobs, _)) = planner.next(&mut stats).await

@@ -84,8 +84,7 @@ impl<'a> ScanPlanner<'a> {
         split_handling: SplitTraceHandling,
         stats: &mut ScanStats,
     ) -> Self {
-        let mut inside: Vec<_> = snapshot.blocks_in(window).cloned().collect();
-        inside.sort_by_cached_key(|record| (Reverse(latest(record, window)), Reverse(record.id)));
+        let inside = newest_first(snapshot, window);
         stats.missing.extend(snapshot.missing.iter().cloned());
         stats.jobs += u32::try_from(snapshot.missing.len()).unwrap_or(u32::MAX);
         stats.blocks = u32::try_from(inside.len()).unwrap_or(u32::MAX);
@@ -180,14 +179,7 @@ impl<'a> ScanPlanner<'a> {
 
     /// The blocks of the next stage.
     fn take(&mut self) -> Vec<Arc<BlockRecord>> {
-        let mut bytes = 0;
-        let rest = self.inside.get(self.taken..).unwrap_or_default();
-        let fit = rest.iter().take(STAGE_BLOCKS_MAX).take_while(|record| {
-            let fits = bytes < STAGE_BYTES;
-            bytes += record.bytes;
-            fits
-        });
-        let records: Vec<_> = fit.map(Arc::clone).collect();
+        let records = next_stage(self.inside.get(self.taken..).unwrap_or_default());
         self.taken += records.len();
         records
     }
@@ -255,7 +247,7 @@ impl<'a> ScanPlanner<'a> {
                 && ((is_live_inside && record.is_joined_with(&live)) || (record.is_joined_with(&times) && shares()))
         };
         let related: Vec<_> = self.snapshot.blocks().filter(is_related).map(Arc::clone).collect();
-        let related = self.filtered(related, missing).await;
+        let related = read_filters(self.snapshot, self.blocks, related, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&related).cloned().collect();
         let records: Vec<_> = both.iter().map(|block| Arc::clone(&block.record)).collect();
@@ -301,8 +293,16 @@ impl<'a> ScanPlanner<'a> {
                 }
             }
         }
+        // A leader has not looked for its traces in later stages that lie more than an hour before their other parts.
+        let leaders = &self.snapshot.scanned;
+        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
+        let is_claimed = self.stages == 0 || inside.iter().any(|(record, _)| record.max_unix_nanos >= claimed_from);
         let split = SplitSet {
             listed: known.listed(&records),
+            claimed: match is_claimed {
+                true => Arc::clone(&leaders.claimed),
+                false => Arc::default(),
+            },
             tail,
             tail_by_block,
             unlisted,
@@ -337,7 +337,7 @@ impl<'a> ScanPlanner<'a> {
             !ids.contains(&record.id) && (is_live() || (record.is_joined_with(&times) && inside.iter().any(shares)))
         };
         let others = self.inside.iter().filter(is_other).map(Arc::clone).collect();
-        let others = self.filtered(others, missing).await;
+        let others = read_filters(self.snapshot, self.blocks, others, missing).await;
         let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
         let both: Vec<FilteredBlock> = scanned.iter().chain(&others).cloned().collect();
         let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
@@ -386,16 +386,44 @@ impl<'a> ScanPlanner<'a> {
         });
         readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
     }
+}
 
-    /// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
-    async fn filtered(&self, records: Vec<Arc<BlockRecord>>, missing: &mut Vec<String>) -> Vec<FilteredBlock> {
-        let reading = futures::stream::iter(records).map(|record| async move {
-            let filter = self.blocks.trace_filter(&self.snapshot.view, &record).await;
-            (record, filter)
-        });
-        let read = readable(reading.buffered(CONCURRENT_OPENS).collect().await, missing);
-        read.map(|(record, filter)| FilteredBlock { record, filter }).collect()
-    }
+/// The blocks in `window`, in the order in which they are scanned.
+fn newest_first(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>> {
+    let mut inside: Vec<_> = snapshot.blocks_in(window).cloned().collect();
+    inside.sort_by_cached_key(|record| (Reverse(latest(record, window)), Reverse(record.id)));
+    inside
+}
+
+/// The leading blocks of `rest` that form a stage.
+fn next_stage(rest: &[Arc<BlockRecord>]) -> Vec<Arc<BlockRecord>> {
+    let mut bytes = 0;
+    let fit = rest.iter().take(STAGE_BLOCKS_MAX).take_while(|record| {
+        let fits = bytes < STAGE_BYTES;
+        bytes += record.bytes;
+        fits
+    });
+    fit.map(Arc::clone).collect()
+}
+
+/// The blocks that a scan of `window` reads together with the live spans.
+pub(crate) fn first_stage(snapshot: &Snapshot, window: TimeRange) -> Vec<Arc<BlockRecord>> {
+    next_stage(&newest_first(snapshot, window))
+}
+
+/// Reads the trace filters of these blocks. Blocks whose filter is unreadable are added to `missing`.
+pub(crate) async fn read_filters(
+    snapshot: &Snapshot,
+    blocks: &Blocks,
+    records: Vec<Arc<BlockRecord>>,
+    missing: &mut Vec<String>,
+) -> Vec<FilteredBlock> {
+    let reading = futures::stream::iter(records).map(|record| async move {
+        let filter = blocks.trace_filter(&snapshot.view, &record).await;
+        (record, filter)
+    });
+    let read = readable(reading.buffered(CONCURRENT_OPENS).collect().await, missing);
+    read.map(|(record, filter)| FilteredBlock { record, filter }).collect()
 }
 
 /// An upper bound on the start times of the block's traces that count for the window.

@@ -25,18 +25,20 @@ use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::answer::{Order, Place, TopTraces, TraceMatch};
 use query::budget::Budget;
+use query::codec::decode;
 use query::source::Chunk;
 use query::{ChunkFinds, Find, Finds, Marks, SearchPlan, SplitCandidate};
 use shard::blocks::OpenBlock;
 
-pub use self::cross_tenant::{SearchPage, search_tenants};
+pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::error::{Result, is_unreadable};
 use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
-use crate::remote_scan::{self, RemotePlan, RemoteQuery};
+use crate::remote_plan::RemotePlan;
+use crate::remote_scan::{self, RemoteQuery};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::split_set::SplitSet;
@@ -117,6 +119,7 @@ async fn search_once(
         reads_eagerly,
         ..Search::new(plan, None, observer)
     });
+    search.merge_scanned(snapshot, context, &mut stats).await?;
     if let Some(trace) = plan.only_trace() {
         executor::run(snapshot, context, &search, vec![Job::Trace(trace)], &mut stats).await?;
     } else {
@@ -149,6 +152,23 @@ async fn search_once(
     }
     let traces = search.found.lock().top.iter().cloned().collect();
     Ok(Some(SearchAnswer { traces, stats }))
+}
+
+/// Searches only `traces`. Leaders must have scanned for [`RemotePlan::Lookup`].
+///
+/// Errors: budget errors. Unreadable data is reported in the result instead.
+pub async fn look_up(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<SearchPlan>,
+    traces: &[TraceId],
+    context: &QueryContext,
+) -> Result<SearchAnswer> {
+    let (search, mut stats) = (Arc::new(Search::new(plan, None, None)), ScanStats::default());
+    search.merge_scanned(snapshot, context, &mut stats).await?;
+    let jobs = traces.iter().copied().map(Job::Trace).collect();
+    executor::run(snapshot, context, &search, jobs, &mut stats).await?;
+    let traces = search.found.lock().top.iter().cloned().collect();
+    Ok(SearchAnswer { traces, stats })
 }
 
 /// Searches row groups for the coordinating node, which joins the traces in `split` itself and needs no matches ranked
@@ -214,6 +234,21 @@ impl Search {
             observer,
             reads_eagerly: false,
         }
+    }
+
+    /// Begins with the leaders' matches, whose floor spares most blocks.
+    async fn merge_scanned(
+        self: &Arc<Self>,
+        snapshot: &Snapshot,
+        context: &QueryContext,
+        stats: &mut ScanStats,
+    ) -> query::Result<()> {
+        let search = Arc::clone(self);
+        let merge = move |found: &[u8], budget: &Budget| match decode(found) {
+            Ok(traces) => search.merge_remote(remote_scan::RemoteMatches::Search(traces, Vec::new()), budget),
+            Err(_) => Ok(false),
+        };
+        snapshot.scanned.merge(&snapshot.tenant, context, stats, merge).await
     }
 
     /// The top-N threshold: traces ranked after this position cannot be in the result.
@@ -428,6 +463,10 @@ impl ScanOperator for Search {
 
     fn runs_remotely(&self) -> bool {
         self.stages.current().split.is_listed()
+    }
+
+    fn runs_on_earlier_releases(&self) -> bool {
+        true
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {

@@ -6,9 +6,11 @@
 
 use std::sync::Arc;
 
+use catalog::CatalogView;
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
+use query::codec::{Codec, Malformed, decode};
 use query::source::{Chunk, TimeRange};
 use query::{Inspected, TraceSelector};
 
@@ -16,6 +18,7 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::Job;
+use crate::remote_plan::{RemotePlan, RemoteSelection};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
 use crate::stage::Stage;
@@ -43,6 +46,48 @@ pub struct Rules {
     pub sample: Option<f64>,
 }
 
+impl Rules {
+    /// Whether split traces have to be joined.
+    pub(crate) fn joins(&self) -> bool {
+        self.sample.is_some() || self.selectors.iter().any(TraceSelector::needs_whole_trace)
+    }
+
+    /// The plan for which leaders must scan their tails before a [`select`]; `None` if live spans do not matter.
+    pub fn remote_plan(&self, target: Target<'_>, view: &CatalogView) -> Option<RemotePlan> {
+        let blocks = match target {
+            Target::Live => None,
+            Target::Blocks(_) if !self.joins() => return None,
+            Target::Blocks(blocks) => {
+                let records = || blocks.iter().filter_map(|block| view.block(*block));
+                // A lagging node may not know a block yet, and so not its times.
+                let times = TimeRange {
+                    start_unix_nanos: records().map(|record| record.min_unix_nanos).min().unwrap_or(0),
+                    end_unix_nanos: records().map(|record| record.max_unix_nanos).max().unwrap_or(u64::MAX),
+                };
+                Some(if records().count() == blocks.len() {
+                    times
+                } else {
+                    TimeRange::ALWAYS
+                })
+            }
+        };
+        Some(RemotePlan::Select(RemoteSelection {
+            selectors: self.selectors.clone(),
+            sample: self.sample,
+            blocks,
+        }))
+    }
+}
+
+impl From<&RemoteSelection> for Rules {
+    fn from(selection: &RemoteSelection) -> Self {
+        Self {
+            selectors: selection.selectors.clone(),
+            sample: selection.sample,
+        }
+    }
+}
+
 /// The result of [`select`].
 #[derive(Debug, Default)]
 pub struct Selection {
@@ -63,6 +108,55 @@ impl Selection {
     pub fn first_of_sample(&self) -> Option<TraceId> {
         self.first.map(|(_, _, trace)| trace)
     }
+
+    fn add(&mut self, other: Self) {
+        self.found.extend(other.found);
+        self.times.add_all(&other.times);
+        self.traces += other.traces;
+        self.first = self.first.into_iter().chain(other.first).min();
+    }
+
+    /// The verdicts on `traces`, which are split.
+    fn of(&self, traces: &[TraceId]) -> Self {
+        let position = |trace: &TraceId| self.found.binary_search_by_key(trace, |(known, _)| *known).ok();
+        let found: Vec<_> = traces.iter().filter_map(position).map(|at| self.found[at]).collect();
+        Self {
+            times: if found.is_empty() {
+                TimeCoverage::default()
+            } else {
+                self.times.clone()
+            },
+            found,
+            traces: traces.len() as u64,
+            first: traces.iter().map(|trace| (true, sample_hash(trace), *trace)).min(),
+            missing: Vec::new(),
+        }
+    }
+}
+
+/// Without `missing`, which travels with the statistics.
+impl Codec for Selection {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.found.write(out);
+        self.times.intervals().to_vec().write(out);
+        self.traces.write(out);
+        self.first.map(|(is_split, _, trace)| (is_split, trace)).write(out);
+    }
+
+    fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let (found, mut times) = (Codec::read(from)?, TimeCoverage::default());
+        for (start, end) in Vec::<(u64, u64)>::read(from)? {
+            times.add(start, end.max(start));
+        }
+        let (traces, first) = <(u64, Option<(bool, TraceId)>)>::read(from)?;
+        Ok(Self {
+            found,
+            times,
+            traces,
+            first: first.map(|(is_split, trace)| (is_split, sample_hash(&trace), trace)),
+            missing: Vec::new(),
+        })
+    }
 }
 
 /// Whether a trace is in a sample of the fraction `share`. Every release must give the same result, or only some parts
@@ -76,7 +170,7 @@ fn sample_hash(trace: &TraceId) -> u64 {
     block::bloom::hash(u64::from_le_bytes(*b"sampling"), &trace.0) >> 11
 }
 
-/// Selects the traces of `target` that match `rules`.
+/// Selects the traces of `target` that match `rules`. Leaders must have scanned for [`Rules::remote_plan`].
 ///
 /// Errors: budget errors.
 pub async fn select(
@@ -85,13 +179,22 @@ pub async fn select(
     rules: &Arc<Rules>,
     context: &QueryContext,
 ) -> Result<Selection> {
-    let joins = rules.sample.is_some() || rules.selectors.iter().any(TraceSelector::needs_whole_trace);
-    let split_handling = if joins {
+    let split_handling = if rules.joins() {
         SplitTraceHandling::Join
     } else {
         SplitTraceHandling::Ignore
     };
     let (mut stats, selection) = (ScanStats::default(), Arc::<Mutex<Selection>>::default());
+    let into = Arc::clone(&selection);
+    let merge = move |found: &[u8], _: &Budget| Ok(decode(found).map(|part| into.lock().add(part)).is_ok());
+    let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
+    leaders.merge(tenant, context, &mut stats, merge).await?;
+    // The leaders do not know which of their traces are in the target blocks.
+    let mut verdicts = Selection::default();
+    if matches!(target, Target::Blocks(_)) {
+        verdicts = std::mem::take(&mut *selection.lock());
+        combine(&mut verdicts.found);
+    }
     let mut planner = ScanPlanner::new(snapshot, context, TimeRange::ALWAYS, split_handling, &mut stats);
     planner.only(match target {
         Target::Blocks(blocks) => blocks,
@@ -109,6 +212,8 @@ pub async fn select(
         let mut traces = std::mem::take(&mut *work.split.lock());
         traces.sort_unstable();
         traces.dedup();
+        let claimed: Vec<TraceId> = traces.extract_if(.., |trace| leaders.claimed.contains(trace)).collect();
+        selection.lock().add(verdicts.of(&claimed));
         if !traces.is_empty() {
             let (latest_start, places) = (u64::MAX, Arc::clone(&work.stage.places));
             let whole = vec![Job::Join {

@@ -4,9 +4,10 @@
 //! Blocks and tails then partition the log: no span is missing or duplicated, at any step of a flush. If a shard has
 //! already dropped spans whose block the view does not list, it reports the view as stale, and a newer one is taken.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use catalog::{BlockRecord, CatalogView};
+use catalog::{BlockRecord, CatalogView, GroupKey};
 use model::{TenantId, TraceId};
 use query::source::TimeRange;
 use shard::catalog_client::CatalogClient;
@@ -14,6 +15,8 @@ use shard::head::{HeadChunk, StaleCatalog, Tail};
 use shard::shard_state::Shard;
 use shard::spool::SpooledBlock;
 use shard::{Error, Result};
+
+use crate::live_scan::ScannedTails;
 
 /// Maximum number of catalog views tried for one snapshot. A flush takes seconds and drops its spans once, so a second
 /// attempt is already rare.
@@ -25,10 +28,19 @@ pub struct Snapshot {
     pub tenant: TenantId,
     /// Per shard: the spans above the catalog's watermark.
     pub tails: Vec<(Arc<Shard>, Tail)>,
+    /// The first and last placement hash of the tails' generations. A generation without an entry may hold any trace.
+    pub ranges: BTreeMap<GroupKey, (u64, u64)>,
+    /// The results of the tails that are not in `tails`, because their leaders scanned them. If there are any, the
+    /// snapshot serves only the plan that the leaders were given.
+    pub scanned: Arc<ScannedTails>,
+    /// In a leader's scan for another node: the only traces that are visible in blocks, ascending.
+    pub only_in_blocks: Option<Arc<[TraceId]>>,
     /// Human-readable descriptions of unreachable live spans; reported in every answer from this snapshot.
     pub missing: Vec<String>,
     /// Traces that are being erased, ascending. They are excluded from every result.
     pub hidden: Arc<[TraceId]>,
+    /// The `erase` rules that found the hidden traces.
+    pub hidden_by: Vec<String>,
 }
 
 impl Snapshot {
@@ -57,7 +69,11 @@ impl Snapshot {
         shards: &[Arc<Shard>],
         tenant: &TenantId,
     ) -> Result<Self, StaleCatalog> {
-        let view = catalog.view();
+        Self::at(catalog.view(), shards, tenant)
+    }
+
+    /// The blocks of `view`, and the tails of `shards` above its watermarks.
+    pub fn at(view: Arc<CatalogView>, shards: &[Arc<Shard>], tenant: &TenantId) -> Result<Self, StaleCatalog> {
         let tails: Result<Vec<_>, StaleCatalog> = shards
             .iter()
             .map(|shard| {
@@ -66,19 +82,54 @@ impl Snapshot {
             })
             .collect();
         Ok(Self {
+            tails: tails?,
+            ..Self::of_blocks(view, tenant)
+        })
+    }
+
+    /// A snapshot without live spans.
+    pub fn of_blocks(view: Arc<CatalogView>, tenant: &TenantId) -> Self {
+        Self {
             view,
             tenant: tenant.clone(),
-            tails: tails?,
+            tails: Vec::new(),
+            ranges: BTreeMap::new(),
+            scanned: Arc::default(),
+            only_in_blocks: None,
             missing: Vec::new(),
             hidden: Arc::default(),
-        })
+            hidden_by: Vec::new(),
+        }
     }
 
     /// Whether the tenant has no spans at all.
     pub fn is_empty(&self) -> bool {
         self.blocks().next().is_none()
-            && self.chunks().next().is_none()
-            && self.spooled().all(|block| block.section_of(&self.tenant).is_none())
+            && !self.has_live_spans()
+            && !self.scanned.results.iter().any(|result| result.has_spans)
+    }
+
+    /// Whether the tails hold spans of the tenant.
+    pub(crate) fn has_live_spans(&self) -> bool {
+        self.chunks().next().is_some() || self.spooled().any(|block| block.section_of(&self.tenant).is_some())
+    }
+
+    /// The first and last placement hash of a tail's traces.
+    pub(crate) fn range_of(&self, shard: &Shard) -> (u64, u64) {
+        self.ranges.get(&shard.group()).copied().unwrap_or((0, u64::MAX))
+    }
+
+    /// Whether live spans of the trace would be in these tails.
+    pub(crate) fn is_in_ranges(&self, trace: &TraceId) -> bool {
+        let hash = self.tenant.placement_hash(trace);
+        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard));
+        ranges.any(|(first, last)| (first..=last).contains(&hash))
+    }
+
+    /// Whether the block may hold traces of the tails' hash ranges.
+    pub(crate) fn overlaps_ranges(&self, record: &BlockRecord) -> bool {
+        let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard));
+        ranges.any(|range| record.may_hold_hashes(Some(range)))
     }
 
     /// The tenant's blocks, oldest id first.
@@ -100,7 +151,8 @@ impl Snapshot {
 
     /// The reason that marks a count as partial: the traces of thinned blocks are not a representative sample.
     pub(crate) fn thinned_note(&self, window: TimeRange) -> Option<String> {
-        let until = self.thinned_until(window)?;
+        // A leader leaves the note to the coordinating node, which sees all blocks.
+        let until = self.thinned_until(window).filter(|_| self.only_in_blocks.is_none())?;
         Some(format!("before {} only kept traces are counted", rfc3339(until)))
     }
 

@@ -20,6 +20,8 @@ const SENT_TRACES_MAX: usize = 20_000;
 pub struct SplitSet {
     /// The split traces that the blocks' catalog records list.
     pub(crate) listed: Arc<HashSet<TraceId>>,
+    /// Traces that the leaders of their shards have evaluated whole. They count as split and are never joined.
+    pub(crate) claimed: Arc<HashSet<TraceId>>,
     /// Split traces among live and spooled spans.
     pub(crate) tail: HashSet<TraceId>,
     /// Per block: the tail traces that it may also hold.
@@ -56,11 +58,12 @@ impl SplitSet {
         let others = || block.and_then(|block| self.unlisted.get(&block));
         self.listed.contains(trace)
             || self.tail.contains(trace)
+            || self.claimed.contains(trace)
             || others().is_some_and(|others| others.iter().any(|other| other.may_hold(trace)))
     }
 
     pub fn is_empty(&self) -> bool {
-        self.listed.is_empty() && self.tail.is_empty() && self.unlisted.is_empty()
+        self.listed.is_empty() && self.tail.is_empty() && self.claimed.is_empty() && self.unlisted.is_empty()
     }
 
     /// A set of exactly these traces, in any block.
@@ -81,7 +84,8 @@ impl SplitSet {
         let scanned = || blocks.iter().filter_map(|block| self.scanned.get(block));
         let is_there = |trace: &&TraceId| scanned().any(|block| block.may_hold(trace));
         let of_tails = blocks.iter().filter_map(|block| self.tail_by_block.get(block));
-        let traces = self.listed.iter().filter(is_there).chain(of_tails.flatten());
+        let traces = self.listed.iter().chain(&*self.claimed).filter(is_there);
+        let traces = traces.chain(of_tails.flatten());
         let traces: Vec<TraceId> = traces.copied().take(SENT_TRACES_MAX + 1).collect();
         (traces.len() <= SENT_TRACES_MAX).then_some(traces)
     }

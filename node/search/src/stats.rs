@@ -1,6 +1,8 @@
 //! Query statistics: what a scan cost, and which data it could not read.
 
 use query::Inspected;
+use query::budget::Budget;
+use query::codec::{Codec, Malformed};
 
 /// The cost of a query, and the parts that it could not scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -41,6 +43,57 @@ impl ScanStats {
         self.count(other);
         self.missing.sort();
         self.missing.dedup();
+    }
+
+    /// Charges the bytes and spans that another node has read for this query.
+    pub(crate) fn charge(&self, budget: &Budget) -> query::Result<()> {
+        let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        budget.spend_bytes(count(self.bytes))?;
+        budget.spend_spans(count(self.inspected.spans))
+    }
+
+    /// Encodes the cost of a scan for another node.
+    pub(crate) fn write_scanned(&self, out: &mut Vec<u8>) {
+        let Self {
+            inspected,
+            bytes,
+            reads,
+            // The coordinating node has already counted the blocks from the catalog.
+            blocks: _,
+            block_bytes: _,
+            blocks_outside: _,
+            blocks_summarised: _,
+            row_groups,
+            row_groups_skipped,
+            jobs,
+            jobs_done,
+            joined: _,
+            // Each node has a budget of its own.
+            memory_bytes: _,
+            missing,
+        } = self;
+        inspected.write(out);
+        (*bytes, *reads).write(out);
+        (*row_groups, *row_groups_skipped).write(out);
+        (*jobs, *jobs_done).write(out);
+        missing.write(out);
+    }
+
+    pub(crate) fn read_scanned(from: &mut &[u8]) -> Result<Self, Malformed> {
+        let inspected = Inspected::read(from)?;
+        let ((bytes, reads), (row_groups, row_groups_skipped)) = Codec::read(from)?;
+        let (jobs, jobs_done) = Codec::read(from)?;
+        Ok(Self {
+            inspected,
+            bytes,
+            reads,
+            row_groups,
+            row_groups_skipped,
+            jobs,
+            jobs_done,
+            missing: Codec::read(from)?,
+            ..Self::default()
+        })
     }
 
     /// Adds the cost of one job, and leaves [`ScanStats::missing`] unsorted.

@@ -18,8 +18,7 @@ use std::sync::Arc;
 use block::summary::{Detail, SERVICES_MAX};
 use catalog::BlockRecord;
 use futures::{StreamExt as _, TryStreamExt as _};
-use model::{BlockId, TenantId};
-use query::budget::Budget;
+use model::BlockId;
 use query::metrics::partial::LegPartial;
 use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
@@ -41,8 +40,25 @@ const WIDENED_NANOS_MIN: u64 = 20 * HOUR_NANOS;
 const CONCURRENT_DAYS: usize = 4;
 const CONCURRENT_SUMMARIES: usize = 16;
 
+/// The plan with the intervals that [`answer`] would use; `None` if the snapshots' blocks are to be scanned.
+///
+/// Errors: the intervals cannot be widened to whole cells.
+pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option<Arc<MetricsPlan>>> {
+    if plan.summary_pipelines().is_none()
+        || (may_scan(snapshots, plan) && !prefers_summaries(snapshots, &plan.intervals()))
+    {
+        return Ok(None);
+    }
+    Ok(Some(Arc::new(plan.at_whole_cells()?)))
+}
+
+fn may_scan(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
+    let is_thinned = |snapshot: &Arc<Snapshot>| snapshot.thinned_until(plan.intervals().window()).is_some();
+    !plan.is_long_range() && !snapshots.iter().any(is_thinned)
+}
+
 /// Answers a query from summaries. Also returns the plan with the intervals actually used. `None`: the snapshots must
-/// be scanned.
+/// be scanned. Leaders must have scanned for the [`widened`] plan, as [`crate::remote_plan::RemotePlan::LiveMetrics`].
 ///
 /// Errors: budget errors.
 pub async fn answer(
@@ -51,18 +67,10 @@ pub async fn answer(
     context: &QueryContext,
     cache: &DaySums,
 ) -> Result<Option<(Arc<MetricsPlan>, MetricsAnswer)>> {
-    let Some(pipelines) = plan.summary_pipelines() else {
+    let may_scan = may_scan(snapshots, plan);
+    let Some((plan, pipelines)) = widened(snapshots, plan)?.zip(plan.summary_pipelines()) else {
         return Ok(None);
     };
-    let requested = plan.intervals();
-    let is_thinned = snapshots
-        .iter()
-        .any(|snapshot| snapshot.thinned_until(requested.window()).is_some());
-    let may_scan = !plan.is_long_range() && !is_thinned;
-    if may_scan && !prefers_summaries(snapshots, &requested) {
-        return Ok(None);
-    }
-    let plan = Arc::new(plan.at_whole_cells()?);
     let pipelines: Vec<_> = pipelines.into_iter().map(Arc::new).collect();
     let (series_max, held_before) = (context.budget.limits().series_max, context.budget.held());
     let mut answer = MetricsAnswer::default();
@@ -171,7 +179,7 @@ impl Summing<'_> {
             .await?;
         let mut total = self.report(&days);
         let (sums, intervals): (Vec<_>, _) = (days.into_iter().map(|day| day.sum).collect(), self.intervals);
-        let series = compute(self.context, &self.snapshot.tenant, move |budget| {
+        let series = self.context.compute(&self.snapshot.tenant, move |budget| {
             let legs = vec![day_sum::series(&sums, &intervals, budget)?];
             budget.release(sums.iter().map(|sum| sum.heap_bytes()).sum());
             let mut partial = MetricsPartial { legs };
@@ -273,7 +281,7 @@ impl Summing<'_> {
         budget.spend_bytes(bytes)?;
         budget.hold(bytes)?;
         let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
-        let added = compute(self.context, &self.snapshot.tenant, move |budget| {
+        let added = self.context.compute(&self.snapshot.tenant, move |budget| {
             let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
             for (record, stored) in records.into_iter().zip(fetched) {
                 budget.check()?;
@@ -302,19 +310,4 @@ impl Summing<'_> {
         day.failures.extend(failures);
         Ok(())
     }
-}
-
-/// Runs `work` on a query thread, scheduled fairly with other tenants.
-async fn compute<T: Send + 'static>(
-    context: &QueryContext,
-    tenant: &TenantId,
-    work: impl FnOnce(&Budget) -> query::Result<T> + Send + 'static,
-) -> query::Result<T> {
-    let (slot, budget) = (context.scheduler.of(tenant), context.budget.clone());
-    let thread = context.scheduler.spawn(move || {
-        slot.take();
-        work(&budget.pausing(Arc::new(move || slot.yield_if_due())))
-    });
-    // A runtime that is shutting down drops the work.
-    thread.await.unwrap_or(Err(query::Error::Cancelled))
 }

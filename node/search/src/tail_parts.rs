@@ -78,20 +78,16 @@ pub(crate) fn shared_with_blocks(
 /// Traces that lie in several parts of the tails.
 pub(crate) fn shared_by_parts(snapshot: &Snapshot) -> HashSet<TraceId> {
     let mut split = HashSet::new();
-    for (shard, tail) in &snapshot.tails {
+    for (at, (shard, tail)) in snapshot.tails.iter().enumerate() {
         add_shared_within_tail(snapshot, tail, &mut split);
-        let group = shard.group();
-        let mut groups = snapshot.tails.iter().map(|(other, _)| other.group());
-        // Active shards share no trace, and comparing them pairwise takes longer than most queries, so only a replaced
-        // generation is compared. If some tails are unavailable, the one that would reveal a replacement may be among
-        // them.
-        let is_replaced = groups.any(|other| other.shard == group.shard && other.generation > group.generation);
-        if !is_replaced && snapshot.missing.is_empty() {
-            continue;
-        }
-        // While a sealed generation waits for its last flush, its traces continue in the next generation.
-        for (_, next) in snapshot.tails.iter().filter(|(next, _)| next.group().may_follow(group)) {
-            add_shared_between_tails(snapshot, tail, next, &mut split);
+        // While a sealed generation waits for its last flush, its traces continue in the generations that took over its
+        // hash range. Other tails share no trace, and comparing them pairwise takes longer than most queries.
+        let (first, last) = snapshot.range_of(shard);
+        for (other, other_tail) in &snapshot.tails[at + 1..] {
+            let (other_first, other_last) = snapshot.range_of(other);
+            if first <= other_last && other_first <= last {
+                add_shared_between_tails(snapshot, tail, other_tail, &mut split);
+            }
         }
     }
     split

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use block::SpanRows;
 use futures::StreamExt as _;
 use model::{SpanTable, TraceId};
+use query::codec::{Codec, Malformed, read_bytes, write_bytes};
 use query::source::TimeRange;
 use shard::Result;
 use shard::blocks::Blocks;
 
 use self::lookup::Lookup;
 use crate::error::chain;
+use crate::live_scan::{LiveResult, MALFORMED};
 use crate::snapshot::Snapshot;
 
 /// The result of a trace lookup.
@@ -30,6 +32,45 @@ pub struct WholeTrace {
     pub missing: Vec<String>,
     /// Whether spans were left out because the trace exceeds the size limit.
     pub is_cut: bool,
+}
+
+impl WholeTrace {
+    /// The spans, for another node. Each resource and scope is written where it differs from the previous span's.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (table, mut out, mut span) = (&self.spans, Vec::new(), Vec::new());
+        (self.is_cut, (self.inspected_bytes, self.reads)).write(&mut out);
+        let mut owners = None;
+        for (row, (resource, scope)) in (0u32..).zip(table.resource().iter().zip(table.scope())) {
+            let is_new = owners.replace((*resource, *scope)) != Some((*resource, *scope));
+            is_new.write(&mut out);
+            if is_new {
+                write_bytes(table.resources().get(*resource), &mut out);
+                write_bytes(table.scopes().get(*scope), &mut out);
+            }
+            span.clear();
+            table.write_span(row, &mut span);
+            write_bytes(&span, &mut out);
+        }
+        out
+    }
+
+    /// Adds the output of [`WholeTrace::encode`].
+    pub(crate) fn add_encoded(&mut self, mut bytes: &[u8]) -> Result<(), Malformed> {
+        let from = &mut bytes;
+        let (is_cut, (inspected_bytes, reads)) = <(bool, (u64, u64))>::read(from)?;
+        self.is_cut |= is_cut;
+        self.inspected_bytes = self.inspected_bytes.saturating_add(inspected_bytes);
+        self.reads = self.reads.saturating_add(reads);
+        let mut owners = None;
+        while !from.is_empty() {
+            if bool::read(from)? {
+                owners = Some((read_bytes(from)?, read_bytes(from)?));
+            }
+            let (resource, scope) = owners.ok_or(Malformed)?;
+            append(&mut self.spans, resource, scope, read_bytes(from)?).map_err(|_| Malformed)?;
+        }
+        Ok(())
+    }
 }
 
 /// The data that a lookup searches.
@@ -61,6 +102,28 @@ pub async fn whole_trace(
     sources: TraceSources,
     bytes_max: u64,
 ) -> WholeTrace {
+    collect(snapshot, blocks, trace, sources, bytes_max, &[]).await
+}
+
+/// [`whole_trace`] on a snapshot whose leaders scanned for [`crate::remote_plan::RemotePlan::Spans`].
+pub async fn whole_trace_with_leaders(
+    snapshot: &Snapshot,
+    blocks: &Arc<Blocks>,
+    trace: TraceId,
+    sources: TraceSources,
+    bytes_max: u64,
+) -> WholeTrace {
+    collect(snapshot, blocks, trace, sources, bytes_max, &snapshot.scanned.results).await
+}
+
+async fn collect(
+    snapshot: &Snapshot,
+    blocks: &Arc<Blocks>,
+    trace: TraceId,
+    sources: TraceSources,
+    bytes_max: u64,
+    of_leaders: &[LiveResult],
+) -> WholeTrace {
     if snapshot.hidden.binary_search(&trace).is_ok() {
         return live_traces(snapshot, &[], bytes_max);
     }
@@ -71,6 +134,12 @@ pub async fn whole_trace(
             ..WholeTrace::default()
         },
     };
+    for result in of_leaders.iter().filter(|_| sources.recent) {
+        whole.missing.extend(result.stats.missing.iter().cloned());
+        if whole.add_encoded(&result.found).is_err() {
+            whole.missing.push(MALFORMED.to_owned());
+        }
+    }
     let lookup = Lookup {
         snapshot,
         blocks,

@@ -1,13 +1,13 @@
 //! Scans every trace of a window with a visitor function, complete and exactly once.
 //!
 //! The visitor skips traces that may have parts in other chunks, and returns the ids of those that it needs. These
-//! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. The scan is never
-//! distributed.
+//! traces are joined after all chunks have been scanned, and passed to the visitor as further chunks. Other nodes take
+//! part only if the visitor has a [`Remote`] counterpart.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::TraceId;
+use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
@@ -17,9 +17,12 @@ use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ScanOperator};
 use crate::job::Job;
+use crate::remote_plan::RemotePlan;
+use crate::remote_scan::{RemoteMatches, RemoteQuery};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
-use crate::stage::{StageRange, Stages};
+use crate::split_set::SplitSet;
+use crate::stage::{Stage, StageRange, Stages};
 use crate::stats::ScanStats;
 
 /// Receives a chunk and a predicate for split traces; returns the split traces to be joined. Called from several
@@ -27,11 +30,22 @@ use crate::stats::ScanStats;
 pub type Visitor =
     Box<dyn Fn(&dyn Chunk, &dyn Fn(&TraceId) -> bool, &Budget) -> query::Result<Vec<TraceId>> + Send + Sync>;
 
+/// Merges an encoded result; false if it cannot be decoded.
+type Merge = Arc<dyn Fn(&[u8], &Budget) -> query::Result<bool> + Send + Sync>;
+
+/// A visitor's counterpart on other nodes.
+pub(crate) struct Remote {
+    /// The plan for the next remote scan.
+    pub(crate) plan: Box<dyn Fn() -> RemotePlan + Send + Sync>,
+    pub(crate) merge: Merge,
+}
+
 /// Memory charged per trace that is waiting to be joined.
 const JOIN_BYTES: usize = 160;
 
 struct WholeTraces {
     visitor: Visitor,
+    remote: Option<Remote>,
     window: TimeRange,
     stages: Stages,
     /// Traces to be joined, with their stages and the latest start time of any chunk that holds them. Sorting by that
@@ -48,15 +62,29 @@ pub async fn scan(
     context: &QueryContext,
     visitor: Visitor,
 ) -> Result<ScanStats> {
+    scan_with(snapshot, window, SplitTraceHandling::Join, context, visitor, None).await
+}
+
+/// [`scan`], with other nodes. With [`SplitTraceHandling::Ignore`] no trace counts as split.
+pub(crate) async fn scan_with(
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    split_handling: SplitTraceHandling,
+    context: &QueryContext,
+    visitor: Visitor,
+    remote: Option<Remote>,
+) -> Result<ScanStats> {
     let mut stats = ScanStats::default();
-    stats.missing.extend(snapshot.thinned_note(window));
-    let scan = Arc::new(WholeTraces {
-        visitor,
-        window,
-        stages: Stages::default(),
-        joins: Mutex::default(),
-    });
-    let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
+    if split_handling == SplitTraceHandling::Join {
+        stats.missing.extend(snapshot.thinned_note(window));
+    }
+    if let Some(merge) = remote.as_ref().map(|remote| Arc::clone(&remote.merge)) {
+        let merge = move |found: &[u8], budget: &Budget| merge(found, budget);
+        let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
+        leaders.merge(tenant, context, &mut stats, merge).await?;
+    }
+    let scan = WholeTraces::new(window, visitor, remote);
+    let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
@@ -79,6 +107,53 @@ pub async fn scan(
     Ok(stats)
 }
 
+/// Visits row groups for the coordinating node. Returns the traces in `split` that it has to join, each with the latest
+/// start in its chunks.
+pub(crate) async fn scan_row_groups(
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    split: SplitSet,
+    jobs: Vec<Job>,
+    context: &QueryContext,
+    visitor: Visitor,
+    stats: &mut ScanStats,
+) -> Result<Vec<(TraceId, u64)>> {
+    let scan = WholeTraces::new(window, visitor, None);
+    scan.stages.enter(Stage {
+        split,
+        ..Stage::default()
+    });
+    executor::run(snapshot, context, &scan, jobs, stats).await?;
+    let joins = std::mem::take(&mut *scan.joins.lock()).into_iter();
+    Ok(joins.map(|(trace, (_, latest_start))| (trace, latest_start)).collect())
+}
+
+impl WholeTraces {
+    fn new(window: TimeRange, visitor: Visitor, remote: Option<Remote>) -> Arc<Self> {
+        Arc::new(Self {
+            visitor,
+            remote,
+            window,
+            stages: Stages::default(),
+            joins: Mutex::default(),
+        })
+    }
+
+    fn add_joins(&self, split: impl IntoIterator<Item = (TraceId, u64)>, budget: &Budget) -> query::Result<()> {
+        let seen_in = StageRange::of(self.stages.current().number);
+        let mut joins = self.joins.lock();
+        let before = joins.len();
+        for (trace, latest_start) in split {
+            let (stages, latest) = joins.entry(trace).or_insert((seen_in, 0));
+            stages.add(seen_in);
+            *latest = latest_start.max(*latest);
+        }
+        let added = joins.len() - before;
+        drop(joins);
+        budget.hold(added * JOIN_BYTES)
+    }
+}
+
 impl ScanOperator for WholeTraces {
     type Part = ();
 
@@ -92,21 +167,37 @@ impl ScanOperator for WholeTraces {
         }
         let stage = self.stages.current();
         let split = (self.visitor)(chunk, &|trace| stage.may_be_split(trace, job), budget)?;
-        let (seen_in, latest_start) = (StageRange::of(stage.number), chunk.start_range().end_unix_nanos);
-        let mut joins = self.joins.lock();
-        let before = joins.len();
-        for trace in split {
-            let (stages, latest) = joins.entry(trace).or_insert((seen_in, 0));
-            stages.add(seen_in);
-            *latest = latest_start.max(*latest);
-        }
-        let added = joins.len() - before;
-        drop(joins);
-        budget.hold(added * JOIN_BYTES)?;
+        let latest_start = chunk.start_range().end_unix_nanos;
+        self.add_joins(split.into_iter().map(|trace| (trace, latest_start)), budget)?;
         Ok(ChunkOutcome::Inspected(Inspected::default()))
     }
 
     fn merge_part(&self, (): (), _: &Budget) -> query::Result<()> {
         Ok(())
+    }
+
+    fn runs_remotely(&self) -> bool {
+        self.remote.is_some() && self.stages.current().split.is_listed()
+    }
+
+    fn may_run_remotely(&self, job: &Job) -> bool {
+        job.outside().is_none()
+    }
+
+    fn remote_query(&self, blocks: &[BlockId]) -> Option<RemoteQuery> {
+        Some(RemoteQuery {
+            plan: (self.remote.as_ref()?.plan)(),
+            floor: None,
+            split: self.stages.current().split.listed_for(blocks)?,
+        })
+    }
+
+    fn merge_remote(&self, found: RemoteMatches, budget: &Budget) -> query::Result<bool> {
+        match (found, &self.remote) {
+            (RemoteMatches::Compared(found, joins), Some(remote)) if (remote.merge)(&found, budget)? => {
+                self.add_joins(joins, budget).map(|()| true)
+            }
+            _ => Ok(false),
+        }
     }
 }

@@ -34,6 +34,8 @@ seeded_bugs! {
     SkipContiguity = "skip-contiguity",
     /// A query's live tails are newer than the catalog that its blocks are from.
     LiveBeforeCatalog = "live-before-catalog",
+    /// A node scans its tail for another node's query without checking that it still leads.
+    DeposedLeaderScans = "deposed-leader-scans",
     /// A node that restarts with an empty disk keeps its old id.
     ReusedNodeId = "reused-node-id",
     /// The log purges a range once its block is built, before the catalog names it.

@@ -127,7 +127,7 @@ async fn erased_traces_are_hidden_from_all_queries_after_the_first_scan() {
     let counted = node.counted().await;
 
     node.configure(ERASE);
-    let mut early = node.host.unfiltered_snapshot(&TenantId::single()).await.unwrap();
+    let mut early = node.host.everything(&TenantId::single());
     node.erasures.hide(&mut early, &node.host.limits());
     assert!(early.missing[0].contains("may be shown"));
     node.scan().await;
@@ -278,4 +278,25 @@ proptest! {
         let mut search = SecretSearch::new(&secrets);
         prop_assert_eq!(bytes.chunks(piece).any(|piece| search.finds_in_next(piece)), is_present);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_node_uses_the_findings_once_all_blocks_are_searched() {
+    let (mut node, tenant) = (node_with_leak().await, TenantId::single());
+    node.configure(ERASE);
+    let rules = node.host.limits().erase_of(tenant.as_str()).to_vec();
+    node.erasures
+        .hide(&mut node.host.everything(&tenant), &node.host.limits());
+    assert!(
+        node.erasures.found_by(&tenant, &rules).is_none(),
+        "nothing was searched yet"
+    );
+    node.scan().await;
+    let hiding = node.erasures.found_by(&tenant, &rules).unwrap();
+    assert_eq!((&*hiding.traces, hiding.gap), (&[trace_id(0)][..], None));
+    let newer = [rules[0].clone(), "{ status = error }".to_owned()];
+    assert!(
+        node.erasures.found_by(&tenant, &newer).is_none(),
+        "this node lacks a rule"
+    );
 }

@@ -192,7 +192,8 @@ async fn a_dry_run_reports_the_share_of_each_rule_and_changes_nothing() {
         erase: vec!["{ span.nowhere != nil }".to_owned()],
     };
     let snapshot = node.host.fixture.snapshot().await;
-    let trial = lifecycle::trial::run(&snapshot, &rules, &node.host.background_context())
+    let snapshot_for = |_| std::future::ready(Ok::<_, search::Error>(std::sync::Arc::clone(&snapshot)));
+    let trial = lifecycle::trial::run(snapshot_for, &rules, &node.host.background_context())
         .await
         .unwrap();
     let others = sampled_others().count() as u64;

@@ -13,6 +13,7 @@ use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
 use query::source::{Chunk, TimeRange};
 use search::context::QueryContext;
+use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, NodeSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
@@ -51,6 +52,14 @@ pub(crate) struct TestHost {
     settings: NodeSettings,
 }
 
+impl TestHost {
+    pub(crate) fn everything(&self, tenant: &TenantId) -> Snapshot {
+        let snapshot = Snapshot::take_now(self.catalog(), &[Arc::clone(&self.fixture.shard)], tenant);
+        // A rebuilt catalog does not know the shard.
+        snapshot.unwrap_or_else(|_| Snapshot::of_blocks(self.catalog().view(), tenant))
+    }
+}
+
 impl Host for TestHost {
     fn limits(&self) -> Arc<LimitSettings> {
         Arc::new(self.settings.limits.clone())
@@ -68,11 +77,13 @@ impl Host for TestHost {
         &*self.clock
     }
 
-    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
-        let snapshot = Snapshot::take_now(self.catalog(), &[Arc::clone(&self.fixture.shard)], tenant);
-        // A rebuilt catalog does not know the shard.
-        let snapshot = snapshot.or_else(|_| Snapshot::take_now(self.catalog(), &[], tenant));
-        Box::pin(async { Ok(snapshot?) })
+    fn unfiltered_snapshot<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        _: Target<'_>,
+        _: &Rules,
+    ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        Box::pin(async { Ok(self.everything(tenant)) })
     }
 
     fn background_context(&self) -> QueryContext {
@@ -150,7 +161,7 @@ impl Node {
             .pass(&self.host, &self.erasures.tenants(&limits, Vec::new))
             .await
         {}
-        let mut snapshot = self.host.unfiltered_snapshot(&TenantId::single()).await.unwrap();
+        let mut snapshot = self.host.everything(&TenantId::single());
         self.erasures.hide(&mut snapshot, &limits);
         self.host.fixture.hidden = snapshot.hidden;
     }
@@ -234,7 +245,7 @@ impl Node {
 
     /// Spans by trace, as they are stored.
     pub(crate) async fn stored(&self) -> BTreeMap<TraceId, usize> {
-        let snapshot = Arc::new(self.host.unfiltered_snapshot(&self.host.fixture.tenant).await.unwrap());
+        let snapshot = Arc::new(self.host.everything(&self.host.fixture.tenant));
         let list = |chunk: &dyn Chunk, all: &mut Vec<TraceId>, _: &Budget| {
             let traces = chunk.traces()?;
             all.extend(traces.ordinals.iter().map(|ordinal| traces.ids[*ordinal as usize]));

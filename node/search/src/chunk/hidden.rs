@@ -1,4 +1,5 @@
-//! Hides traces that are being erased from a chunk. Every scan reads its chunks through [`without`].
+//! Hides traces from a chunk: those that are being erased, and those that another node evaluates. Every scan reads its
+//! chunks through [`without`].
 
 use model::TraceId;
 use query::budget::Budget;
@@ -20,20 +21,25 @@ pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: 
     if may_overlap { hidden } else { &[] }
 }
 
-/// Calls `visit` with the chunk's rows that belong to no trace in `hidden`.
+/// Calls `visit` with the chunk's rows that belong to no trace in `hidden`, and to one in `only` if that is given. Both
+/// lists are sorted.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
+    only: Option<&[TraceId]>,
     input: InputChunk<'_>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
-    if hidden.is_empty() {
+    if hidden.is_empty() && only.is_none() {
         return visit(input.chunk());
     }
     let traces = input.chunk().traces()?;
     let mut ids = Vec::new();
     let number = |id: &TraceId| {
         hidden.binary_search(id).err()?;
+        if let Some(only) = only {
+            only.binary_search(id).ok()?;
+        }
         ids.push(*id);
         Some(ids.len() as u32 - 1)
     };

@@ -15,6 +15,7 @@ use model::{BlockId, NodeId};
 
 use super::{ScanOperator, Shared};
 use crate::job::Job;
+use crate::remote_plan::Hidden;
 use crate::remote_scan::{RemoteScanRequest, RemoteScanResponse, RemoteScanners};
 use crate::stats::ScanStats;
 
@@ -89,6 +90,10 @@ impl<W: ScanOperator> Shared<W> {
         let Some(scanners) = self.context.scanners.as_ref().filter(|_| self.operator.runs_remotely()) else {
             return;
         };
+        let is_known = self.operator.runs_on_earlier_releases() && self.snapshot.hidden.is_empty();
+        if !is_known && !scanners.is_scaled_out() {
+            return;
+        }
         let mut share_delay = scanners.share_delay();
         loop {
             let job_events = self.job_events.notified();
@@ -220,6 +225,10 @@ impl<W: ScanOperator> Shared<W> {
             floor: remote_query.floor,
             groups: groups.into_iter().collect(),
             split: remote_query.split,
+            hidden: Hidden::of(&self.snapshot.hidden, &self.snapshot.hidden_by, |trace| {
+                let may_hold = |job: &Job| matches!(job, Job::RowGroup { block, .. } if block.may_contain_trace(trace));
+                taken.iter().filter_map(|at| self.jobs.get(*at)).any(may_hold)
+            }),
         };
         let mut sending = scanners.send(node, remote_scan.encode());
         // While local work remains, this scan does not delay the query.
@@ -263,10 +272,10 @@ impl<W: ScanOperator> Shared<W> {
         };
         let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
         let budget = &self.context.budget;
-        let count = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
-        let spent = budget.spend_bytes(count(stats.bytes));
-        let spent = spent.and_then(|()| budget.spend_spans(count(stats.inspected.spans)));
-        match spent.and_then(|()| self.operator.merge_remote(found, budget)) {
+        match stats
+            .charge(budget)
+            .and_then(|()| self.operator.merge_remote(found, budget))
+        {
             Err(error) => {
                 self.fail(error);
                 return false;

@@ -1,11 +1,13 @@
 //! Replays and mutates the corpus of the fuzz targets (`fuzz/corpus`).
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use catalog::{Command, DeleteReason};
 use model::{LogIndex, TenantId};
 use query::budget::Budget;
 use search::fuzzing;
+use search::live_scan::LiveScanRequest;
 use shard::catalog_checkpoint::build_checkpoint;
 use shard::catalog_client::CatalogClient;
 use shard::command::ShardCommand;
@@ -171,10 +173,34 @@ fn remote_scan() {
         for remote_scan in scans {
             seeds.push(remote_scan.encode().to_vec());
             let context = fixture.context(Budget::default());
-            let response = runtime.block_on(search::remote_worker::run(remote_scan, Arc::clone(&view), &context));
+            let response = runtime.block_on(search::remote_worker::run(
+                remote_scan,
+                Arc::clone(&view),
+                Arc::default(),
+                &context,
+            ));
             seeds.push(response.unwrap().encode().to_vec());
         }
         seeds
+    });
+}
+
+#[test]
+fn live_scan() {
+    replay("live_scan", fuzzing::live_scan, ROUNDS, || {
+        let mut cluster = crate::live_scans::Cluster::new(1);
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            cluster.send(&[span(1, 0, 0, 0, 2), span(1, 1, 0, 1, 4)]);
+            cluster.flush(1).await;
+            cluster.send(&[span(1, 2, 1, 2, 1)]);
+            cluster.check_every_kind(query::source::TimeRange::ALWAYS, 1).await;
+        });
+        // For each kind of plan, the request with the longest response.
+        let kind = |request: &[u8]| std::mem::discriminant(&LiveScanRequest::decode(request).unwrap().plan);
+        let (mut pairs, mut kinds) = (Vec::from_iter(cluster.messages.chunks(2)), HashSet::new());
+        pairs.sort_by_key(|pair| std::cmp::Reverse(pair[1].len()));
+        pairs.retain(|pair| kinds.insert(kind(&pair[0])));
+        pairs.concat()
     });
 }
 

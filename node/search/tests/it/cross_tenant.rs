@@ -5,7 +5,7 @@ use std::sync::Arc;
 use query::budget::Budget;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
-use search::search::search_tenants;
+use search::search::{RankedPage, look_up};
 
 use crate::fixture::{Fixture, span};
 
@@ -22,7 +22,13 @@ async fn pages(tenants: [&Fixture; 2], query: &str, limit: usize) -> Vec<Vec<(u8
         };
         let plan = Arc::new(SearchPlan::new(&query::parse(query).unwrap(), request).unwrap());
         let context = tenants[0].context(Budget::default());
-        let page = search_tenants(&snapshots, &plan, &context, None).await.unwrap();
+        let mut page = RankedPage::search(&snapshots, &plan, &context, None).await.unwrap();
+        for (tenant, snapshot) in snapshots.iter().enumerate() {
+            if let Some((plan, traces)) = page.lookups(tenant) {
+                page.add(tenant, look_up(snapshot, &plan, &traces, &context).await.unwrap());
+            }
+        }
+        let page = page.finish();
         assert!(page.stats.joined as usize <= limit, "look-ups are bounded by the page");
         let traces = page.traces.iter();
         pages.push(

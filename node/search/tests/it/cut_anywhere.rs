@@ -18,7 +18,7 @@ enum Step {
     Flush,
 }
 
-const QUERIES: [&str; 12] = [
+pub(crate) const QUERIES: [&str; 12] = [
     "{}",
     "{ status = error }",
     "{ name = \"op-1\" && duration > 5ms }",
@@ -33,7 +33,7 @@ const QUERIES: [&str; 12] = [
     "{ name = \"op-2\" } !> { status = error }",
 ];
 
-const METRICS: [&str; 14] = [
+pub(crate) const METRICS: [&str; 14] = [
     "{} | rate()",
     "{ status = error } | count_over_time() by(name, resource.service.name)",
     "{} | min_over_time(duration) by(kind)",
@@ -52,7 +52,7 @@ const METRICS: [&str; 14] = [
 
 /// A span is determined by its trace and number, so a number drawn twice is a duplicate span. A tenth of the parents
 /// never arrive, and children arrive before their parents as often as after.
-fn spans() -> impl Strategy<Value = Vec<Span>> {
+pub(crate) fn spans() -> impl Strategy<Value = Vec<Span>> {
     let one = (0u8..6, 0u8..14).prop_map(|(trace, id)| {
         let parent = if id % 5 == 4 { 40 } else { (id ^ trace) % 14 };
         span(

@@ -134,6 +134,28 @@ impl Fixture {
         }
     }
 
+    /// Opens another generation with this catalog and bucket.
+    #[allow(dead_code, reason = "the tests of `lifecycle` share this file")]
+    pub(crate) fn open_generation(&self, key: GroupKey) -> Flusher {
+        self.catalog.edit(|catalog| catalog.open_group(key));
+        let new_block_id = Arc::clone(&self.flusher.new_block_id);
+        let options = ShardOptions {
+            spool_dir: self.dir.path().join("spool"),
+            live_bytes_max: usize::MAX,
+            clock: Arc::new(ManualClock::at(NOW)),
+            new_block_id: Arc::clone(&new_block_id),
+            wait_for_disk: Arc::new(|| panic!("unexpected wait for disk space")),
+        };
+        Flusher {
+            shard: Arc::new(Shard::starting_after(key, LogIndex(0), options)),
+            reads: Arc::clone(&self.flusher.reads),
+            store: self.flusher.store.clone(),
+            catalog: Arc::clone(&self.catalog) as _,
+            blocks: Arc::clone(&self.blocks),
+            new_block_id,
+        }
+    }
+
     /// Empties the caches, as a restart does.
     pub(crate) fn close_blocks(&mut self) {
         let reads = Arc::clone(&self.flusher.reads);

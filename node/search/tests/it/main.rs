@@ -20,6 +20,7 @@ mod full_store;
 mod generations;
 mod joins;
 mod leadership;
+mod live_scans;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;

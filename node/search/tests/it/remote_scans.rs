@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use comparison::pods::Pod;
+use comparison::scan::{Collector, Scan};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::{BlockId, NodeId};
@@ -11,7 +13,8 @@ use query::budget::Budget;
 use query::metrics::Intervals;
 use query::source::TimeRange;
 use search::context::QueryContext;
-use search::remote_scan::{RemotePlan, RemoteScanRequest, RemoteScanners};
+use search::remote_plan::{Hidden, RemotePlan};
+use search::remote_scan::{RemoteScanRequest, RemoteScanners};
 use shard::catalog_client::{CatalogClient as _, LocalCatalog};
 
 use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
@@ -33,6 +36,10 @@ impl RemoteScanners for FakePeers {
         std::future::ready(()).boxed()
     }
 
+    fn is_scaled_out(&self) -> bool {
+        true
+    }
+
     fn home_of(&self, block: BlockId) -> Option<NodeId> {
         let other = NodeId(2 + (block.0 as u64) % 3);
         (other.0 != 2).then_some(other)
@@ -50,8 +57,11 @@ impl RemoteScanners for FakePeers {
         async move {
             let remote_scan = RemoteScanRequest::decode(&bytes).unwrap();
             assert!(!remote_scan.groups.is_empty());
+            let Hidden::Listed(hidden) = remote_scan.hidden.clone() else {
+                return None;
+            };
             Some(
-                search::remote_worker::run(remote_scan, view, &context)
+                search::remote_worker::run(remote_scan, view, hidden.into(), &context)
                     .await
                     .unwrap()
                     .encode(),
@@ -134,14 +144,55 @@ async fn answers_are_the_same_whichever_node_scans_a_block() {
         for (query, expected) in metrics_queries.iter().zip(&local_results.1) {
             assert_eq!(&fixture.measure(query, intervals).await.0, expected, "{query}");
         }
-        // Every query that can be distributed sends at least one scan.
+        // Every query sends at least one scan.
         let (scans, queries) = (
             peers.scans.load(Ordering::Relaxed),
-            searches.len() + metrics_queries.len() - 1,
+            searches.len() + metrics_queries.len(),
         );
         assert!(scans >= queries, "{scans} scans for {queries} queries");
         fixture.scanners = None;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queries_and_comparisons_stay_distributed_while_traces_are_hidden() {
+    let mut fixture = twenty_traces().await;
+    fixture.hidden = (0..20).step_by(2).map(trace_id).collect();
+    let window = TimeRange::ALWAYS;
+    let pod = Pod {
+        service: "service-1".to_owned(),
+        ..Pod::default()
+    };
+    let scan = Scan::of_service(pod, window);
+    let peers = Arc::new(FakePeers {
+        catalog: Arc::clone(&fixture.catalog),
+        context: fixture.context(Budget::default()),
+        scans: AtomicUsize::new(0),
+        fails_every: 0,
+        hangs: false,
+    });
+    let (mut results, mut scans) = (Vec::new(), Vec::new());
+    for scanners in [None, Some(Arc::clone(&peers) as _)] {
+        fixture.scanners = scanners;
+        let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+        let mut count_scans = || scans.push(peers.scans.swap(0, Ordering::Relaxed) > 0);
+        let found = fixture.find("{ }").await;
+        count_scans();
+        let (inventory, _) = search::compare::pods(&snapshot, window, None, &context).await.unwrap();
+        count_scans();
+        let collector = Arc::new(Collector::new(100));
+        search::compare::requests(&snapshot, &scan, &collector, &context)
+            .await
+            .unwrap();
+        count_scans();
+        let mut requests = Vec::from_iter(collector.finish().requests.rows.iter().map(|request| request.trace));
+        requests.sort();
+        let traces = found.iter().map(|trace| &trace.trace_id).chain(&requests);
+        assert!(!requests.is_empty() && traces.clone().all(|trace| !fixture.hidden.contains(trace)));
+        results.push((found, inventory.pods, requests));
+    }
+    assert_eq!(results[0], results[1]);
+    assert_eq!(scans, [false, false, false, true, true, true]);
 }
 
 /// A remote scan of all blocks for a search, and one for a metrics query.
@@ -176,6 +227,7 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [RemoteScanRequest; 2] {
         floor: None,
         groups: groups.clone(),
         split: vec![trace_id(7)],
+        hidden: Hidden::NONE,
     })
 }
 
@@ -188,7 +240,7 @@ async fn blocks_unknown_to_another_node_are_returned() {
     let [mut remote_scan, _] = of_each_kind(&fixture);
     remote_scan.groups = vec![(known, vec![0]), (BlockId(5), vec![0])];
     let context = fixture.context(Budget::default());
-    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
         .await
         .unwrap();
     assert_eq!(
@@ -196,12 +248,14 @@ async fn blocks_unknown_to_another_node_are_returned() {
         (vec![BlockId(5)], 1)
     );
     remote_scan.groups = vec![(known, vec![99])];
-    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), &context)
+    let response = search::remote_worker::run(remote_scan.clone(), Arc::clone(&view), Arc::default(), &context)
         .await
         .unwrap();
     assert_eq!(response.unknown_blocks, [known], "a row group that does not exist");
     remote_scan.groups = vec![(known, vec![0])];
     remote_scan.tenant = model::TenantId::new("another").unwrap();
-    let response = search::remote_worker::run(remote_scan, view, &context).await.unwrap();
+    let response = search::remote_worker::run(remote_scan, view, Arc::default(), &context)
+        .await
+        .unwrap();
     assert_eq!((response.unknown_blocks, response.stats.jobs), (vec![known], 0));
 }

@@ -3,10 +3,13 @@
 
 mod answers;
 mod compare;
+mod live_scans;
 pub(crate) mod live_tails;
 pub(crate) mod reader;
 mod rule_host;
 mod scan_peers;
+mod scan_service;
+mod snapshots;
 mod tags;
 mod trace_assembly;
 mod trace_lookup;
@@ -49,6 +52,8 @@ impl ReadPath {
             bytes_max: storage.heads_max / 2,
             slots: Mutex::default(),
             losses: Default::default(),
+            leaders: Default::default(),
+            metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
         });
         if !tails.is_standalone() {

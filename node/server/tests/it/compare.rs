@@ -16,7 +16,7 @@ const SECOND: u64 = 1_000_000_000;
 const SETTINGS: &str = "limits: {defaults: {ingest_rate: 1GB, ingest_burst: 1GB}}\nquery: {mcp_enabled: true}\n";
 
 /// A minute of old pods and 200 seconds of a rollout, up to now.
-fn traffic(scenario: &str, requests_per_second: f64, hashes: [&str; 2]) -> Templates {
+pub(crate) fn traffic(scenario: &str, requests_per_second: f64, hashes: [&str; 2]) -> Templates {
     let mut scenario: traffic::scenarios::Scenario = scenario.parse().unwrap();
     scenario.requests_per_second = requests_per_second;
     let mut rollout = Rollout::new(scenario, 1, Some(hashes.map(str::to_owned)));

@@ -19,6 +19,7 @@ mod issuer;
 mod jobs;
 mod jwt;
 mod live_limits;
+mod live_scans;
 mod load;
 mod mcp;
 mod metrics_api;

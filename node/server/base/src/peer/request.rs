@@ -52,6 +52,8 @@ pub enum PeerRequest {
     Behind,
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
     RemoteScan(Bytes),
+    /// To the leader of generations: scan their tails ([`search::live_scan::LiveScanRequest`]). From feature level 2.
+    LiveScan(Bytes),
     /// To the leader of a generation: store this whole sub-batch. Sent by releases that do not know
     /// [`Self::StoreLimited`].
     Store { group: GroupKey, frame: Bytes },
@@ -76,7 +78,7 @@ pub enum PeerResponse {
         reached: LogIndex,
         upto: LogIndex,
     },
-    /// The result of a remote scan ([`search::remote_scan::RemoteScanResponse`]).
+    /// A [`search::remote_scan::RemoteScanResponse`] or a [`search::live_scan::LiveScanResponse`].
     ScanResult(Bytes),
     /// The state of a leased job ([`shard::jobs::LeaseResponse`]).
     Job(Bytes),
@@ -170,6 +172,11 @@ impl PeerRequest {
                 out.put_u8(9);
                 out.put_slice(remote_scan);
             }
+            Self::LiveScan(request) => {
+                out.reserve(request.len());
+                out.put_u8(20);
+                out.put_slice(request);
+            }
             Self::Store { group, frame } | Self::StoreLimited { group, frame } => {
                 out.reserve(frame.len() + 16);
                 out.put_u8(if matches!(self, Self::Store { .. }) { 3 } else { 10 });
@@ -210,6 +217,7 @@ impl PeerRequest {
                 after: LogIndex(reader.bytes.u64()?),
             },
             9 => Self::RemoteScan(reader.rest()),
+            20 => Self::LiveScan(reader.rest()),
             5 => Self::Trace(reader.trace_query()?),
             6 => Self::Tail {
                 group: reader.group()?,
@@ -505,6 +513,7 @@ mod tests {
             PeerRequest::RingIndex,
             PeerRequest::Behind,
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
+            PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
             PeerRequest::Copy {
                 group: GroupKey {
                     shard: ShardId(1),

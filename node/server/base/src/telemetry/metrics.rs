@@ -119,6 +119,12 @@ pub struct Metrics {
     pub failed_flushes: Count,
     /// Row groups scanned for queries that other nodes coordinate.
     pub row_groups_for_others: Count,
+    /// Scans of this node's live spans that other nodes requested.
+    pub live_scans_for_others: Count,
+    /// Bytes of the requests and results of live scans, counted by the coordinating node.
+    pub live_scan_bytes: Count,
+    /// Bytes of log entries that queries copied from other nodes.
+    pub mirrored_bytes: Count,
 }
 
 /// 1 ms to 32 s; an ack takes some milliseconds, a query up to its timeout.
@@ -179,6 +185,9 @@ impl Metrics {
             dropped_log_lines: registry.add("log_lines_dropped", "Own log lines dropped because they repeated too often"),
             failed_flushes: registry.add("failed_flushes", "Rounds of a shard's flush that ended in an error; each is tried again, and the log keeps the spans"),
             row_groups_for_others: registry.add("row_groups_for_others", "Row groups scanned for queries that other nodes coordinate"),
+            live_scans_for_others: registry.add("live_scans_for_others", "Scans of live spans for queries that other nodes coordinate"),
+            live_scan_bytes: registry.add("live_scan_bytes", "Bytes of requests to, and results from, nodes that scanned their live spans for queries here"),
+            mirrored_bytes: registry.add("mirrored_bytes", "Bytes of live spans copied from other nodes for queries here"),
             acknowledged: Acknowledged::default(),
             ingest_stats: IngestStats::default(),
             shed_requests: AtomicU64::new(0),

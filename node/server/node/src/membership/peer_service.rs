@@ -143,6 +143,10 @@ impl PeerServiceParts {
                 let response = shards.reader.serve_remote_scan(&remote_scan).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
             }
+            (PeerRequest::LiveScan(request), Some(shards)) => {
+                let response = shards.reader.serve_live_scan(&request).await;
+                response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
+            }
             (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => {
                 self.stored(router.store_forwarded(group, frame, ExcessSupport::Unreported).await)
             }

@@ -10,11 +10,10 @@ use comparison::pods::Inventory;
 use comparison::rollout::judge;
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
-use query::budget::Budget;
-use query::source::Chunk;
+use model::TenantId;
 use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
-use search::whole_traces::{self, Visitor};
 
 use super::reader::Reader;
 use crate::api_error::{ApiError, Kind};
@@ -53,10 +52,9 @@ fn require_complete(stats: ScanStats) -> Result<(), Stop> {
 }
 
 struct Comparison<'a> {
+    reader: &'a Reader,
     query: &'a CompareQuery,
     context: QueryContext,
-    /// One for each tenant.
-    snapshots: Vec<Arc<Snapshot>>,
 }
 
 impl Reader {
@@ -66,12 +64,11 @@ impl Reader {
         if matches!(query.compared, Compared::Rollout(_)) {
             limits.bytes_max = u64::MAX;
         }
-        let (context, _cancel) = self.context(&query.tenants, limits);
-        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
         let comparison = Comparison {
+            reader: self,
             query: &query,
             context,
-            snapshots,
         };
         let outcome = match &query.compared {
             Compared::Rollout(question) => comparison.rollout(question, &self.verdicts).await,
@@ -97,8 +94,9 @@ impl Comparison<'_> {
             .plan(&self.inventory(question).await?)
             .map_err(Stop::Inconclusive)?;
         // Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.
+        let stored = self.reader.stored_blocks(tenants);
         let is_thinned = |scan: &Scan| {
-            self.snapshots
+            stored
                 .iter()
                 .any(|snapshot| snapshot.thinned_until(scan.window).is_some())
         };
@@ -143,32 +141,31 @@ impl Comparison<'_> {
 
     async fn inventory(&self, question: &Question) -> Result<Inventory, Stop> {
         let mut inventory = Inventory::default();
-        for snapshot in &self.snapshots {
-            let (window, filter) = (question.window, question.new.filter().cloned());
-            let add = move |chunk: &dyn Chunk, part: &mut Inventory, budget: &Budget| {
-                part.add_chunk(chunk, window, filter.as_deref(), budget)
-            };
-            let scanned = search::scan::scan(snapshot, window, &self.context, None, add).await?;
-            if let Some(error) = scanned.cut {
-                return Err(error.into());
-            }
-            require_complete(scanned.stats)?;
-            scanned.parts.iter().for_each(|part| inventory.merge(part));
+        let (window, filter) = (question.window, question.new.filter());
+        for tenant in self.query.tenants.iter() {
+            let snapshot = self.snapshot(tenant, RemotePlan::Pods(window, filter.cloned())).await?;
+            let (pods, stats) = search::compare::pods(&snapshot, window, filter, &self.context).await?;
+            require_complete(stats)?;
+            inventory.merge(&pods);
         }
         Ok(inventory)
     }
 
     async fn collect(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
         let collector = Arc::new(Collector::new(requests_max));
-        for snapshot in &self.snapshots {
+        for tenant in self.query.tenants.iter() {
             for scan in scans {
-                let (window, scan, collector) = (scan.window, scan.clone(), Arc::clone(&collector));
-                let visitor: Visitor =
-                    Box::new(move |chunk, is_split, budget| collector.add_chunk(&scan, chunk, is_split, budget));
-                require_complete(whole_traces::scan(snapshot, window, &self.context, visitor).await?)?;
+                let plan = RemotePlan::Requests(scan.clone(), collector.sampling());
+                let snapshot = self.snapshot(tenant, plan).await?;
+                require_complete(search::compare::requests(&snapshot, scan, &collector, &self.context).await?)?;
             }
         }
         Ok(collector.finish())
+    }
+
+    async fn snapshot(&self, tenant: &TenantId, plan: RemotePlan) -> Result<Arc<Snapshot>, ApiError> {
+        let (consistency, budget) = (self.query.consistency, &self.context.budget);
+        self.reader.snapshot(tenant, consistency, Some(&plan), budget).await
     }
 
     /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.

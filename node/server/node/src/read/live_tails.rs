@@ -3,7 +3,8 @@
 //! Owns [`LiveTails`]. A locally led generation is read in place, once a majority has confirmed the leadership. For a
 //! generation led elsewhere this node keeps a *mirror* while queries use it: the leader sends the committed log entries
 //! that the mirror lacks, and the mirror replays them as a new leader replays its own tail. So a query joins traces
-//! across blocks and all tails on one node, and the next query fetches only the entries added since.
+//! across blocks and all tails on one node, and the next query fetches only the entries added since. From feature
+//! level 2 on, mirrors are the fallback for tails that no leader scans ([`super::live_scans`]).
 //!
 //! Invariants:
 //! - a mirror has exactly the committed entries above a watermark, up to a position that a majority confirmed after the
@@ -18,10 +19,11 @@
 //! Out of scope: querying the spans (`search`).
 
 mod ended;
+mod leaders;
 mod quorum_loss;
 mod stuck_generations;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,8 @@ use shard::shard_state::{Shard, ShardOptions};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::leaders::LeaderHints;
+pub(crate) use self::leaders::LiveGeneration;
 use self::quorum_loss::{QUORUM_WAIT, QuorumLosses, QuorumOf};
 pub(crate) use self::stuck_generations::SALVAGE_ADVICE;
 use crate::backend::querier::Consistency;
@@ -43,6 +47,7 @@ use crate::node::storage::shards::{Replica, Shards};
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse, TailEntry};
 use crate::process::sleep_unless_stopped;
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::notice::Notices;
 
 /// Timeout for a majority to confirm a leader (ReadIndex).
@@ -73,6 +78,8 @@ pub(crate) struct LiveTails {
     pub(crate) bytes_max: usize,
     pub(crate) slots: Mutex<HashMap<GroupKey, Arc<Slot>>>,
     pub(crate) losses: QuorumLosses,
+    pub(crate) leaders: LeaderHints,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) notices: Arc<Notices>,
 }
 
@@ -98,10 +105,20 @@ pub(crate) struct ReadableShards {
     pub(crate) shards: Vec<Arc<Shard>>,
     /// Each shard's `life()` at the time it was confirmed.
     lives: Vec<u64>,
+    /// The first and last hash of each shard.
+    pub(crate) ranges: BTreeMap<GroupKey, (u64, u64)>,
     pub(crate) missing: Vec<String>,
+    /// Whether a generation was left out because it was retired.
+    pub(crate) has_retired: bool,
 }
 
 impl ReadableShards {
+    pub(crate) fn add(&mut self, LiveGeneration { key, range, .. }: &LiveGeneration, shard: Arc<Shard>, life: u64) {
+        self.shards.push(shard);
+        self.lives.push(life);
+        self.ranges.insert(*key, (range.first, range.last));
+    }
+
     /// Whether reads since the confirmation are complete: no shard has dropped its spans meanwhile.
     pub(crate) fn is_complete(&self) -> bool {
         let lives = self.shards.iter().map(|shard| shard.head_epoch());
@@ -128,27 +145,27 @@ enum TailError {
 }
 
 impl LiveTails {
-    /// All live tails at the given `consistency`, and the generations that cannot be read. Call before reading the
-    /// catalog. `hash` selects only generations whose range contains it.
-    pub(crate) async fn readable(&self, hash: Option<u64>, consistency: Consistency) -> ReadableShards {
+    /// Makes the local view of the ring as new as `consistency` demands. Returns a warning if that fails.
+    pub(crate) async fn confirm_ring(&self, consistency: Consistency) -> Option<String> {
+        let is_new = consistency != Consistency::Strict || self.is_confirmed(QuorumOf::Ring).await;
+        (!is_new).then(|| "the ring has no majority: recently flushed or moved spans may be missing".to_owned())
+    }
+
+    /// The tails of `generations` at the given `consistency`, and the generations that cannot be read.
+    pub(crate) async fn readable(&self, generations: &[LiveGeneration], consistency: Consistency) -> ReadableShards {
         let mut readable = ReadableShards::default();
-        if consistency == Consistency::Strict && !self.is_confirmed(QuorumOf::Ring).await {
-            let message = "the ring has no majority: recently flushed or moved spans may be missing";
-            readable.missing.push(message.to_owned());
-        }
-        let generations = self.generations(hash);
-        let reading = generations.iter().map(|(key, members)| {
+        let reading = generations.iter().map(|LiveGeneration { key, members, .. }| {
             let reading = self.read(*key, members, consistency);
             ended::unless_ended(self.ring.views(), *key, reading)
         });
-        for outcome in futures::future::join_all(reading).await.into_iter().flatten() {
+        for (generation, outcome) in generations.iter().zip(futures::future::join_all(reading).await) {
             match outcome {
-                Ok((shard, life, warning)) => {
-                    readable.shards.push(shard);
-                    readable.lives.push(life);
+                Some(Ok((shard, life, warning))) => {
+                    readable.add(generation, shard, life);
                     readable.missing.extend(warning);
                 }
-                Err(missing) => readable.missing.push(missing),
+                Some(Err(missing)) => readable.missing.push(missing),
+                None => readable.has_retired = true,
             }
         }
         readable
@@ -306,7 +323,9 @@ impl LiveTails {
             LogBound::Confirmed | LogBound::Known(_) => REQUEST_TIMEOUT,
         };
         let response = peers.ask(target, request.encode(), timeout).await;
-        PeerResponse::decode(response.map_err(|_| unreachable())?).map_err(|_| incompatible(target))
+        let response = response.map_err(|_| unreachable())?;
+        self.metrics.mirrored_bytes.inc_by(response.len() as u64);
+        PeerResponse::decode(response).map_err(|_| incompatible(target))
     }
 
     /// Catches the mirror up with the log of `target`.

@@ -1,29 +1,27 @@
 //! The node's [`Querier`]: runs queries over snapshots of blocks and live spans.
 //!
-//! Each query takes one snapshot per tenant: the catalog first, then the tails above it, so that no span is missed or
-//! read twice. A dropped query cancels its budget, which stops its threads within a few thousand rows.
+//! Each scan takes one snapshot per tenant ([`super::snapshots`]). A dropped query cancels its budget, which stops its
+//! threads within a few thousand rows.
 //!
 //! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
-use model::{TenantId, TraceId};
+use model::TenantId;
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
 use query::metrics::MetricsPartial;
 use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
-use search::remote_scan::{RemoteScanRequest, RemoteScanners};
+use search::remote_plan::RemotePlan;
+use search::search::RankedPage;
 use search::snapshot::Snapshot;
 use search::summary::DaySums;
-use seeded_bugs::SeededBug;
 use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 
@@ -34,8 +32,8 @@ use super::scan_peers::{PeerBackoff, ScanPeers};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
 use crate::backend::querier::{
-    CompareAnswer, CompareQuery, Consistency, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer,
-    SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
+    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
+    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
@@ -49,13 +47,6 @@ const THREADS_PER_CPU: usize = 4;
 const THREADS_MAX: usize = 32;
 /// Unused memory pools of tenants are dropped when there are this many.
 const TENANT_POOLS_MAX: usize = 1_000;
-
-/// Retries of a snapshot whose tail was flushed before the local catalog named the block; a flush takes seconds.
-const STALE_RETRIES_MAX: u32 = 40;
-const STALE_PAUSE: Duration = Duration::from_millis(50);
-/// Largest response to a remote scan. Beyond it, the coordinating node scans the row groups itself, within the query's
-/// memory limit.
-const SCAN_RESPONSE_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) struct Reader {
     pub(crate) ring: Arc<RingClient>,
@@ -126,83 +117,6 @@ impl Reader {
         }
     }
 
-    pub(crate) async fn snapshot(
-        &self,
-        tenant: &TenantId,
-        consistency: Consistency,
-    ) -> Result<Arc<Snapshot>, ApiError> {
-        self.snapshot_for(tenant, consistency, None).await
-    }
-
-    /// One snapshot for each tenant.
-    pub(super) async fn snapshots(
-        &self,
-        tenants: &[TenantId],
-        consistency: Consistency,
-    ) -> Result<Vec<Arc<Snapshot>>, ApiError> {
-        let mut snapshots = Vec::new();
-        for tenant in tenants {
-            snapshots.push(self.snapshot(tenant, consistency).await?);
-        }
-        Ok(snapshots)
-    }
-
-    /// With `trace`, only the live spans of that trace's shard are read.
-    pub(super) async fn snapshot_for(
-        &self,
-        tenant: &TenantId,
-        consistency: Consistency,
-        trace: Option<&TraceId>,
-    ) -> Result<Arc<Snapshot>, ApiError> {
-        let mut snapshot = self.snapshot_with_erased(tenant, consistency, trace).await?;
-        self.erasures.hide(&mut snapshot, &self.node_context.limits.load());
-        Ok(Arc::new(snapshot))
-    }
-
-    /// A snapshot that includes the traces being erased. It must never be used for a response to a client.
-    pub(super) async fn snapshot_with_erased(
-        &self,
-        tenant: &TenantId,
-        consistency: Consistency,
-        trace: Option<&TraceId>,
-    ) -> Result<Snapshot, ApiError> {
-        let hash = trace.map(|trace| tenant.placement_hash(trace));
-        let mut tries = 0;
-        loop {
-            let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
-            if stale_view.is_some() {
-                // Stands in for the time that a majority may take to confirm.
-                tokio::time::sleep(10 * STALE_PAUSE).await;
-            }
-            let readable = self.tails.readable(hash, consistency).await;
-            // On a standalone node the shards are never behind the catalog, so it is enough to wait for the catalog.
-            let snapshot = if self.tails.is_standalone() {
-                Ok(Snapshot::take(&*self.ring, &readable.shards, tenant).await?)
-            } else {
-                Snapshot::take_now(&*self.ring, &readable.shards, tenant)
-            };
-            match snapshot {
-                // A shard that has lost leadership has dropped its spans, perhaps before the snapshot was taken.
-                Ok(mut snapshot) if readable.is_complete() => {
-                    if let Some(view) = stale_view {
-                        snapshot.view = Arc::clone(view.state.catalog.view());
-                    }
-                    snapshot.missing = readable.missing;
-                    return Ok(snapshot);
-                }
-                Err(stale) if tries == STALE_RETRIES_MAX => return Err(shard::Error::from(stale).into()),
-                Ok(_) if tries == STALE_RETRIES_MAX => {
-                    let message = "live spans keep moving to other nodes";
-                    return Err(ApiError::new(Kind::Unavailable, message));
-                }
-                Ok(_) | Err(_) => {
-                    tries += 1;
-                    tokio::time::sleep(STALE_PAUSE).await;
-                }
-            }
-        }
-    }
-
     /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to its
     /// first tenant.
     pub(crate) fn context(&self, tenants: &[TenantId], limits: Limits) -> (QueryContext, CancelOnDrop) {
@@ -224,40 +138,21 @@ impl Reader {
         }
     }
 
-    /// The peers available for remote scans.
-    fn scanners(&self) -> Option<Arc<dyn RemoteScanners>> {
-        let peers = self.peers.clone()?;
-        let clock = Arc::clone(&self.node_context.clock);
-        let share_delay = self.node_context.settings.query.share_after.duration();
-        let scan_peers = ScanPeers::of(&self.ring.ring_view(), peers, clock, share_delay, self.backoff.clone());
-        scan_peers.map(|scan_peers| Arc::new(scan_peers) as _)
-    }
-
-    /// Serves a remote scan, within the tenant's limits on this node.
-    pub(crate) async fn serve_remote_scan(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
-        let remote_scan =
-            RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
-        let mut limits = budget_limits(&self.node_context.limits.load().of(remote_scan.tenant.as_str()));
-        limits.bytes_max = limits.bytes_max.min(remote_scan.bytes_max);
-        limits.series_max = remote_scan.series_max;
-        let tenants = [remote_scan.tenant.clone()];
-        let (context, _cancel) = self.context(&tenants, limits);
-        let view = Arc::clone(self.ring.ring_view().state.catalog.view());
-        let response = search::remote_worker::run(remote_scan, view, &context).await?;
-        self.node_context
-            .metrics
-            .row_groups_for_others
-            .inc_by(response.stats.jobs_done.into());
-        // The response's size is known only after encoding.
-        let encoding = self.scheduler.spawn(move || response.encode());
-        let response = encoding
-            .await
-            .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes the scan result failed"))?;
-        if response.len() > SCAN_RESPONSE_BYTES_MAX {
-            let message = "the scan result is too large to send to another node";
-            return Err(ApiError::new(Kind::AnswerTooLarge, message));
+    /// [`Reader::context`] for a query whose blocks other nodes may scan. Each of them adds its share to the limits on
+    /// bytes and spans.
+    pub(super) fn shared_context(&self, tenants: &[TenantId], mut limits: Limits) -> (QueryContext, CancelOnDrop) {
+        let view = self.ring.ring_view();
+        let scan_peers = self.peers.clone().and_then(|peers| {
+            let clock = Arc::clone(&self.node_context.clock);
+            let share_delay = self.node_context.settings.query.share_after.duration();
+            ScanPeers::of(&view, peers, clock, share_delay, self.backoff.clone())
+        });
+        if let Some(scan_peers) = scan_peers.as_ref().filter(|_| self.is_scaled_out(&view)) {
+            limits = scan_peers.pooled(limits);
         }
-        Ok(response)
+        let (mut context, cancel) = self.context(tenants, limits);
+        context.scanners = scan_peers.map(|scan_peers| Arc::new(scan_peers) as _);
+        (context, cancel)
     }
 
     /// The memory that all queries of a tenant share.
@@ -290,11 +185,30 @@ impl Reader {
         query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
-        let (mut context, _cancel) = self.context(&query.tenants, query.limits);
-        context.scanners = self.scanners();
-        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
+        let (context, _cancel) = self.shared_context(&query.tenants, query.limits);
+        let (consistency, budget) = (query.consistency, &context.budget);
+        let remote_plan = RemotePlan::Search(Arc::clone(&query.plan));
+        let snapshots = self
+            .snapshots(&query.tenants, consistency, &remote_plan, budget)
+            .await?;
         let observer = on_progress.map(|preview| preview as _);
-        let page = search::search::search_tenants(&snapshots, &query.plan, &context, observer).await?;
+        let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
+        for (tenant, mut snapshot) in snapshots.into_iter().enumerate() {
+            let Some((plan, traces)) = page.lookups(tenant) else {
+                continue;
+            };
+            if !snapshot.scanned.is_empty() {
+                let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
+                snapshot = self
+                    .snapshot(&snapshot.tenant, consistency, Some(&lookup), budget)
+                    .await?;
+            }
+            page.add(
+                tenant,
+                search::search::look_up(&snapshot, &plan, &traces, &context).await?,
+            );
+        }
+        let page = page.finish();
         let mut stats = ScanStats::default();
         stats.add(page.stats);
         stats.memory_bytes = context.budget.held_most();
@@ -316,8 +230,7 @@ impl Reader {
             series_max: query.plan.kept_series_max(series_max),
             ..query.limits
         };
-        let (mut context, _cancel) = self.context(&query.tenants, limits);
-        context.scanners = self.scanners();
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
         let mut sums = MetricsPartial::new(&query.plan);
         let mut stats = ScanStats::default();
         let watcher = on_progress
@@ -329,12 +242,23 @@ impl Reader {
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
-        let snapshots = self.snapshots(&query.tenants, query.consistency).await?;
-        let mut plan = query.plan;
-        match search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await? {
+        let (tenants, consistency, mut plan) = (&query.tenants, query.consistency, query.plan);
+        let mut summarised = None;
+        if let Some(widened) = search::summary::widened(&self.stored_blocks(tenants), &plan)? {
+            let remote_plan = RemotePlan::LiveMetrics(widened);
+            let snapshots = self
+                .snapshots(tenants, consistency, &remote_plan, &context.budget)
+                .await?;
+            summarised = search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await?;
+        }
+        match summarised {
             Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
             None => {
-                for snapshot in snapshots {
+                let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
+                for snapshot in self
+                    .snapshots(tenants, consistency, &remote_plan, &context.budget)
+                    .await?
+                {
                     let found =
                         search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?;
                     sums.merge(found.partial, limits.series_max);

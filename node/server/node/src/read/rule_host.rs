@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
-use lifecycle::{ErasureStatus, Host};
+use lifecycle::{ErasureStatus, Hiding, Host};
 use model::{Clock, TenantId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
+use search::select::{Rules, Target};
 use search::snapshot::Snapshot;
 use settings::retention_rules::RetentionRules;
 use settings::{LimitSettings, RetentionSettings};
@@ -39,10 +41,13 @@ impl Reader {
     /// Dry-runs retention rules. Traces that are being erased are excluded, because counts by rule would reveal their
     /// values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
-        let snapshot = self.snapshot(&tenant, Consistency::Strict).await?;
         let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
-        let (context, _cancel) = self.context(&[tenant], limits);
-        Ok(lifecycle::trial::run(&snapshot, &rules, &context).await?)
+        let (context, _cancel) = self.context(std::slice::from_ref(&tenant), limits);
+        let (tenant, budget) = (&tenant, &context.budget);
+        let snapshot_for = move |plan: Option<RemotePlan>| async move {
+            self.snapshot(tenant, Consistency::Strict, plan.as_ref(), budget).await
+        };
+        lifecycle::trial::run(snapshot_for, &rules, &context).await
     }
 }
 
@@ -63,11 +68,17 @@ impl Host for Reader {
         &*self.node_context.clock
     }
 
-    fn unfiltered_snapshot<'a>(&'a self, tenant: &'a TenantId) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
-        Box::pin(async {
-            self.snapshot_with_erased(tenant, Consistency::Strict, None)
-                .await
-                .map_err(anyhow::Error::msg)
+    fn unfiltered_snapshot<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        target: Target<'_>,
+        rules: &Rules,
+    ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        let plan = rules.remote_plan(target, &self.ring.view());
+        Box::pin(async move {
+            let (nothing, budget) = (Hiding::default(), self.background_context().budget);
+            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, &budget);
+            snapshot.await.map_err(anyhow::Error::msg)
         })
     }
 

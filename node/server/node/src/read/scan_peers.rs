@@ -16,8 +16,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::{BlockId, Clock, NodeId};
 use parking_lot::Mutex;
+use query::budget::Limits;
 use search::remote_scan::RemoteScanners;
 
+use crate::node::SCALE_OUT_LEVEL;
 use crate::node::membership::members::restarting_nodes;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
@@ -57,6 +59,7 @@ pub(crate) struct ScanPeers {
     /// they save.
     share_delay: Duration,
     backoff: PeerBackoff,
+    is_scaled_out: bool,
 }
 
 impl std::fmt::Debug for ScanPeers {
@@ -86,7 +89,23 @@ impl ScanPeers {
             clock,
             share_delay,
             backoff,
+            is_scaled_out: view.state.feature_level >= SCALE_OUT_LEVEL,
         })
+    }
+
+    /// The limits of a query that these nodes share, from those of one node.
+    pub(crate) fn pooled(&self, limits: Limits) -> Limits {
+        pooled(limits, self.nodes.len() as u64)
+    }
+}
+
+/// Memory is not pooled: every node has a budget of its own, and the coordinating node holds the whole result.
+fn pooled(limits: Limits, nodes: u64) -> Limits {
+    Limits {
+        bytes_max: limits.bytes_max.saturating_mul(nodes),
+        // Sums of span weights could overflow beyond 32 bits.
+        spans_max: (limits.spans_max.saturating_mul(nodes).min(u32::MAX.into())).max(limits.spans_max),
+        ..limits
     }
 }
 
@@ -105,6 +124,10 @@ impl RemoteScanners for ScanPeers {
             true => std::future::ready(()).boxed(),
             false => tokio::time::sleep(self.share_delay).boxed(),
         }
+    }
+
+    fn is_scaled_out(&self) -> bool {
+        self.is_scaled_out
     }
 
     fn home_of(&self, block: BlockId) -> Option<NodeId> {
@@ -143,6 +166,19 @@ impl RemoteScanners for ScanPeers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limits_on_bytes_and_spans_grow_with_the_nodes() {
+        let one = Limits {
+            bytes_max: 100,
+            spans_max: 1_000_000_000,
+            ..Limits::default()
+        };
+        let [three, twelve] = [3, 12].map(|nodes| pooled(one, nodes));
+        assert_eq!((three.bytes_max, three.spans_max), (300, 3_000_000_000));
+        assert_eq!((twelve.bytes_max, twelve.spans_max), (1_200, u32::MAX.into()));
+        assert_eq!(twelve.memory_max, one.memory_max);
+    }
 
     #[test]
     fn removing_a_node_moves_only_its_own_blocks() {

@@ -11,10 +11,11 @@ use model::{Scope, TenantId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::field::PRECEDENCE;
-use query::source::{Chunk, TimeRange};
-use query::tags::{TagFilter, TagNames, TagValues, collect_tag_names, collect_tag_values};
+use query::source::TimeRange;
+use query::tags::{TagFilter, TagNames, TagValues};
 use search::executor::ProgressObserver;
 use search::fair_scheduler::FairScheduler;
+use search::remote_plan::{RemotePlan, TagLookup};
 use search::scan::{ScanObserver, Scanned};
 
 use super::reader::Reader;
@@ -32,6 +33,8 @@ impl Reader {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
+        let plan = RemotePlan::TagNames(lookup, scopes.clone());
         let names = Arc::new(Mutex::new(TagNames::new(query.names_max)));
         let observer = on_progress.map(|preview| {
             let (names, scopes) = (Arc::clone(&names), scopes.clone());
@@ -44,12 +47,10 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let snapshot = self.snapshot(tenant, query.consistency).await?;
-            let (wanted, scopes) = (Arc::clone(&wanted), scopes.clone());
-            let work = move |chunk: &dyn Chunk, names: &mut TagNames, budget: &Budget| {
-                collect_tag_names(&wanted, &scopes, chunk, names, budget)
-            };
-            let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
+            let snapshot = self
+                .snapshot(tenant, query.consistency, Some(&plan), &context.budget)
+                .await?;
+            let scan = search::tags::names(&snapshot, window, &wanted, &scopes, &context, Option::clone(&observer));
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             stats.add(scanned.stats);
             stats
@@ -72,6 +73,8 @@ impl Reader {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
         let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
+        let plan = RemotePlan::TagValues(lookup, query.field.clone());
         let values = Arc::new(Mutex::new(TagValues::new(query.values_max)));
         let bytes_max = query.bytes_max;
         let observer = on_progress.map(|preview| {
@@ -87,12 +90,17 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let snapshot = self.snapshot(tenant, query.consistency).await?;
-            let (wanted, field) = (Arc::clone(&wanted), query.field.clone());
-            let work = move |chunk: &dyn Chunk, values: &mut TagValues, budget: &Budget| {
-                collect_tag_values(&wanted, &field, chunk, values, budget)
-            };
-            let scan = search::scan::scan(&snapshot, window, &context, Option::clone(&observer), work);
+            let snapshot = self
+                .snapshot(tenant, query.consistency, Some(&plan), &context.budget)
+                .await?;
+            let scan = search::tags::values(
+                &snapshot,
+                window,
+                &wanted,
+                &query.field,
+                &context,
+                Option::clone(&observer),
+            );
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             stats.add(scanned.stats);
             stats

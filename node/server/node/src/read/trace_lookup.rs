@@ -1,7 +1,7 @@
 //! Trace lookup by id, on the leader of the trace's shard or locally.
 //!
-//! A trace lies in one shard, so that shard's leader can return all of it. Other queries need many shards and run on
-//! the node that received them, which fetches the live spans of other nodes ([`super::live_tails`]).
+//! A trace lies in one shard, so that shard's leader can return all of it. A lookup that is not forwarded
+//! asks the leader for the trace's live spans ([`super::snapshots`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,8 @@ use futures::future::BoxFuture;
 use model::{NodeId, TenantId};
 use query::budget::Limits;
 use query::source::TimeRange;
+use search::remote_plan::RemotePlan;
+use search::trace::whole_trace_with_leaders;
 
 use super::reader::Reader;
 use super::trace_assembly;
@@ -127,11 +129,10 @@ impl Reader {
         };
         let mut found = Vec::new();
         for tenant in query.tenants.iter() {
-            let snapshot = self
-                .snapshot_for(tenant, query.consistency, Some(&query.trace_id))
-                .await?;
+            let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
+            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &budget).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
-            let whole = search::trace::whole_trace(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
+            let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
             answer.is_cut |= whole.is_cut;
             answer.stats.add(ScanStats {
                 bytes: whole.inspected_bytes,

@@ -10,14 +10,12 @@ use std::time::Duration;
 
 use catalog::GroupKey;
 use futures::FutureExt as _;
-use model::LogIndex;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{CONFIRM_TIMEOUT, LiveTails, LogBound};
-use crate::peer::request::PeerResponse;
 
 /// Long enough for an election, which begins after three seconds without a leader.
 pub(super) const QUORUM_WAIT: Duration = Duration::from_secs(4);
@@ -95,15 +93,9 @@ impl LiveTails {
         let Some((_, members)) = members.filter(|(_, members)| !members.is_empty()) else {
             return true;
         };
-        // No entry follows this index, so the request only confirms the leader.
         let request = members.iter().map(|member| {
-            let request = self.fetch(*member, key, LogIndex(u64::MAX), LogBound::Confirmed);
-            let is_led = async move {
-                matches!(request.await, Ok(PeerResponse::Tail { .. }))
-                    .then_some(())
-                    .ok_or(())
-            };
-            is_led.boxed()
+            let is_led = self.responds(*member, key, LogBound::Confirmed);
+            is_led.map(|is_led| is_led.then_some(()).ok_or(())).boxed()
         });
         futures::future::select_ok(request).await.is_ok()
     }

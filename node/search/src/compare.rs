@@ -1,0 +1,96 @@
+//! The scans of a comparison: the pod inventory and the sample of requests, from this node, leaders and home nodes.
+
+use std::sync::Arc;
+
+use comparison::pods::Inventory;
+use comparison::scan::{Collector, Sample, Scan};
+use parking_lot::Mutex;
+use query::SearchPlan;
+use query::budget::Budget;
+use query::codec::decode;
+use query::source::TimeRange;
+
+use crate::context::QueryContext;
+use crate::error::Result;
+use crate::remote_plan::RemotePlan;
+use crate::scan_plan::SplitTraceHandling;
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+use crate::whole_traces::{self, Remote, Visitor};
+
+/// Partial inventories. A thread takes one out while it scans a chunk, so there are at most as many as threads.
+#[derive(Default)]
+pub(crate) struct Inventories(Mutex<Vec<Inventory>>);
+
+impl Inventories {
+    fn with(&self, add: impl FnOnce(&mut Inventory) -> query::Result<()>) -> query::Result<()> {
+        let mut part = self.0.lock().pop().unwrap_or_default();
+        let added = add(&mut part);
+        self.0.lock().push(part);
+        added
+    }
+
+    pub(crate) fn visitor(self: &Arc<Self>, window: TimeRange, filter: Option<&Arc<SearchPlan>>) -> Visitor {
+        let (parts, filter) = (Arc::clone(self), filter.cloned());
+        Box::new(move |chunk, _, budget| {
+            parts.with(|part| part.add_chunk(chunk, window, filter.as_deref(), budget))?;
+            Ok(Vec::new())
+        })
+    }
+
+    pub(crate) fn finish(&self) -> Inventory {
+        let mut parts = std::mem::take(&mut *self.0.lock());
+        let mut whole = parts.pop().unwrap_or_default();
+        parts.iter().for_each(|part| whole.merge(part));
+        whole
+    }
+}
+
+pub(crate) fn request_visitor(scan: &Scan, collector: &Arc<Collector>) -> Visitor {
+    let (scan, collector) = (scan.clone(), Arc::clone(collector));
+    Box::new(move |chunk, is_split, budget| collector.add_chunk(&scan, chunk, is_split, budget))
+}
+
+/// The pods with spans in `window` that match `filter`. Leaders must have scanned for [`RemotePlan::Pods`].
+///
+/// Errors: budget errors. Unreadable data is reported in the statistics instead.
+pub async fn pods(
+    snapshot: &Arc<Snapshot>,
+    window: TimeRange,
+    filter: Option<&Arc<SearchPlan>>,
+    context: &QueryContext,
+) -> Result<(Inventory, ScanStats)> {
+    let parts = Arc::<Inventories>::default();
+    let (plan, into) = (RemotePlan::Pods(window, filter.cloned()), Arc::clone(&parts));
+    let remote = Remote {
+        plan: Box::new(move || plan.clone()),
+        merge: Arc::new(move |found: &[u8], budget: &Budget| match decode(found) {
+            Ok(found) => into.with(|part| part.merge_within(&found, budget)).map(|()| true),
+            Err(_) => Ok(false),
+        }),
+    };
+    let (visitor, handling) = (parts.visitor(window, filter), SplitTraceHandling::Ignore);
+    let stats = whole_traces::scan_with(snapshot, window, handling, context, visitor, Some(remote)).await?;
+    Ok((parts.finish(), stats))
+}
+
+/// Adds the requests of `scan` to `collector`. Leaders must have scanned for [`RemotePlan::Requests`].
+///
+/// Errors: budget errors. Unreadable and thinned data is reported in the statistics instead.
+pub async fn requests(
+    snapshot: &Arc<Snapshot>,
+    scan: &Scan,
+    collector: &Arc<Collector>,
+    context: &QueryContext,
+) -> Result<ScanStats> {
+    let (planned, of, into) = (scan.clone(), Arc::clone(collector), Arc::clone(collector));
+    let remote = Remote {
+        plan: Box::new(move || RemotePlan::Requests(planned.clone(), of.sampling())),
+        merge: Arc::new(move |found: &[u8], budget: &Budget| match decode::<Sample>(found) {
+            Ok(found) => into.merge(&found, budget).map(|()| true),
+            Err(_) => Ok(false),
+        }),
+    };
+    let (visitor, handling) = (request_visitor(scan, collector), SplitTraceHandling::Join);
+    whole_traces::scan_with(snapshot, scan.window, handling, context, visitor, Some(remote)).await
+}

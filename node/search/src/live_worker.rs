@@ -1,0 +1,162 @@
+//! The leader's side of a live scan ([`crate::live_scan`]): runs another node's query on the tails of a snapshot.
+//!
+//! Every kind of query runs as on one node, but on a narrowed snapshot. Its catalog has only the blocks that may hold
+//! parts of live traces, and only those traces are visible in them ([`shared_with_blocks`]).
+
+mod shared_traces;
+
+use std::sync::Arc;
+
+use comparison::scan::Collector;
+use model::TraceId;
+use query::codec::{WithComparisons, encode};
+use query::source::TimeRange;
+use query::tags::{TagNames, TagValues};
+
+use self::shared_traces::{Reach, shared_with_blocks};
+use crate::context::QueryContext;
+use crate::error::Result;
+use crate::live_scan::LiveResult;
+use crate::remote_plan::RemotePlan;
+use crate::select::{Rules, Target};
+use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
+use crate::{compare, metrics_query, search, select, tags, trace};
+
+/// Evaluates `plan` for the traces in the snapshot's tails.
+///
+/// Errors: budget errors. Unreadable data is reported in [`ScanStats::missing`].
+pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryContext) -> Result<LiveResult> {
+    let mut result = LiveResult {
+        has_spans: snapshot.has_live_spans(),
+        ..LiveResult::default()
+    };
+    if let Some(mut traces) = plan.only_traces() {
+        traces.retain(|trace| snapshot.is_in_ranges(trace));
+        result.claimed = traces;
+    } else if let Some((window, reach)) = reach(plan) {
+        let shared = shared_with_blocks(&snapshot, window, reach, context, &mut result.stats.missing).await;
+        result.stats.jobs += result.stats.missing.len() as u32;
+        if reach == Reach::WholeTraces {
+            result.claimed.clone_from(&shared.traces);
+            let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
+            result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
+        }
+        snapshot.view = Arc::new(snapshot.view.only(&shared.blocks));
+        snapshot.only_in_blocks = Some(shared.traces.into());
+    } else {
+        snapshot.view = Arc::default();
+    }
+    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, context).await?;
+    result.found = found.into();
+    // The coordinating node counts the blocks.
+    result.stats.add(ScanStats {
+        blocks: 0,
+        block_bytes: 0,
+        blocks_outside: 0,
+        ..stats
+    });
+    Ok(result)
+}
+
+/// The plan's window and the parts of live traces that it needs from blocks; `None` if it needs none.
+fn reach(plan: &RemotePlan) -> Option<(TimeRange, Reach)> {
+    match plan {
+        RemotePlan::Search(plan) => Some((plan.request().window, Reach::WholeTraces)),
+        RemotePlan::Metrics(plan) if plan.needs_whole_trace() => Some((plan.intervals().window(), Reach::WholeTraces)),
+        RemotePlan::Metrics(plan) => Some((plan.intervals().window(), Reach::Duplicates)),
+        RemotePlan::Requests(scan, _) => Some((scan.window, Reach::WholeTraces)),
+        RemotePlan::Select(selection) => {
+            let window = selection.blocks.unwrap_or(TimeRange::ALWAYS);
+            Rules::from(selection).joins().then_some((window, Reach::WholeTraces))
+        }
+        RemotePlan::LiveMetrics(_)
+        | RemotePlan::Lookup(..)
+        | RemotePlan::Spans(..)
+        | RemotePlan::TagNames(..)
+        | RemotePlan::TagValues(..)
+        | RemotePlan::Pods(..) => None,
+    }
+}
+
+/// Returns the encoded result.
+async fn evaluate(
+    snapshot: &Arc<Snapshot>,
+    plan: &RemotePlan,
+    claimed: &[TraceId],
+    context: &QueryContext,
+) -> Result<(Vec<u8>, ScanStats)> {
+    // Encoding thousands of series or requests is too slow for the async runtime.
+    macro_rules! encoded {
+        ($found:expr) => {{
+            let found = $found;
+            context.compute(&snapshot.tenant, move |_| Ok(encode(&found))).await?
+        }};
+    }
+    Ok(match plan {
+        RemotePlan::Search(plan) => {
+            let answer = search::search(snapshot, plan, context, None).await?;
+            (encoded!(answer.traces), answer.stats)
+        }
+        RemotePlan::Lookup(plan, _) => {
+            let answer = search::look_up(snapshot, plan, claimed, context).await?;
+            (encoded!(answer.traces), answer.stats)
+        }
+        RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
+            let answer = metrics_query::measure(snapshot, plan, context, None).await?;
+            (encoded!(WithComparisons(answer.partial)), answer.stats)
+        }
+        RemotePlan::Spans(trace, bytes_max) => {
+            let sources = trace::TraceSources {
+                blocks: false,
+                ..trace::TraceSources::ALL
+            };
+            let mut whole = trace::whole_trace(snapshot, &context.blocks, *trace, sources, *bytes_max).await;
+            context.budget.hold(whole.spans.heap_bytes())?;
+            let stats = ScanStats {
+                missing: std::mem::take(&mut whole.missing),
+                ..ScanStats::default()
+            };
+            let encoding = context.compute(&snapshot.tenant, move |_| Ok(whole.encode()));
+            (encoding.await?, stats)
+        }
+        RemotePlan::TagNames(lookup, scopes) => {
+            let wanted = Arc::new(lookup.compile()?);
+            let scanned = tags::names(snapshot, lookup.window(), &wanted, scopes, context, None).await?;
+            let (parts, stats) = scanned.into_partial();
+            let mut names = TagNames::new(lookup.count_max);
+            parts.into_iter().for_each(|part| names.merge(part));
+            (encoded!(names), stats)
+        }
+        RemotePlan::TagValues(lookup, field) => {
+            let wanted = Arc::new(lookup.compile()?);
+            let scanned = tags::values(snapshot, lookup.window(), &wanted, field, context, None).await?;
+            let (parts, stats) = scanned.into_partial();
+            let mut values = TagValues::new(lookup.count_max);
+            let merging = context.compute(&snapshot.tenant, move |_| {
+                parts.into_iter().for_each(|part| values.merge(part));
+                Ok(encode(&values))
+            });
+            (merging.await?, stats)
+        }
+        RemotePlan::Select(selection) => {
+            let blocks: Vec<_> = snapshot.blocks().map(|record| record.id).collect();
+            let target = selection.blocks.map_or(Target::Live, |_| Target::Blocks(&blocks));
+            let mut selected = select::select(snapshot, target, &Arc::new(selection.into()), context).await?;
+            let stats = ScanStats {
+                missing: std::mem::take(&mut selected.missing),
+                ..ScanStats::default()
+            };
+            (encoded!(selected), stats)
+        }
+        RemotePlan::Pods(window, filter) => {
+            let (inventory, stats) = compare::pods(snapshot, *window, filter.as_ref(), context).await?;
+            (encoded!(inventory), stats)
+        }
+        RemotePlan::Requests(scan, sampling) => {
+            let collector = Arc::new(Collector::for_part(*sampling));
+            let stats = compare::requests(snapshot, scan, &collector, context).await?;
+            (encoded!(collector.finish()), stats)
+        }
+    })
+}
