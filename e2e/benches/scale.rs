@@ -107,7 +107,7 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     let bucket = S3Server::start(S3Options::default()).await?;
     let keys = Scratch::new("bench-scale")?;
     let settings = settings(kind, nodes, seconds, &bucket, keys.path())?;
-    let cluster = Cluster::start(program, nodes, 3, settings).await?;
+    let cluster = Cluster::start(program, nodes, if nodes < 3 { 1 } else { 3 }, settings).await?;
     let read = || Reading::take(&cluster, &bucket);
 
     let before = read().await?;

@@ -129,10 +129,7 @@ impl Cluster {
                     && shards["moving"] == 0
                     && (view["format"].as_u64() < Some(2) || shards["total"] == self.nodes.len().max(2))
                     && shards["healthy"] == shards["total"]
-                    && Some(held)
-                        == shards["total"]
-                            .as_u64()
-                            .map(|total| total * self.copies.min(members.len() as u64))
+                    && Some(held) == shards["total"].as_u64().map(|total| total * self.copies)
                 {
                     return Ok(());
                 }
