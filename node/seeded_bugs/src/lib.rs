@@ -60,6 +60,8 @@ seeded_bugs! {
     DamageIsTorn = "damage-is-torn",
     /// The leader counts an unreachable member as having persisted the entries sent to it.
     CountUnreachable = "count-unreachable",
+    /// A heartbeat that its group did not answer counts as acknowledged.
+    HeartbeatVouches = "heartbeat-vouches",
     /// A group's log is deleted while its state machine still has entries to apply.
     EndWhileApplying = "end-while-applying",
     /// An orphaned object is deleted regardless of its age.

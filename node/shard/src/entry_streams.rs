@@ -145,7 +145,7 @@ mod tests {
                     }
                     2 => append(index, None),
                     3 | 4 => {
-                        *stream = EntryStream::new(index + 2);
+                        stream.restart(index + 2);
                         append(index, Some(stream))
                     }
                     _ => append(index, Some(stream)),

@@ -7,7 +7,9 @@
 //!
 //! Out of scope: framing, checksums and the order of chunks (the callers).
 
-use zstd::zstd_safe::{CCtx, CParameter, DCtx, DParameter, InBuffer, OutBuffer, compress_bound, zstd_sys};
+use zstd::zstd_safe::{
+    CCtx, CParameter, DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, compress_bound, zstd_sys,
+};
 
 use crate::error::{Error, FrameReason};
 
@@ -30,6 +32,12 @@ impl Default for StreamCompressor {
 }
 
 impl StreamCompressor {
+    /// Begins a new stream. Cheaper than a new compressor, whose memory the kernel has to zero.
+    pub fn restart(&mut self) {
+        let reset = self.0.reset(ResetDirective::SessionOnly);
+        reset.expect("a session can be reset at any time");
+    }
+
     /// Appends the chunk that holds `bytes` to `out`.
     pub fn compress(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
         let mut input = InBuffer::around(bytes);

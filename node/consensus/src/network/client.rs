@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt, stream};
+use futures::{FutureExt as _, Stream, StreamExt, stream};
 use model::NodeId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
@@ -141,8 +141,14 @@ impl NetStreamAppend<Types> for PeerClient {
         if self.class == TrafficClass::Control {
             // Heartbeats are not pipelined: each is a single call.
             let this = &*self;
-            let responses = input
-                .then(move |request| this.call(Request::Append(request), option.soft_ttl(), decode_append_response));
+            let responses = input.then(move |request| {
+                let previous = request.prev_log_id;
+                let response = this.call(Request::Append(request), option.soft_ttl(), decode_append_response);
+                response.map(move |response| match response {
+                    Err(_) if seeded_bugs::is(SeededBug::HeartbeatVouches) => Ok(Ok(previous)),
+                    response => response,
+                })
+            });
             return Box::pin(async move { Ok(Box::pin(responses) as BoxStream<'s, Appended>) });
         }
         let pipeline = Pipeline::Waiting {
@@ -311,7 +317,6 @@ impl NetTransferLeader<Types> for PeerClient {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
     use openraft::EntryPayload;
 
     use super::*;

@@ -73,8 +73,8 @@ pub const MULTIPLEX_LEVEL: u32 = 2;
 
 /// Maximum size of an [`APPEND`] message: the log reader caps a run of entries at 2 MiB or one entry.
 const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
-/// Maximum size of a [`CALL`] message on the data connection; a snapshot of the ring is a few megabytes.
-const SNAPSHOT_BYTES_MAX: usize = 256 << 20;
+/// Maximum size of a [`CALL`] message on the data connection; a snapshot of the ring takes 430 bytes a block.
+const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 /// Maximum size of a message on the control connection.
 const CONTROL_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of a request or response: the largest sub-batch plus its envelope.

@@ -58,6 +58,12 @@ impl EntryStream {
         }
     }
 
+    /// Ends this stream and begins another in its memory.
+    pub fn restart(&mut self, salt: u64) {
+        self.compressor.restart();
+        (self.link, self.bytes) = (salt | FIRST, 0);
+    }
+
     /// The stream's next entry; `None` if it does not fit.
     pub fn push(&mut self, builder: &EntryBuilder) -> Option<Bytes> {
         let bytes = self.bytes + builder.headers().map(super::SubBatchHeader::entry_bytes).sum::<usize>();

@@ -220,23 +220,23 @@ impl Task {
     /// The entry as part of a stream; `None` if it is better compressed alone. A large entry gains little from a
     /// history, and a single copy would lose a whole stream to one damaged record.
     fn continue_stream(&mut self, builder: &EntryBuilder, salt: u64) -> Option<Bytes> {
-        let former = self.stream.take();
         let is_known_to_all = self.ring.ring_view().state.feature_level >= SCALE_OUT_LEVEL;
         if !self.is_replicated || !is_known_to_all || builder.body_bytes() > INLINE_BYTES_MAX {
+            self.stream = None;
             return None;
         }
-        let is_usable =
-            |stream: &OpenStream| stream.begun.elapsed() < STREAM_AGE_MAX && !stream.has_failed.load(Ordering::Relaxed);
-        let new = std::iter::once_with(|| OpenStream {
+        let stream = self.stream.get_or_insert_with(|| OpenStream {
             entries: EntryStream::new(salt),
             begun: Instant::now(),
             has_failed: Arc::default(),
         });
-        former.filter(is_usable).into_iter().chain(new).find_map(|mut stream| {
-            let entry = stream.entries.push(builder)?;
-            self.stream = Some(stream);
-            Some(entry)
-        })
+        let is_usable = stream.begun.elapsed() < STREAM_AGE_MAX && !stream.has_failed.load(Ordering::Relaxed);
+        if is_usable && let Some(entry) = stream.entries.push(builder) {
+            return Some(entry);
+        }
+        stream.entries.restart(salt);
+        (stream.begun, stream.has_failed) = (Instant::now(), Arc::default());
+        stream.entries.push(builder)
     }
 }
 
