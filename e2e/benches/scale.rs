@@ -34,7 +34,6 @@ use meter::Reading;
 use nodes::{Cluster, number};
 
 const RUNS: &str = "collector/1 collector/3 collector/6 collector/12 sdk/1 sdk/3 erase/3 level/3 level/12 merge/6";
-const WARM_UP: Duration = Duration::from_secs(8);
 const IDLE: Duration = Duration::from_secs(15);
 const SEARCH: &str = "%7Bstatus%3Derror%7D";
 
@@ -121,11 +120,13 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     );
 
     let rate = if kind == "level" { 2_500 * nodes } else { 10_000 };
+    // A log writes its spare segment once, after its first 4 MiB.
+    let warm_up = Duration::from_secs((4 + 25_000 * nodes / rate).max(8) as u64);
     let endpoints = cluster.nodes.iter().flatten().map(|node| node.otlp_grpc.to_string());
     let args = format!(
         "--endpoint {} --rate {rate} --duration {}s --in-flight 1 --sender {}",
         endpoints.collect::<Vec<_>>().join(","),
-        seconds + WARM_UP.as_secs(),
+        seconds + warm_up.as_secs(),
         match kind {
             "sdk" => "sdk --connections 240",
             _ => "collector --connections 48",
@@ -133,7 +134,7 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     );
     let args: Vec<&str> = args.split(' ').collect();
     let warmed_up = async {
-        tokio::time::sleep(WARM_UP).await;
+        tokio::time::sleep(warm_up).await;
         read().await
     };
     let (report, before) = tokio::try_join!(nodes::load(sender, &args), warmed_up)?;
