@@ -79,7 +79,7 @@ impl RuleJobs<'_> {
     }
 }
 
-/// Those of `traces` that a block's trace filter may hold; none if the block's trace ids show that all are false
+/// The subset of `traces` that a block's trace filter may hold; none if the block's trace ids show that all are false
 /// positives.
 async fn held_traces(
     host: &dyn Host,

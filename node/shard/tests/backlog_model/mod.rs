@@ -50,7 +50,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: u64,
     /// The nodes that take jobs: all, or one below feature level 2.
     pub(crate) workers: u64,
-    /// They send equal shares.
+    /// The number of tenants, which send equal shares.
     pub(crate) tenants: u64,
     pub(crate) retention_hours: u64,
 }

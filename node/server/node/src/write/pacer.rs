@@ -163,7 +163,7 @@ mod tests {
     fn senders_that_wait_for_their_answers_are_not_slowed() {
         for (senders, think) in [(1, 0), (1, 20 * MILLI), (1, 60 * MILLI), (2, 0), (10, MILLI)] {
             let mut pacer = pacer();
-            // They take over from a load that was held.
+            // The senders take over from a load that was held.
             open_loop(&mut pacer, 300.0);
             let share = closed_loop(&mut pacer, senders, think);
             assert!(share > 0.99, "{share} for {senders} that think {think} ns");
