@@ -21,6 +21,7 @@ listen:
   # admin: 127.0.0.1:3300 # membership, drains, health; absent: no admin API
   connections_max: 4096 # all client ports together
   header_timeout: 10s
+  # connection_age_max: 30s # then a client is asked to reconnect; 0s: never; absent: 30s in a cluster, never on a standalone node
   http2_streams_max: 128 # requests in flight on one connection
   allowed_origins: [] # web pages whose browsers may send spans over OTLP/HTTP: https://shop.example, https://*.shop.example, http://localhost:*
   request_wire_bytes_max: 64MiB # as sent, compressed or not; above it 413

@@ -166,7 +166,7 @@ pub struct Cluster {
     pub span_metrics_missing: BTreeMap<String, String>,
     /// Referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
     pub missing_authorities: Vec<ConfigMapKey>,
-    /// A standalone node, without a ring of peers or an admin API.
+    /// A standalone node, without peers or an admin port.
     pub is_single: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,

@@ -15,6 +15,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-seeded-bugs", &[]),
     ("vivace-model", &[]),
     ("vivace-settings", &[]),
+    ("vivace-admin-protocol", &["settings"]),
     ("vivace-wire", &["model"]),
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
@@ -55,6 +56,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-server-base",
         &[
+            "admin-protocol",
             "block",
             "catalog",
             "comparison",
@@ -76,6 +78,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-server-api",
         &[
+            "admin-protocol",
             "comparison",
             "compat",
             "migrate",
@@ -91,6 +94,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-server-node",
         &[
+            "admin-protocol",
             "block",
             "catalog",
             "comparison",
@@ -111,6 +115,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-server-commands",
         &[
+            "admin-protocol",
             "comparison",
             "consensus",
             "migrate",
@@ -154,7 +159,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-ui", &[]),
     ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
-    ("vivace-operator", &["crds", "query", "settings"]),
+    ("vivace-operator", &["admin-protocol", "crds", "query", "settings"]),
     ("vivace-image", &[]),
     // The end-to-end tests run binaries only, some of them as containers.
     ("vivace-e2e", &["image"]),

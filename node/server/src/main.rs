@@ -126,10 +126,10 @@ async fn standalone(
     if let Some(address) = node.peer_address() {
         writeln!(out, "listening peer {address}")?;
     }
-    let watched = (Arc::clone(&context.settings), Arc::clone(&context.notices));
     tokio::spawn(server::object_store_client::watch::watch(
-        watched.0,
-        watched.1,
+        Arc::clone(&context.settings),
+        Arc::clone(&context.notices),
+        Arc::clone(&context.metrics),
         stop.clone(),
     ));
     if let Some(path) = &args.config {

@@ -5,6 +5,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -37,6 +38,10 @@ section! {
         connections_max: u32 = 4_096,
         /// Time a client may take to send its request head, and a TLS or HTTP/2 handshake.
         header_timeout: Period = Period::secs(10),
+        /// Age, give or take a quarter, after which a client is asked to reconnect, so that load reaches new nodes. 0s: never.
+        /// Absent: 30s in a cluster, never on a standalone node.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        connection_age_max: Option<Period> = None,
         /// Requests in flight on one HTTP/2 connection.
         http2_streams_max: u32 = 128,
         /// Origins of web pages whose browsers may send spans over OTLP/HTTP (CORS): `https://shop.example`, or a pattern in
@@ -104,6 +109,12 @@ section! {
 pub const SINGLE_TENANT: &str = "single-tenant";
 
 impl ListenSettings {
+    /// `connection_age_max` with its default; `None` if connections may stay for ever.
+    pub fn connection_age(&self) -> Option<Duration> {
+        let age = self.connection_age_max.or(self.peer.map(|_| Period::secs(30)))?;
+        Some(age.duration()).filter(|age| !age.is_zero())
+    }
+
     /// The three addresses with the field and the name each is announced under.
     pub fn addresses(&self) -> [(&'static str, &'static str, SocketAddr); 3] {
         [
@@ -157,6 +168,9 @@ impl ListenSettings {
             Period::millis(100),
             Period::minutes(5),
         );
+        if let Some(age) = self.connection_age_max.filter(|age| !age.duration().is_zero()) {
+            problems.between("connection_age_max", age, Period::secs(1), Period::hours(24));
+        }
         problems.at_most("shutdown_grace", self.shutdown_grace, Period::hours(1));
         problems.at_least("request_wire_bytes_max", self.request_wire_bytes_max, ByteSize::kib(1));
         problems.at_most("request_bytes_max", self.request_bytes_max, ByteSize::gib(1));

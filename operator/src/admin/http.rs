@@ -4,7 +4,7 @@ use std::error::Error;
 use std::net::{IpAddr, SocketAddr};
 
 use super::tls_identity::TlsIdentity;
-use super::{AdminError, Command, NodeAddress, NodeStatus, TIMEOUT};
+use super::{AdminError, COMMAND_PATH, Command, NodeAddress, NodeStatus, STATUS_PATH, TIMEOUT};
 use crate::names;
 
 /// Size limit of a response body. The ring's leader lists every tenant that has spans: up to 100,000, of up to 150
@@ -31,10 +31,9 @@ impl HttpAdmin {
         Self { port, ..self }
     }
 
-    /// With `brief`, followers list only the leader, so that a poll of n nodes reads 2n members and not n². Older nodes
-    /// ignore the parameter.
+    /// Older nodes ignore `brief`.
     pub async fn status(&self, node: &NodeAddress) -> Result<NodeStatus, AdminError> {
-        let (http, url) = self.endpoint(node, "status?brief")?;
+        let (http, url) = self.endpoint(node, &format!("{STATUS_PATH}?brief"))?;
         let response = http.get(url).send().await;
         let response = response
             .and_then(reqwest::Response::error_for_status)
@@ -45,18 +44,8 @@ impl HttpAdmin {
 
     /// Every command is idempotent.
     pub async fn send_command(&self, node: &NodeAddress, command: &Command) -> Result<(), AdminError> {
-        let (http, url) = self.endpoint(node, "command")?;
-        let response = http.post(url).json(command).send().await;
-        let response = response.map_err(|error| unreachable(node, error))?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(());
-        }
-        let message = String::from_utf8_lossy(&body(node, response).await?).into_owned();
-        Err(AdminError::Refused {
-            pod: node.pod.clone(),
-            message,
-        })
+        let (http, url) = self.endpoint(node, COMMAND_PATH)?;
+        send_command(node, http.post(url), command).await
     }
 
     /// The client and the address for one node. Connects to the pod's IP, bypassing DNS; the name is used to verify the
@@ -65,15 +54,33 @@ impl HttpAdmin {
         let ip: IpAddr = node.ip.parse().map_err(|error| unreachable(node, error))?;
         let address = SocketAddr::new(ip, self.port);
         let Some(trust) = &self.trust else {
-            return Ok((self.http.clone(), format!("http://{address}/admin/v1/{path}")));
+            return Ok((self.http.clone(), format!("http://{address}{path}")));
         };
         let builder = reqwest::Client::builder()
             .timeout(TIMEOUT)
             .no_proxy()
             .resolve(&node.host, address);
         let client = trust.client(builder).map_err(|error| unreachable(node, error))?;
-        Ok((client, format!("https://{}:{}/admin/v1/{path}", node.host, self.port)))
+        Ok((client, format!("https://{}:{}{path}", node.host, self.port)))
     }
+}
+
+pub(super) async fn send_command(
+    node: &NodeAddress,
+    post: reqwest::RequestBuilder,
+    command: &Command,
+) -> Result<(), AdminError> {
+    let response = post.json(command).send().await;
+    let response = response.map_err(|error| unreachable(node, error))?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(());
+    }
+    let message = String::from_utf8_lossy(&body(node, response).await?).into_owned();
+    Err(AdminError::Refused {
+        pod: node.pod.clone(),
+        message,
+    })
 }
 
 pub(super) fn unreachable(node: &NodeAddress, source: impl Error + Send + Sync + 'static) -> AdminError {

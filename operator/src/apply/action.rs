@@ -14,7 +14,7 @@ use crate::api::patch_params;
 use crate::apply::ca;
 use crate::context::Context;
 use crate::names;
-use crate::observe::nodes::{Nodes, address};
+use crate::observe::nodes::{Nodes, client_address};
 use crate::plan::{Plan, PlannedAction};
 use crate::quantity;
 use crate::refusal;
@@ -67,12 +67,11 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
     let manager = patch_params();
     let result = match action {
         PlannedAction::SendCommand { pod, command } => {
-            let ip = observed.pods.get(pod).and_then(|pod| pod.ip.clone());
-            let ip = ip.ok_or_else(|| ActionError::NoAddress(pod.clone()))?;
+            let found = observed.pods.get(pod);
+            let address = found.and_then(|found| client_address(cluster.locator(), pod, found));
+            let address = address.ok_or_else(|| ActionError::NoAddress(pod.clone()))?;
             let nodes = Nodes::of(cluster.locator(), context.nodes.clone(), observed);
-            nodes
-                .send_command(&address(cluster.locator(), pod, &ip), command)
-                .await?;
+            nodes.send_command(&address, command).await?;
             return Ok(Outcome::Done);
         }
         PlannedAction::Certificates(step) => {

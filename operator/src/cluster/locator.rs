@@ -14,7 +14,7 @@ pub struct Locator<'a> {
     pub namespace: &'a str,
     pub uid: &'a str,
     pub spec: &'a TracingClusterSpec,
-    /// A standalone node, which has no admin API.
+    /// A standalone node, which has no admin port.
     pub is_single: bool,
 }
 

@@ -60,8 +60,10 @@ fn our_nodes<'a>(view: &'a ClusterView<'_>) -> impl Iterator<Item = (&'a str, &'
 }
 
 pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
+    // A standalone node goes by the resource's uid, which later shows that it has yet to become clustered.
+    let uid = view.cluster.is_single.then_some(&view.cluster.uid);
     let ids: BTreeSet<&String> = our_nodes(view)
-        .filter_map(|(_, node)| node.cluster_id.as_ref())
+        .filter_map(|(_, node)| uid.or(node.cluster_id.as_ref()))
         .collect();
     match ids.first() {
         Some(id) if ids.len() == 1 => adopt(view, saved, id),

@@ -150,7 +150,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Whether a standalone node is being converted into a cluster. Its saved cluster id is then still the resource's
-    /// uid (`admin::standalone`).
+    /// uid (`bootstrap::step`).
     pub fn was_standalone(&self) -> bool {
         !self.cluster.is_single && was_standalone(self.cluster, self.observed)
     }
@@ -280,11 +280,12 @@ impl<'a> ClusterView<'a> {
 fn ring<'a>(cluster: &Cluster, observed: &'a Observed) -> Option<&'a RingView> {
     // Until an id is saved, any cluster id is accepted.
     let is_unknown = observed.saved.cluster_id.is_none() || was_standalone(cluster, observed);
-    let ours = observed
-        .nodes
-        .values()
-        .filter(|node| is_unknown || node.cluster_id == observed.saved.cluster_id);
-    ours.filter_map(|node| {
+    let ours = observed.nodes.iter().filter(|(pod, node)| match cluster.is_single {
+        // Each pod of a manually scaled StatefulSet would be a ring of its own.
+        true => **pod == super::founder(cluster),
+        false => is_unknown || node.cluster_id == observed.saved.cluster_id,
+    });
+    ours.filter_map(|(_, node)| {
         let view = node.view.as_ref()?;
         (view.has_quorum && view.leader.is_some() && view.leader == node.raft_id).then_some(view)
     })

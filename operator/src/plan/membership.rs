@@ -9,7 +9,7 @@ use crate::admin::{Command, Drain, MemberState};
 
 /// Cancels a drain that no operation needs, left by a restart, a late command or a cancelled operation.
 pub(super) fn stray_drain(view: &ClusterView<'_>) -> Option<PlannedAction> {
-    let ring = view.ring()?;
+    let ring = view.ring().filter(|_| !view.cluster.is_single)?;
     ring.members.iter().find_map(|member| {
         let undrain = |pod: &str| PlannedAction::SendCommand {
             pod: pod.to_owned(),

@@ -19,7 +19,7 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
             Command::Drain { member, .. } => format!("member {member} is drained"),
             Command::Undrain { .. } => format!("the drain of {pod} is cancelled"),
             Command::Finalize { format } => format!("format level {format} is enabled"),
-            Command::SetLimits { .. } => format!("{pod} is given the tenants' limits"),
+            _ => format!("{pod} is sent an admin command"),
         },
         PlannedAction::Evict { pod, .. } => format!("{pod} restarts"),
         PlannedAction::DeletePod { pod, .. } => format!("{pod} is created again"),

@@ -12,7 +12,7 @@ use crate::names;
 use crate::observe::state::SavedState;
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
-    let Some(ring) = view.ring() else {
+    let Some(ring) = view.ring().filter(|_| !view.cluster.is_single) else {
         return without_ring(view);
     };
     let begin = |pod: &str, member: Option<RaftId>, why: &str| {

@@ -193,12 +193,17 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
         return Next::send(leader, "Drain", Command::Drain { member: id, mode });
     }
     if !member.is_drained() || member.role == Role::Voter {
-        let left = format!(
-            "{pod} is draining: {} shards, {} of log and {} blocks are left",
-            member.shards,
-            roughly(member.wal_bytes),
-            member.uploads
-        );
+        let left = match (member.wal_bytes, member.uploads) {
+            (Some(bytes), Some(blocks)) => format!(
+                "{pod} is draining: {} shards, {} of log and {blocks} blocks are left",
+                member.shards,
+                roughly(bytes)
+            ),
+            _ => format!(
+                "{pod} is draining and does not answer: {} shards are left",
+                member.shards
+            ),
+        };
         if view.observed.operation_age() > DRAIN_MAX {
             let hint = format!(
                 "{left}; look at its log. If it is gone for good, give up its unflushed spans: kubectl annotate trc {} {}={pod}",
@@ -258,10 +263,8 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, saved: &SavedState) -> Option
             let claim = view.claim(pod).and_then(|claim| claim.retired.as_deref());
             claim.is_none_or(str::is_empty) && view.is_pod_ready(pod)
         };
-        let is_empty = match view.ring() {
-            Some(_) => surplus.all(|pod| !has_joined(&pod) && !view.has_member_in(&pod)),
-            None => cluster.is_single,
-        };
+        let is_empty = cluster.is_single
+            || (view.ring().is_some() && surplus.all(|pod| !has_joined(&pod) && !view.has_member_in(&pod)));
         (set.replicas > pods && is_empty).then(|| PlannedAction::ShrinkSet {
             set: name,
             uid: set.uid.clone(),
@@ -288,10 +291,7 @@ pub(super) fn stray_claim(view: &ClusterView<'_>) -> Option<PlannedAction> {
             names::ordinal(&cluster.name, &group.name, pod)
                 .is_some_and(|ordinal| ordinal >= pods && ordinal >= set.replicas)
         });
-        let is_empty = match view.ring() {
-            Some(_) => !view.has_member_in(pod),
-            None => cluster.is_single,
-        };
+        let is_empty = cluster.is_single || (view.ring().is_some() && !view.has_member_in(pod));
         claim.retired.is_none() && !claim.is_terminating && is_beyond && is_empty && view.pod(pod).is_none()
     })?;
     Some(PlannedAction::RetireClaim {

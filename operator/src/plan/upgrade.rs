@@ -292,7 +292,7 @@ fn wait_until_ready(
 /// finalization is not on hold.
 pub(super) fn finalize_due(view: &ClusterView<'_>) -> Option<(String, u32)> {
     let cluster = view.cluster;
-    let ring = view.ring().filter(|_| !cluster.is_single)?;
+    let ring = view.ring()?;
     let is_wanted = match cluster.spec.upgrade.finalize {
         Finalize::Automatic => true,
         Finalize::Manual => annotation(cluster, names::FINALIZE) == Some(cluster.version.as_str()),

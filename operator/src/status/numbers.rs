@@ -19,8 +19,13 @@ use crate::observe::client_tls::ClientTlsState;
 use crate::observe::state::Observed;
 use crate::plan::{ClusterView, Decision};
 
-/// Granularity of `walBytes`, so that the status does not change with every write.
-const WAL_STEP: u64 = 64 << 20;
+/// Rounds up to a power of two from 1 MiB to 64 MiB, and beyond that to a multiple of 64 MiB, so that the status does
+/// not change with every write.
+fn rounded_wal_bytes(bytes: u64) -> i64 {
+    const STEP_MAX: u64 = 64 << 20;
+    let step = bytes.clamp(1 << 20, STEP_MAX).next_power_of_two();
+    saturating_i64(bytes.div_ceil(step).saturating_mul(step))
+}
 
 pub(super) fn number(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)
@@ -122,7 +127,7 @@ pub(super) fn members(view: &ClusterView<'_>, decision: &Decision, before: &[Mem
                     }
                 }),
                 shards: member.map(|member| i32::try_from(member.shards).unwrap_or(i32::MAX)),
-                wal_bytes: member.map(|member| saturating_i64(member.wal_bytes / WAL_STEP * WAL_STEP)),
+                wal_bytes: member.and_then(|member| member.wal_bytes).map(rounded_wal_bytes),
                 pvc,
                 lost_since,
             }

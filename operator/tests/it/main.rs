@@ -3,7 +3,6 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
-mod admin_json;
 mod alerts;
 mod api;
 mod certificates;

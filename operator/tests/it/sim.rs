@@ -206,7 +206,7 @@ impl Run {
                         .filter(|member| member.state == MemberState::Leaving)
                     {
                         member.shards = 0;
-                        member.wal_bytes = 0;
+                        member.wal_bytes = Some(0);
                         member.role = vivace_operator::admin::Role::Learner;
                     }
                 }

@@ -182,7 +182,7 @@ async fn an_unchanged_status_is_not_written_again() {
         view.commit_index += 7;
         view.members.iter_mut().for_each(|member| {
             member.lag = 3;
-            member.wal_bytes += 4_096;
+            member.wal_bytes = member.wal_bytes.map(|bytes| bytes - 4_096);
         });
     }
     let before = operator.status().clone();

@@ -7,6 +7,7 @@
 //! Invariants: errors are plain text that Grafana shows to its user; closing a connection cancels its query; an
 //! incomplete result is marked as partial.
 
+mod admin;
 mod answer;
 mod compare;
 pub(crate) mod compat;
@@ -56,6 +57,7 @@ use crate::access::Access;
 use crate::access::tenant::Tenancy;
 use crate::api::ports::{Ports, Purpose};
 use crate::api_error::{ApiError, Kind};
+use crate::backend::admin::AdminService;
 use crate::backend::querier::{HeldMemory, Querier, ValuesAnswer};
 use crate::context::NodeContext;
 use crate::net::Received;
@@ -112,6 +114,8 @@ pub struct Api {
     pub(crate) encoding_pool: CpuPool,
     pub(crate) queue: query_queue::QueryQueue,
     span_counters: Arc<SpanCounters>,
+    /// `None` without a node behind the port, as in tests.
+    pub(crate) admin: Option<Arc<dyn AdminService>>,
 }
 
 impl std::fmt::Debug for Api {
@@ -138,7 +142,11 @@ impl Api {
             readiness,
             encoding_pool: cpu.with_own_limit(half),
             cpu,
-            queue: query_queue::QueryQueue::new(context.settings.query.concurrent_max),
+            queue: query_queue::QueryQueue::new(
+                context.settings.query.concurrent_max,
+                context.metrics.queued_queries.clone(),
+            ),
+            admin: None,
             span_counters: Arc::clone(&context.span_counters),
         }
     }
@@ -280,6 +288,8 @@ impl Api {
             Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),
             Route::StatusAccess => status::text(&self.access.page()),
             Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())),
+            Route::AdminStatus => self.admin_status(query).await?,
+            Route::AdminCommand => return Err(ApiError::new(Kind::WrongMethod, "use POST")),
             Route::StatusTenants => status::tenants(&*self.querier, query)?,
             Route::StatusConfig => status::config(&self.settings, query)?,
             Route::StatusRuntimeConfig => {
@@ -332,6 +342,7 @@ impl Api {
                 let params = Params::parse(head.uri.query())?;
                 self.compare(&head.headers, &params, &body).await
             }
+            Route::AdminCommand => self.admin_command(&head.headers, &body).await,
             Route::RetentionTrial => self.try_rules(&head.headers, &body).await,
             _ => self.mcp(&head.headers, &body).await,
         }

@@ -155,13 +155,16 @@ impl App {
         let Backend {
             ingest,
             querier,
+            admin,
             warm_up,
             close,
         } = backend;
         let grace = context.settings.listen.shutdown_grace.duration();
         let receiver = Arc::new(Receiver::new(&context, ingest));
         let query_pool = CpuPool::on(context.query_runtime.clone(), cores());
-        let api = Arc::new(Api::new(&context, querier, Arc::clone(&readiness), query_pool));
+        let mut api = Api::new(&context, querier, Arc::clone(&readiness), query_pool);
+        api.admin = Some(admin);
+        let api = Arc::new(api);
         let tasks = TaskTracker::new();
         optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
         let Listeners {

@@ -38,8 +38,9 @@ use crate::api::ports::Ports;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::ingest::{Ingest, IngestOutcome};
 use crate::context::NodeContext;
+use crate::net::Received;
 use crate::net::admission::{InFlight, Permit, RateLimiter};
-use crate::net::body::BodyLimits;
+use crate::net::body::{BodyLimits, collect};
 use crate::net::client_identity::Client;
 use crate::net::otlp_response::BodyFormat;
 use crate::process::cpu::CpuPool;
@@ -208,6 +209,7 @@ impl Receiver {
         }
         let outcome = self.ingest.ingest(tenant.clone(), message).await;
         let outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
+        self.metrics.refusals.accept(&tenant, self.clock.monotonic());
         self.metrics.count_acknowledged(transport, &tenant, bytes, &outcome);
         let ingest_stats = &self.metrics.ingest_stats;
         ingest_stats.take(transport, &tenant, bytes, &outcome, self.unix_ms());
@@ -219,6 +221,9 @@ impl Receiver {
         self.metrics.count_refused(refusal.kind);
         if let Some(tenant) = tenant {
             self.metrics.ingest_stats.refuse(tenant, refusal, self.unix_ms());
+            self.metrics
+                .refusals
+                .refuse_tenant(tenant, &refusal.message, self.clock.monotonic());
         }
     }
 
@@ -226,8 +231,19 @@ impl Receiver {
         self.clock.unix_nanos() / 1_000_000
     }
 
-    /// Counts requests shed for lack of capacity.
+    /// Reads a request's body under `permit`.
+    pub(crate) async fn read_body(&self, body: Received, permit: &mut Permit) -> Result<Bytes, ApiError> {
+        let body = collect(body, &self.body_limits, permit).await;
+        body.inspect_err(|refusal| self.count_shed(refusal))
+    }
+
+    /// Counts a request that the node or its cluster could not take, for the load signals and the notices.
     fn count_shed(&self, refusal: &ApiError) {
+        if matches!(refusal.kind, Kind::Throttled | Kind::Unavailable | Kind::Internal) {
+            self.metrics
+                .refusals
+                .refuse_by_node(&refusal.message, self.clock.monotonic());
+        }
         if refusal.kind == Kind::Throttled {
             self.metrics.shed_requests.fetch_add(1, Ordering::Relaxed);
         }

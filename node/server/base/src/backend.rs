@@ -3,6 +3,7 @@
 //! `receiver` and `api` call these traits and `node` implements them, so neither side imports the other. Tests
 //! substitute fakes.
 
+pub mod admin;
 pub mod ingest;
 pub mod progress;
 pub mod querier;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
+use admin::AdminService;
 use ingest::Ingest;
 use querier::Querier;
 
@@ -18,6 +20,7 @@ use querier::Querier;
 pub struct Backend {
     pub ingest: Arc<dyn Ingest>,
     pub querier: Arc<dyn Querier>,
+    pub admin: Arc<dyn AdminService>,
     /// Optional work before the node reports ready. Short, and may be dropped.
     pub warm_up: BoxFuture<'static, ()>,
     /// Closes the backend: flush, hand over, sync. Called once, after the last request.

@@ -12,6 +12,8 @@
 //! - on a TLS port, plaintext is detected by the first byte, and served or refused ([`tls`]);
 //! - a client that presented a certificate must reconnect after [`CERTIFICATE_AGE`] and when the trusted CAs change, so
 //!   that an expired or distrusted certificate stops working;
+//! - a connection past its maximum age ends with its next request, never while it is idle, when the client might just be
+//!   sending one: HTTP/1 says `Connection: close` in the response, HTTP/2 sends GOAWAY and serves the requests in flight;
 //! - HTTP/2 resets are capped, so that a flood of opened and reset streams (CVE-2023-44487) closes the connection;
 //! - on shutdown no new connection is accepted, requests in flight complete, and idle connections close.
 
@@ -47,7 +49,8 @@ use hyper_util::server::conn::auto;
 use settings::listen::ListenSettings;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::Instant;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -122,9 +125,15 @@ impl Listener {
 pub struct ConnectionLimits {
     slots: Arc<Semaphore>,
     slots_max: usize,
-    header_timeout: Duration,
+    timeouts: Timeouts,
     streams_max: u32,
     refused: crate::telemetry::metrics::Count,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Timeouts {
+    header: Duration,
+    age_max: Option<Duration>,
 }
 
 impl ConnectionLimits {
@@ -135,7 +144,10 @@ impl ConnectionLimits {
         Self {
             slots: Arc::new(Semaphore::new(slots_max)),
             slots_max,
-            header_timeout: listen.header_timeout.duration(),
+            timeouts: Timeouts {
+                header: listen.header_timeout.duration(),
+                age_max: listen.connection_age(),
+            },
             streams_max: listen.http2_streams_max,
             refused,
         }
@@ -183,17 +195,17 @@ pub async fn serve<S, F, B>(
         // Acks are small and latency-sensitive.
         let _ = stream.set_nodelay(true);
         let (http, tls, service) = (http.clone(), listener.tls.clone(), service.clone());
-        let (header_timeout, stop) = (limits.header_timeout, stop.clone());
+        let (timeouts, stop) = (limits.timeouts, stop.clone());
         tasks.spawn(async move {
             let accepted = match tls {
                 None => Some(Accepted::plain(Either::Left(stream))),
                 Some(tls) => {
-                    let accepted = stop.run_until_cancelled(tls.accept(stream, header_timeout)).await;
+                    let accepted = stop.run_until_cancelled(tls.accept(stream, timeouts.header)).await;
                     accepted.and_then(Result::ok)
                 }
             };
             if let Some(accepted) = accepted {
-                connection(http, accepted, peer, header_timeout, service, stop).await;
+                connection(http, accepted, peer, timeouts, service, stop).await;
             }
             drop(slot);
         });
@@ -205,7 +217,7 @@ async fn connection<I, S, F, B>(
     http: auto::Builder<TokioExecutor>,
     accepted: Accepted<I>,
     peer: SocketAddr,
-    header_timeout: Duration,
+    timeouts: Timeouts,
     service: S,
     stop: CancellationToken,
 ) where
@@ -226,6 +238,9 @@ async fn connection<I, S, F, B>(
         peer: Some(peer),
         certificate,
     }));
+    // The jitter keeps clients that connected together from reconnecting together.
+    let jittered = |age: Duration| Instant::now() + age.mul_f64(rand::random_range(0.75..1.25));
+    let (expires, goes_away) = (timeouts.age_max.map(jittered), Notify::new());
     let service = service_fn(|request: Request<Incoming>| {
         let open = requests.begin();
         let refused = match is_refused {
@@ -233,6 +248,10 @@ async fn connection<I, S, F, B>(
             false => too_large(&request),
         };
         let is_http2 = request.version() == Version::HTTP_2;
+        let mut is_last = expires.is_some_and(|expires| Instant::now() >= expires);
+        if is_last && is_http2 {
+            goes_away.notify_one();
+        }
         let unread = UnreadBody::default();
         let request = request.map(|body| Received::new(body, Arc::clone(&requests), Arc::clone(&unread)));
         let response = refused.is_none().then(|| service(request));
@@ -248,37 +267,36 @@ async fn connection<I, S, F, B>(
             if let Some(rest) = rest {
                 if drain_body(rest, is_http2).await {
                     requests.leave_unread(false);
-                } else if !is_http2 {
-                    response
-                        .headers_mut()
-                        .insert(CONNECTION, HeaderValue::from_static("close"));
+                } else {
+                    is_last = true;
                 }
+            }
+            if is_last && !is_http2 {
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _request: open }))
         }
     });
-    let stream = HeaderTimeoutSocket::new(socket, Arc::clone(&requests), header_timeout);
+    let stream = HeaderTimeoutSocket::new(socket, Arc::clone(&requests), timeouts.header);
     let mut served = pin!(http.serve_connection(TokioIo::new(stream), service));
+    let is_silent_or_stale = async {
+        tokio::time::sleep(timeouts.header).await;
+        if requests.heads() == 0 {
+            return true;
+        }
+        match (certificate_age, &mut authorities) {
+            (Some(age), Some(authorities)) => drop(tokio::time::timeout(age, authorities.changed()).await),
+            _ => std::future::pending().await,
+        }
+        false
+    };
     tokio::select! {
         _ = served.as_mut() => return,
-        () = tokio::time::sleep(header_timeout) => {}
+        is_silent = is_silent_or_stale => if is_silent { return },
         () = stop.cancelled() => {}
-    }
-    if !stop.is_cancelled() {
-        if requests.heads() == 0 {
-            return;
-        }
-        let certificate_stale = async {
-            match (certificate_age, &mut authorities) {
-                (Some(age), Some(authorities)) => drop(tokio::time::timeout(age, authorities.changed()).await),
-                _ => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = served.as_mut() => return,
-            () = stop.cancelled() => {}
-            () = certificate_stale => {}
-        }
+        () = goes_away.notified() => {}
     }
     served.as_mut().graceful_shutdown();
     match certificate_age {

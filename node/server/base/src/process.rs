@@ -1,12 +1,14 @@
-//! Resources of the process, as the operating system provides them: clocks, CPU and memory.
+//! Resources of the process, as the operating system provides them: clocks, CPU, memory and disk.
 
 pub mod batch_queue;
 pub mod clock;
 pub mod cpu;
 pub mod memory;
 
+use std::path::Path;
 use std::time::Duration;
 
+use admin_protocol::Volume;
 use tokio_util::sync::CancellationToken;
 
 /// The pause of a periodic task. Returns false as soon as `stop` is cancelled.
@@ -20,6 +22,16 @@ pub async fn sleep_unless_stopped(pause: Duration, stop: &CancellationToken) -> 
 /// The number of cores that this process may use.
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+/// The file system that holds `dir`, as `df` counts it.
+pub fn volume(dir: &Path) -> Option<Volume> {
+    let stat = rustix::fs::statvfs(dir).ok()?;
+    let used = stat.f_blocks.saturating_sub(stat.f_bfree);
+    Some(Volume {
+        used_bytes: used.saturating_mul(stat.f_frsize),
+        total_bytes: used.saturating_add(stat.f_bavail).saturating_mul(stat.f_frsize),
+    })
 }
 
 /// User and system time of this process.

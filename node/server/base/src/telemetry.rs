@@ -6,6 +6,7 @@ pub mod ingest_stats;
 pub mod logging;
 pub mod metrics;
 pub mod notice;
+pub mod refusals;
 
 /// An error with its causes on one line, truncated because cloud providers return whole pages of XML.
 pub fn error_chain(error: &dyn std::error::Error) -> String {

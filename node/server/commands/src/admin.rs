@@ -7,9 +7,14 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use admin_protocol::{COMMAND_PATH, Command, DrainMode, Member, NodeStatus, RaftId, STATUS_PATH, Volume};
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand, ValueEnum};
-use serde_json::{Value, json};
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use serde_json::Value;
+
+use crate::commands::connect::ConnectArgs;
 
 /// A command may wait for an election, or for a snapshot to be written.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -18,7 +23,7 @@ const DEFAULT_URL: &str = "http://127.0.0.1:3300";
 
 #[derive(Debug, Clone, Args)]
 pub struct AdminArgs {
-    /// Address of the admin API
+    /// Address of the admin API; for status, members, shards and a single node's finalize, the query port will do
     #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
     pub url: String,
     /// PEM: the certificate authority of the nodes
@@ -27,6 +32,9 @@ pub struct AdminArgs {
     /// PEM: the client certificate and its key
     #[arg(long, env = "VIVACE_ADMIN_IDENTITY", value_name = "FILE")]
     pub identity: Option<PathBuf>,
+    /// File with a token of the role admin, for a query port that requires one
+    #[arg(long, env = "VIVACE_TOKEN_FILE", value_name = "FILE")]
+    pub token_file: Option<PathBuf>,
     #[command(subcommand)]
     pub action: Action,
 }
@@ -84,47 +92,52 @@ pub enum Mode {
 }
 
 /// The command to post; `None` for subcommands that only read.
-fn command_body(action: &Action, member: impl Fn(&str) -> anyhow::Result<u64>) -> anyhow::Result<Option<Value>> {
+fn command_body(action: &Action, member: impl Fn(&str) -> anyhow::Result<RaftId>) -> anyhow::Result<Option<Command>> {
     Ok(Some(match action {
         Action::Status | Action::Members | Action::Shards | Action::Join => return Ok(None),
-        Action::Drain { node, mode } => {
-            let mode = match mode {
-                Mode::Restart => "restart",
-                Mode::Remove => "remove",
-            };
-            json!({"command": "drain", "member": member(node)?, "mode": mode})
-        }
-        Action::Undrain { node } => json!({"command": "undrain", "member": member(node)?}),
-        Action::Remove { node, lost } => json!({"command": "remove", "member": member(node)?, "lost": lost}),
-        Action::Transfer { to } => json!({"command": "transferLeadership", "to": member(to)?}),
-        Action::Snapshot => json!({"command": "snapshot"}),
-        Action::ResetClock => json!({"command": "resetClock"}),
-        Action::Finalize { format } => json!({"command": "finalize", "format": format}),
-        Action::Abandon {
+        Action::Drain { node, mode } => Command::Drain {
+            member: member(node)?,
+            mode: match mode {
+                Mode::Restart => DrainMode::Restart,
+                Mode::Remove => DrainMode::Remove,
+            },
+        },
+        Action::Undrain { node } => Command::Undrain { member: member(node)? },
+        Action::Remove { node, lost } => Command::Remove {
+            member: member(node)?,
+            lost: *lost,
+        },
+        Action::Transfer { to } => Command::TransferLeadership { to: member(to)? },
+        Action::Snapshot => Command::Snapshot,
+        Action::ResetClock => Command::ResetClock,
+        &Action::Finalize { format } => Command::Finalize { format },
+        &Action::Abandon {
             shard,
             generation,
             salvaged,
-        } => {
-            json!({"command": "abandon", "shard": shard, "generation": generation, "salvaged": salvaged})
-        }
-        Action::Recover => json!({"command": "recover", "member": 0, "cluster": ""}),
+        } => Command::Abandon {
+            shard,
+            generation,
+            salvaged,
+        },
+        Action::Recover => Command::Recover {
+            member: RaftId(0),
+            cluster: String::new(),
+        },
     }))
 }
 
+fn members(status: &NodeStatus) -> impl Iterator<Item = &Member> {
+    status.view.iter().flat_map(|view| &view.members)
+}
+
 /// Resolves a member by its id, in decimal or hex, or by its name.
-fn resolve_member(status: &Value, word: &str) -> anyhow::Result<u64> {
-    let members = status["view"]["members"]
-        .as_array()
-        .map(Vec::as_slice)
-        .unwrap_or_default();
-    let is_match = |member: &&Value| {
-        member["pod"] == word
-            || member["incarnation"] == word
-            || member["raftId"].as_u64().is_some_and(|id| word.parse() == Ok(id))
-    };
-    let mut found = members.iter().filter(is_match);
+fn resolve_member(status: &NodeStatus, word: &str) -> anyhow::Result<RaftId> {
+    let is_match =
+        |member: &&Member| member.pod == word || member.incarnation == word || word.parse() == Ok(member.raft_id.0);
+    let mut found = members(status).filter(is_match);
     match (found.next(), found.next()) {
-        (Some(member), None) => member["raftId"].as_u64().context("the node gives no id"),
+        (Some(member), None) => Ok(member.raft_id),
         (Some(_), Some(_)) => bail!("several members are called {word}: use the id"),
         (None, _) => bail!("no member has the id or name {word}"),
     }
@@ -141,14 +154,20 @@ pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::R
         anyhow::ensure!(code.is_success(), "{settings}");
         return Ok(write!(out, "{settings}")?);
     }
-    let status = client.get(format!("{base}/admin/v1/status")).send().await;
+    let status = client.get(format!("{base}{STATUS_PATH}")).send().await;
     let status = status.with_context(|| format!("{base} does not answer"))?;
-    let status: Value = status.error_for_status()?.json().await?;
+    let document: Value = status.error_for_status()?.json().await?;
+    if args.action == Action::Status {
+        // Printed as it came, with the fields that only a later version knows.
+        return Ok(writeln!(out, "{document:#}")?);
+    }
+    let status: NodeStatus = serde_json::from_value(document).context("the answer is not a node's status")?;
     match command_body(&args.action, |word| resolve_member(&status, word))? {
-        None => write!(out, "{}", text(&args.action, &status)?)?,
+        None if args.action == Action::Shards => write!(out, "{}", shards_text(&status)?)?,
+        None => write!(out, "{}", members_text(&status))?,
         Some(message) => {
             let response = client
-                .post(format!("{base}/admin/v1/command"))
+                .post(format!("{base}{COMMAND_PATH}"))
                 .json(&message)
                 .send()
                 .await?;
@@ -164,7 +183,16 @@ pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::R
 
 fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
     let read = |path: &PathBuf| std::fs::read(path).with_context(|| format!("cannot read {}", path.display()));
-    let mut builder = reqwest::Client::builder().timeout(TIMEOUT);
+    let credentials = ConnectArgs {
+        token_file: args.token_file.clone(),
+        ..ConnectArgs::default()
+    };
+    let headers: HeaderMap = credentials
+        .authorization()?
+        .map(|token| (AUTHORIZATION, token))
+        .into_iter()
+        .collect();
+    let mut builder = reqwest::Client::builder().timeout(TIMEOUT).default_headers(headers);
     if let Some(path) = &args.ca {
         builder = builder.tls_certs_only([reqwest::Certificate::from_pem(&read(path)?)?]);
     }
@@ -177,83 +205,106 @@ fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
 }
 
 /// A hint that names the ring's leader; `None` if the responding node is the leader.
-fn leader_hint(status: &Value) -> Option<String> {
-    let view = &status["view"];
-    if view["leader"].is_u64() && view["leader"] == status["raftId"] {
+fn leader_hint(status: &NodeStatus) -> Option<String> {
+    let leader = status.view.as_ref().and_then(|view| view.leader);
+    if leader.is_some() && leader == status.raft_id {
         return None;
     }
-    let mut members = view["members"].as_array().into_iter().flatten();
-    let leader = members.find(|member| member["raftId"] == view["leader"]);
-    Some(match leader {
-        Some(leader) => format!("ask {}", leader["pod"].as_str().unwrap_or("another node")),
+    Some(match members(status).find(|member| Some(member.raft_id) == leader) {
+        Some(leader) => format!("ask {}", leader.pod),
         None => "it has none at the moment".to_owned(),
     })
 }
 
-fn text(action: &Action, status: &Value) -> anyhow::Result<String> {
-    let view = &status["view"];
-    let not_leader = leader_hint(status);
-    Ok(match action {
-        Action::Members => {
-            let mut text = format!(
-                "{:<22}{:<24}{:<12}{:<9}{:<9}{:<11}{:>7}{:>8}\n",
-                "ID", "NAME", "ZONE", "ROLE", "STATE", "REACHABLE", "LAG", "SHARDS"
-            );
-            for member in view["members"].as_array().map(Vec::as_slice).unwrap_or_default() {
-                let word = |field: &str| member[field].as_str().unwrap_or("-").to_owned();
-                let is_known = not_leader.is_none() || member["raftId"] == status["raftId"];
-                let known = |field: &str| match is_known {
-                    true => member[field].to_string(),
-                    false => "-".to_owned(),
-                };
-                text += &format!(
-                    "{:<22}{:<24}{:<12}{:<9}{:<9}{:<11}{:>7}{:>8}{}\n",
-                    member["raftId"].to_string(),
-                    word("pod"),
-                    word("zone"),
-                    word("role"),
-                    word("state"),
-                    known("reachable"),
-                    known("lag"),
-                    member["shards"].to_string(),
-                    if view["leader"] == member["raftId"] {
-                        "  leads the ring"
-                    } else {
-                        ""
-                    }
-                );
-            }
-            if let Some(hint) = not_leader {
-                text += &format!("\nOnly the leader of the ring knows the members' reachability and lag: {hint}\n");
-            }
-            text
-        }
-        Action::Shards => {
-            if let Some(hint) = not_leader {
-                bail!("only the leader of the ring knows the shards' health: {hint}");
-            }
-            format!("{}\n", serde_json::to_string_pretty(&view["shards"])?)
-        }
-        _ => format!("{}\n", serde_json::to_string_pretty(status)?),
-    })
+fn members_text(status: &NodeStatus) -> String {
+    let row = |[id, name, zone, role, state, reachable, lag, shards, log, volume]: [&str; 10]| {
+        format!("{id:<22}{name:<24}{zone:<12}{role:<9}{state:<9}{reachable:<11}{lag:>7}{shards:>8}{log:>11}{volume:>8}")
+    };
+    let header = [
+        "ID",
+        "NAME",
+        "ZONE",
+        "ROLE",
+        "STATE",
+        "REACHABLE",
+        "LAG",
+        "SHARDS",
+        "LOG",
+        "VOLUME",
+    ];
+    let mut text = row(header) + "\n";
+    let (leader, not_leader) = (status.view.as_ref().and_then(|view| view.leader), leader_hint(status));
+    for member in members(status) {
+        let is_known = not_leader.is_none() || status.is(member.raft_id);
+        let percent = |volume: Volume| {
+            volume
+                .used_bytes
+                .saturating_mul(100)
+                .div_ceil(volume.total_bytes.max(1))
+        };
+        let cells = [
+            Some(member.raft_id.to_string()),
+            Some(member.pod.clone()),
+            member.zone.clone(),
+            Some(format!("{:?}", member.role)),
+            Some(format!("{:?}", member.state)),
+            is_known.then(|| member.reachable.to_string()),
+            is_known.then(|| member.lag.to_string()),
+            Some(member.shards.to_string()),
+            member.wal_bytes.map(|bytes| format!("{} MiB", bytes.div_ceil(1 << 20))),
+            member.volume.map(|volume| format!("{}%", percent(volume))),
+        ];
+        text += &row(cells.each_ref().map(|cell| cell.as_deref().unwrap_or("-")));
+        text += if leader == Some(member.raft_id) {
+            "  leads the ring\n"
+        } else {
+            "\n"
+        };
+    }
+    if let Some(hint) = not_leader {
+        text += &format!("\nOnly the leader of the ring knows the members' reachability and lag: {hint}\n");
+    }
+    text
+}
+
+fn shards_text(status: &NodeStatus) -> anyhow::Result<String> {
+    if let Some(hint) = leader_hint(status) {
+        bail!("only the leader of the ring knows the shards' health: {hint}");
+    }
+    let shards = status.view.as_ref().map(|view| &view.shards);
+    Ok(serde_json::to_string_pretty(&shards)? + "\n")
 }
 
 #[cfg(test)]
 mod tests {
+    use admin_protocol::RingView;
+
     use super::*;
 
-    fn status() -> Value {
-        json!({"view": {"leader": 7, "members": [
-            {"raftId": 7, "incarnation": "0000000000000007", "pod": "a"},
-            {"raftId": 8, "incarnation": "0000000000000008", "pod": "b"},
-            {"raftId": 9, "incarnation": "0000000000000009", "pod": "b"},
-        ]}})
+    /// The status of a node that is no member; 7 leads and is reachable.
+    fn status() -> NodeStatus {
+        let member = |(id, pod): (u64, &str)| Member {
+            raft_id: RaftId(id),
+            incarnation: RaftId(id).incarnation(),
+            pod: pod.to_owned(),
+            reachable: id == 7,
+            ..Member::default()
+        };
+        let view = RingView {
+            leader: Some(RaftId(7)),
+            members: [(7, "a"), (8, "b"), (9, "b")].map(member).into(),
+            ..RingView::default()
+        };
+        NodeStatus {
+            view: Some(view),
+            ..NodeStatus::default()
+        }
     }
 
     #[test]
     fn a_member_is_resolved_by_id_incarnation_or_unique_name() {
         let status = status();
-        let found = |word| resolve_member(&status, word).ok();
+        let found = |word| resolve_member(&status, word).ok().map(|id| id.0);
         assert_eq!(
             (found("7"), found("0000000000000008"), found("a")),
             (Some(7), Some(8), Some(7))
@@ -264,25 +315,23 @@ mod tests {
     #[test]
     fn only_the_ring_leader_reports_reachability_and_shards() {
         let mut status = status();
-        status["view"]["members"][0]["reachable"] = json!(true);
-        status["view"]["members"][1]["reachable"] = json!(false);
-        status["raftId"] = json!(7);
-        let members = text(&Action::Members, &status).unwrap();
+        status.raft_id = Some(RaftId(7));
+        let members = members_text(&status);
         assert!(members.contains("false") && !members.contains("Only"), "{members}");
-        assert!(text(&Action::Shards, &status).is_ok());
+        assert!(shards_text(&status).is_ok());
 
-        status["raftId"] = json!(8);
-        let members = text(&Action::Members, &status).unwrap();
+        status.raft_id = Some(RaftId(8));
+        let members = members_text(&status);
         assert!(!members.contains("true"), "{members}");
         assert!(
             members.ends_with("the members' reachability and lag: ask a\n"),
             "{members}"
         );
-        let refused = text(&Action::Shards, &status).unwrap_err().to_string();
+        let refused = shards_text(&status).unwrap_err().to_string();
         assert!(refused.ends_with(": ask a"), "{refused}");
 
-        status["view"]["leader"] = Value::Null;
-        let members = text(&Action::Members, &status).unwrap();
+        status.view.as_mut().unwrap().leader = None;
+        let members = members_text(&status);
         assert!(members.ends_with("it has none at the moment\n"), "{members}");
     }
 
@@ -291,39 +340,5 @@ mod tests {
         let address = DEFAULT_URL.trim_start_matches("http://");
         let example = include_str!("../../../settings/example.yaml");
         assert!(example.contains(&format!("# admin: {address} ")), "{address}");
-    }
-
-    #[test]
-    fn the_node_parses_every_command() {
-        let node = || "a".to_owned();
-        let all = [
-            Action::Drain {
-                node: node(),
-                mode: Mode::Restart,
-            },
-            Action::Drain {
-                node: node(),
-                mode: Mode::Remove,
-            },
-            Action::Undrain { node: node() },
-            Action::Remove {
-                node: node(),
-                lost: true,
-            },
-            Action::Transfer { to: node() },
-            Action::Snapshot,
-            Action::ResetClock,
-            Action::Finalize { format: 1 },
-            Action::Abandon {
-                shard: 1,
-                generation: 2,
-                salvaged: true,
-            },
-            Action::Recover,
-        ];
-        for action in all {
-            let message = command_body(&action, |_| Ok(7)).unwrap().unwrap();
-            serde_json::from_value::<crate::node::AdminCommand>(message).unwrap();
-        }
     }
 }

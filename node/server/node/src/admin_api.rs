@@ -1,8 +1,8 @@
 //! The admin API: cluster status and commands for administrators and the operator, on a separate port.
 //!
 //! Owns [`Admin`]. `GET /admin/v1/status` returns this node's view ([`status`]) and `POST /admin/v1/command` runs a
-//! command ([`command`]); the operator has types for the JSON of both. `GET /admin/v1/join` returns the settings for a
-//! new node.
+//! command ([`command`]); the types of both are in [`admin_protocol`]. `GET /admin/v1/join` returns the settings for a
+//! new node. The query port serves the status too, and `finalize` on a standalone node.
 //!
 //! Invariants: a command names its node by ring id, so a late command is harmless; commands are idempotent; one that
 //! would lose data is refused with an alternative; every command is logged with its outcome.
@@ -21,23 +21,27 @@ mod join;
 mod listener;
 mod load_signals;
 pub mod observer;
+mod refusals;
 mod status;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use admin_protocol::{Command, NodeStatus, Refusal};
 use anyhow::Context as _;
+use futures::future::BoxFuture;
 use model::NodeId;
 use parking_lot::Mutex;
 use shard::circuit_breaker::CircuitBreakerReader;
 use wal::Wal;
 
-pub use self::command::AdminCommand;
 use super::Background;
 use super::membership::Membership;
 use super::read::ReadPath;
 use super::storage::Storage;
+use crate::api_error::{ApiError, Kind};
+use crate::backend::admin::AdminService;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::read::live_tails::LiveTails;
@@ -60,47 +64,75 @@ pub(super) struct Admin {
     pub(super) peers: Option<PeerTransport>,
     /// Earlier counter samples, from which rates are computed.
     pub(super) load_samples: Mutex<load_signals::LoadSamples>,
+    /// The lasting refusal of spans, if there is one.
+    refusal: Mutex<Option<Refusal>>,
     pub(super) remote_write: Arc<RemoteWrite>,
 }
 
-/// Starts the admin server on `listen.admin` and returns its address; `None` if that is not set.
-pub(super) async fn open(
-    context: &NodeContext,
-    membership: &Membership,
-    storage: &Storage,
-    read: &ReadPath,
-    remote_write: &Arc<RemoteWrite>,
-    background: &Background,
-) -> anyhow::Result<Option<SocketAddr>> {
-    let Some(address) = context.settings.listen.admin else {
-        return Ok(None);
-    };
-    let listener = crate::net::bind(address)
-        .await
-        .with_context(|| format!("listen.admin: cannot listen on {address}"))?;
-    let bound = listener.local_addr()?;
-    let peers = membership.transport();
-    let tls = peers.as_ref().and_then(PeerTransport::tls);
-    let admin = Arc::new(Admin {
-        context: context.clone(),
-        ring: Arc::clone(&membership.ring),
-        shards: Arc::clone(&storage.shards),
-        tails: Arc::clone(&read.tails),
-        reader: Arc::clone(&read.reader),
-        reads: Arc::clone(&storage.stored.reads),
-        wal: storage.wal.clone(),
-        is_restarting: AtomicBool::new(false),
-        peers,
-        load_samples: Mutex::default(),
-        remote_write: Arc::clone(remote_write),
-    });
-    background.spawn(|stop| listener::serve(admin, listener, tls, stop));
-    Ok(Some(bound))
-}
-
 impl Admin {
+    pub(super) fn new(
+        context: &NodeContext,
+        membership: &Membership,
+        storage: &Storage,
+        read: &ReadPath,
+        remote_write: &Arc<RemoteWrite>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            context: context.clone(),
+            ring: Arc::clone(&membership.ring),
+            shards: Arc::clone(&storage.shards),
+            tails: Arc::clone(&read.tails),
+            reader: Arc::clone(&read.reader),
+            reads: Arc::clone(&storage.stored.reads),
+            wal: storage.wal.clone(),
+            is_restarting: AtomicBool::new(false),
+            peers: membership.transport(),
+            load_samples: Mutex::default(),
+            refusal: Mutex::default(),
+            remote_write: Arc::clone(remote_write),
+        })
+    }
+
+    /// Starts the detection of refusals, and the server on `listen.admin`. Returns its address; `None` if that is not set.
+    pub(super) async fn start(self: &Arc<Self>, background: &Background) -> anyhow::Result<Option<SocketAddr>> {
+        background.spawn(|stop| Arc::clone(self).watch_refusals(stop));
+        let Some(address) = self.context.settings.listen.admin else {
+            return Ok(None);
+        };
+        let listener = crate::net::bind(address)
+            .await
+            .with_context(|| format!("listen.admin: cannot listen on {address}"))?;
+        let bound = listener.local_addr()?;
+        let tls = self.peers.as_ref().and_then(PeerTransport::tls);
+        background.spawn(|stop| listener::serve(Arc::clone(self), listener, tls, stop));
+        Ok(Some(bound))
+    }
+
     fn me(&self) -> NodeId {
         self.ring.node()
+    }
+}
+
+impl AdminService for Admin {
+    fn status(&self, is_brief: bool) -> BoxFuture<'_, NodeStatus> {
+        Box::pin(self.node_status(is_brief))
+    }
+
+    /// The query port may be open to every client, so it takes no command that moves or deletes data.
+    fn command(&self, command: Command) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let has_no_admin_port = self.peers.is_none() && self.context.settings.listen.admin.is_none();
+            if !has_no_admin_port || !matches!(command, Command::Finalize { .. }) {
+                let message = "this port takes only finalize, on a standalone node without listen.admin: send the command \
+                               to listen.admin";
+                return Err(ApiError::new(Kind::Misdirected, message));
+            }
+            self.execute(command).await.map_err(|error| match error {
+                CommandError::Refused(why) => ApiError::new(Kind::Rejected, why),
+                CommandError::Unknown(why) => ApiError::new(Kind::Unavailable, why),
+                CommandError::NotLeader(_) => ApiError::new(Kind::Unavailable, "the node is starting"),
+            })
+        })
     }
 }
 

@@ -19,6 +19,7 @@
 //! | ring duties and leader balancing of [`membership::members`] | nothing | open, with peers | stop token |
 //! | leader failover, disk stall detection ([`membership::disk_watchdog`]) | nothing | open, with peers | stop token |
 //! | admin port, one per connection | sockets | open | stop token |
+//! | detection of lasting refusals | their notices | open | stop token |
 //! | peer listener, one per connection | sockets | open, with peers | close |
 //! | eviction of idle mirrors and quorum probes of [`read::live_tails`] | nothing | open, with peers | stop token |
 //! | memory monitor of the process ([`crate::process::memory`]) | nothing | open | stop token |
@@ -71,7 +72,7 @@ use crate::backend::Backend;
 use crate::context::NodeContext;
 use crate::process::memory;
 use crate::span_metrics::remote_write::RemoteWrite;
-pub use admin_api::AdminCommand;
+use admin_api::Admin;
 use admin_api::observer::Observer;
 use membership::Membership;
 use membership::members::NodeInfo;
@@ -99,6 +100,7 @@ pub struct Node {
     storage: Storage,
     write: WritePath,
     read: ReadPath,
+    admin: Arc<Admin>,
     admin_address: Option<SocketAddr>,
     remote_write: Arc<RemoteWrite>,
     background: Background,
@@ -184,7 +186,8 @@ impl Node {
         let name = NodeInfo::of(&context.settings, id).name;
         let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
-        let admin_address = admin_api::open(&context, &membership, &storage, &read, &remote_write, &background).await?;
+        let admin = Admin::new(&context, &membership, &storage, &read, &remote_write);
+        let admin_address = admin.start(&background).await?;
         let view = membership.ring.view();
         let stored_tenants = view.tenants().map(|(tenant, _)| tenant.clone());
         context
@@ -196,6 +199,7 @@ impl Node {
             storage,
             write,
             read,
+            admin,
             admin_address,
             remote_write,
             background,
@@ -285,6 +289,7 @@ impl Node {
             storage: Storage { wal, shards, .. },
             write: WritePath { writer, .. },
             read: ReadPath { reader, .. },
+            admin,
             remote_write,
             background,
             ..
@@ -313,6 +318,7 @@ impl Node {
         Backend {
             ingest: writer,
             querier: reader,
+            admin,
             warm_up: Box::pin(async move { warm_up.warm_up().await }),
             close: Box::new(close),
         }

@@ -1,6 +1,6 @@
 //! The node's storage: replicas of shards, their flushes, and the maintenance of stored blocks.
 
-mod clock_watch;
+pub(crate) mod clock_watch;
 pub(crate) mod disk;
 pub(crate) mod flusher;
 pub(crate) mod housekeeping;

@@ -1,23 +1,21 @@
-//! Tests of one node's admin API: its status and commands match the operator's, and a command that would lose data is
+//! Tests of one node's admin API: its status is true, and a command that would lose data is
 //! refused with an alternative.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use admin_protocol::{Member, NodeStatus};
 use model::{Clock as _, TenantId};
 use serde_json::{Value, json};
 use server::backend::Backend;
 use server::commands::admin::{Action, AdminArgs, Mode};
 use server::commands::load::template::Templates;
 use server::context::NodeContext;
-use server::node::{AdminCommand, Node};
+use server::node::Node;
 use server::process::clock::SystemClock;
 use tempfile::TempDir;
 
 use crate::{cluster, strict};
-
-const STATUS: &str = include_str!("../../testdata/admin/status.json");
-const COMMANDS: &str = include_str!("../../testdata/admin/commands.json");
 
 struct AdminNode {
     backend: Backend,
@@ -64,6 +62,7 @@ impl AdminNode {
             url: format!("http://{}", self.address),
             ca: None,
             identity: None,
+            token_file: None,
             action,
         };
         let mut out = Vec::new();
@@ -77,35 +76,8 @@ impl AdminNode {
     }
 }
 
-/// The first path at which two documents differ in their keys or value types. Nulls, empty lists and empty maps match
-/// anything.
-fn difference(path: &str, one: &Value, other: &Value) -> Option<String> {
-    match (one, other) {
-        (Value::Null, _) | (_, Value::Null) => None,
-        (Value::Object(one), Value::Object(other)) if one.is_empty() || other.is_empty() => None,
-        (Value::Object(one), Value::Object(other)) => {
-            let keys = one.keys().chain(other.keys());
-            keys.into_iter().find_map(|key| {
-                let path = format!("{path}.{key}");
-                match (one.get(key), other.get(key)) {
-                    (Some(one), Some(other)) => difference(&path, one, other),
-                    _ => Some(path),
-                }
-            })
-        }
-        (Value::Array(one), Value::Array(other)) => match (one.first(), other.first()) {
-            (Some(one), Some(other)) => difference(&format!("{path}[]"), one, other),
-            _ => None,
-        },
-        (Value::Number(_), Value::Number(_))
-        | (Value::Bool(_), Value::Bool(_))
-        | (Value::String(_), Value::String(_)) => None,
-        _ => Some(path.to_owned()),
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_status_is_the_document_that_the_operator_reads() {
+async fn the_status_has_the_ring_the_tenants_and_the_load() {
     let admin = AdminNode::new().await;
     assert_eq!(admin.status().await["view"]["tenants"], json!({}));
     let request = Templates::new(7).copy(0, 0, SystemClock::new().unix_nanos());
@@ -115,9 +87,8 @@ async fn the_status_is_the_document_that_the_operator_reads() {
         .ingest(TenantId::single(), request[5..].to_vec().into());
     assert!(ingest.await.unwrap().accepted_spans > 0);
     let status = admin.status().await;
-    let contract: Value = serde_json::from_str(STATUS).unwrap();
-    assert_eq!(difference("", &status, &contract), None, "{status:#}");
     let view = &status["view"];
+    assert!(view["tenants"]["single-tenant"].is_object());
     assert_eq!((&view["hasQuorum"], &view["leader"]), (&json!(true), &status["raftId"]));
     assert_eq!(
         (&view["shards"]["healthy"], &view["shards"]["total"]),
@@ -143,7 +114,7 @@ async fn in_a_brief_status_only_the_leader_lists_all_members() {
     let join = [Arc::clone(&members[0].peer)];
     members.push(start(&join).await);
     members.push(start(&join).await);
-    for (query, wanted) in [("", [3, 3, 3]), ("?brief", [1, 1, 3])] {
+    for (query, wanted) in [("", [3, 3, 3]), ("?brief", [2, 2, 3])] {
         cluster::until("each node lists its members, with the leader", async || {
             let mut listed = Vec::new();
             for member in &members {
@@ -159,6 +130,23 @@ async fn in_a_brief_status_only_the_leader_lists_all_members() {
         })
         .await;
     }
+    cluster::until("the leader has each member's own figures", async || {
+        let mut complete = 0;
+        for member in &members {
+            // The query port answers as the admin port does.
+            let response = strict::get(format!("http://{}/admin/v1/status", member.http)).await;
+            let status: NodeStatus = serde_json::from_str(&response.unwrap().text().await.unwrap()).unwrap();
+            let is_measured = |member: &&Member| {
+                let has_volume = member
+                    .volume
+                    .is_some_and(|volume| volume.used_bytes < volume.total_bytes);
+                has_volume && member.wal_bytes > Some(0) && member.uploads.is_some()
+            };
+            complete += status.view.unwrap().members.iter().filter(is_measured).count();
+        }
+        complete == 3 + 1 + 1
+    })
+    .await;
     for member in members {
         member.stop().await;
     }
@@ -196,15 +184,6 @@ async fn set_limits_validates_like_the_settings_file() {
     );
     assert_eq!(admin.post_command(&set("1h")).await.0, 200);
     admin.close().await;
-}
-
-#[test]
-fn every_command_of_the_operator_is_parsed() {
-    let commands: Vec<Value> = serde_json::from_str(COMMANDS).unwrap();
-    for command in commands {
-        let parsed = serde_json::from_value::<AdminCommand>(command.clone());
-        assert!(parsed.is_ok(), "{command}: {parsed:?}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -173,6 +173,7 @@ impl Member {
             url: format!("http://{}", self.admin),
             ca: None,
             identity: None,
+            token_file: None,
             action,
         };
         let mut out = Vec::new();

@@ -1,6 +1,6 @@
 //! The storage condition: the bucket's health according to the Secret, the nodes, or a node's termination message.
 
-use crate::admin::{StorageProblem, StorageView, names_prefix_owner};
+use crate::admin::{StorageProblem, StorageView, names_prefix_owner, storage_problem_in};
 use crate::observe::state::Observed;
 
 /// The reason while the bucket's health is unknown; not a storage fault.
@@ -43,7 +43,7 @@ pub(super) fn storage_condition(observed: &Observed, failure_message: Option<&st
     if is_usable || failure_message.is_some_and(names_prefix_owner) {
         return (true, "Usable", "the object store answers the nodes".to_owned());
     }
-    match failure_message.and_then(|message| Some((StorageProblem::of(message)?, message))) {
+    match failure_message.and_then(|message| Some((storage_problem_in(message)?, message))) {
         Some((problem, message)) if message.contains(BY_NODE) => (false, storage_reason(problem), message.to_owned()),
         Some((problem, message)) => (
             false,

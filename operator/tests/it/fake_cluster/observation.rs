@@ -108,14 +108,10 @@ impl FakeCluster {
             formats: 1,
             storage: StorageView::Usable { used_bytes: None },
             view: disk.raft_id.map(|raft_id| self.view(raft_id)),
-            signals: None,
-            span_metrics: None,
-            limits: None,
-            erasure: None,
             access: AccessView::Absent,
             trust: Some(self.pods[pod].certificates.trust()),
             certificate: Some(self.pods[pod].certificates.signed_by.to_string()),
-            tenants: None,
+            ..NodeStatus::default()
         }
     }
 
@@ -145,8 +141,9 @@ impl FakeCluster {
                     .count(),
             )
             .unwrap(),
-            wal_bytes: member.wal,
-            uploads: 0,
+            wal_bytes: self.is_alive(member).then_some(member.wal),
+            uploads: self.is_alive(member).then_some(0),
+            volume: None,
         });
         RingView {
             term: self.ring.term,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use model::TenantId;
 use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::oneshot;
 
 use crate::api_error::{ApiError, Kind};
@@ -17,6 +18,7 @@ use crate::api_error::{ApiError, Kind};
 #[derive(Debug, Clone)]
 pub(crate) struct QueryQueue {
     state: Arc<Mutex<State>>,
+    waiting: Gauge,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,7 @@ struct Waiting<'a> {
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
+        self.owner.waiting.dec();
         let mut state = self.owner.state.lock();
         if let Some(queue) = state.queues.get_mut(self.tenant) {
             queue.waiting.retain(|(id, _)| *id != self.id);
@@ -99,7 +102,8 @@ impl State {
 }
 
 impl QueryQueue {
-    pub(crate) fn new(concurrent_max: u32) -> Self {
+    /// `waiting` counts the queries that wait for a permit.
+    pub(crate) fn new(concurrent_max: u32, waiting: Gauge) -> Self {
         let state = State {
             concurrent_max: concurrent_max as usize,
             running: 0,
@@ -108,6 +112,7 @@ impl QueryQueue {
         };
         Self {
             state: Arc::new(Mutex::new(state)),
+            waiting,
         }
     }
 
@@ -140,6 +145,7 @@ impl QueryQueue {
             (granted, id)
         };
         self.admit();
+        self.waiting.inc();
         // A permit granted after cancellation is released when it is dropped.
         let _waiting = Waiting {
             owner: self,
@@ -189,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn running_and_queued_queries_of_a_tenant_are_limited() {
-        let queue = QueryQueue::new(100);
+        let queue = QueryQueue::new(100, Gauge::default());
         let tenant = TenantId::single();
         let first = queue.acquire(&tenant, 2, 1).await.unwrap();
         let _second = queue.acquire(&tenant, 2, 1).await.unwrap();
@@ -198,8 +204,10 @@ mod tests {
         let fourth = queue.acquire(&tenant, 2, 1).await.unwrap_err();
         let words = "too many outstanding requests of this tenant; queries_queued_max is 1: send it again";
         assert_eq!((fourth.kind, &*fourth.message), (Kind::Throttled, words));
+        assert_eq!(queue.waiting.get(), 1);
         drop(first);
         let third = third.await.unwrap();
+        assert_eq!(queue.waiting.get(), 0);
         let other = TenantId::new("other").unwrap();
         assert!(queue.acquire(&other, 2, 1).await.is_ok(), "tenants do not share");
         drop(third);
@@ -207,7 +215,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_cancelled_query_releases_its_place_in_the_queue() {
-        let queue = QueryQueue::new(100);
+        let queue = QueryQueue::new(100, Gauge::default());
         let tenant = TenantId::single();
         let _first = queue.acquire(&tenant, 1, 1).await.unwrap();
         for _ in 0..10 {
@@ -221,7 +229,7 @@ mod tests {
 
     #[tokio::test]
     async fn running_queries_of_the_node_are_limited() {
-        let queue = QueryQueue::new(1);
+        let queue = QueryQueue::new(1, Gauge::default());
         let (one, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
         let first = queue.acquire(&one, 5, 5).await.unwrap();
         let mut second = Box::pin(queue.acquire(&other, 5, 5));
@@ -232,7 +240,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_backlog_of_one_tenant_does_not_block_another() {
-        let queue = QueryQueue::new(2);
+        let queue = QueryQueue::new(2, Gauge::default());
         let (noisy, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
         let first = queue.acquire(&noisy, 20, 100).await.unwrap();
         let _second = queue.acquire(&noisy, 20, 100).await.unwrap();
@@ -252,7 +260,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_permit_granted_to_a_cancelled_query_is_released() {
-        let queue = QueryQueue::new(1);
+        let queue = QueryQueue::new(1, Gauge::default());
         let tenant = TenantId::single();
         let first = queue.acquire(&tenant, 5, 5).await.unwrap();
         let mut cancelled = Box::pin(queue.acquire(&tenant, 5, 5));
@@ -264,7 +272,7 @@ mod tests {
 
     #[tokio::test]
     async fn idle_tenants_are_removed() {
-        let queue = QueryQueue::new(10);
+        let queue = QueryQueue::new(10, Gauge::default());
         for number in 0..100 {
             let tenant = TenantId::new(&format!("t{number}")).unwrap();
             let permit = queue.acquire(&tenant, 1, 0).await.unwrap();

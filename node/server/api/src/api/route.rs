@@ -29,6 +29,8 @@ pub(crate) enum Route {
     TraceDiff,
     Mcp,
     RetentionTrial,
+    AdminStatus,
+    AdminCommand,
     Ready,
     Metrics,
     SpanMetrics,
@@ -46,7 +48,7 @@ pub(crate) enum Route {
 }
 
 /// Every route, with empty parameters.
-static ROUTES: [Route; 34] = [
+static ROUTES: &[Route] = &[
     Route::Page,
     Route::PageFile(String::new(), String::new()),
     Route::Echo,
@@ -66,6 +68,8 @@ static ROUTES: [Route; 34] = [
     Route::TraceDiff,
     Route::Mcp,
     Route::RetentionTrial,
+    Route::AdminStatus,
+    Route::AdminCommand,
     Route::Ready,
     Route::Metrics,
     Route::SpanMetrics,
@@ -161,7 +165,10 @@ pub(crate) fn tempo_only_hint(path: &str) -> Option<&'static str> {
 impl Route {
     /// Whether the route takes its query in the body, and therefore needs POST.
     pub(crate) fn is_posted(&self) -> bool {
-        matches!(self, Self::TraceDiff | Self::Mcp | Self::RetentionTrial)
+        matches!(
+            self,
+            Self::TraceDiff | Self::Mcp | Self::RetentionTrial | Self::AdminCommand
+        )
     }
 
     /// The roles of which a caller needs one. Empty for routes that load balancers and browsers request without a
@@ -179,6 +186,8 @@ impl Route {
             | Self::StatusEndpoints
             | Self::StatusOverrides(_)
             | Self::StatusAccess
+            | Self::AdminStatus
+            | Self::AdminCommand
             | Self::StatusErasure
             | Self::StatusTenants => &[Role::Admin],
             Self::Echo
@@ -224,6 +233,8 @@ impl Route {
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::Mcp => "/api/mcp",
             Self::RetentionTrial => "/api/retention/try",
+            Self::AdminStatus => admin_protocol::STATUS_PATH,
+            Self::AdminCommand => admin_protocol::COMMAND_PATH,
             Self::Ready => "/ready",
             Self::Metrics => "/metrics",
             Self::SpanMetrics => "/metrics/spans",

@@ -198,7 +198,7 @@ pub(super) fn overrides(limits: &LimitSettings, tenant: Option<&str>) -> Result<
     settings.limits.defaults = limits.of(tenant);
     let yaml = settings.to_yaml();
     let lines = yaml.lines().skip_while(|line| *line != "limits:").skip(2);
-    // Stays YAML, lists included: the operator reads `erase` here.
+    // Stays YAML, lists included: scripts read it.
     let section = lines.map_while(|line| line.strip_prefix("    ").or(line.is_empty().then_some("")));
     Ok(list(section))
 }

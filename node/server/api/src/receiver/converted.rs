@@ -18,7 +18,6 @@ use super::{INLINE_BYTES_MAX, Receiver, TEXT, refuse, respond};
 use crate::api::ports::Purpose;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::net::body::collect;
 use crate::net::grpc::framing;
 use crate::net::grpc::{self, Reply};
 
@@ -73,7 +72,7 @@ impl Receiver {
             false => super::otlp_http::encoding(request.headers())?,
         };
         let mut permit = self.in_flight.permit();
-        let mut body = collect(request.into_body(), &self.body_limits, &mut permit).await?;
+        let mut body = self.read_body(request.into_body(), &mut permit).await?;
         if is_call {
             encoding = framing::open(&mut body, encoding)?;
         }

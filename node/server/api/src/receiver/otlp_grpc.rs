@@ -18,7 +18,6 @@ use super::{Receiver, signals};
 use crate::api::ports::Purpose;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::net::body::collect;
 use crate::net::grpc::{Reply, failure, framing, is_call, is_protobuf, reply};
 use crate::net::otlp_response::{self, BodyFormat};
 use crate::net::rpc_status::ExportResponse;
@@ -94,7 +93,7 @@ async fn export(
     *authorized_tenant = Some(tenant.clone());
     let declared = framing::declared(headers)?;
     let mut permit = receiver.in_flight.permit();
-    let mut body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
+    let mut body = receiver.read_body(request.into_body(), &mut permit).await?;
     let encoding = framing::open(&mut body, declared)?;
     if body.is_empty() {
         return Ok(ExportResponse::default());

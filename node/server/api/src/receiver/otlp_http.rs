@@ -17,7 +17,6 @@ use super::{Receiver, signals};
 use crate::api::ports::Purpose;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::net::body::collect;
 use crate::net::grpc;
 use crate::net::otlp_response::{BodyFormat, body_format, failure, success};
 use crate::net::rpc_status::ExportResponse;
@@ -97,7 +96,7 @@ async fn export(
     *authorized_tenant = Some(tenant.clone());
     let encoding = encoding(request.headers())?;
     let mut permit = receiver.in_flight.permit();
-    let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
+    let body = receiver.read_body(request.into_body(), &mut permit).await?;
     if body.is_empty() && encoding == Encoding::Identity {
         return Ok(ExportResponse::default());
     }

@@ -17,7 +17,6 @@ use super::{JSON, Receiver, refuse, respond};
 use crate::access::tenant::TENANT_HEADER;
 use crate::api_error::{ApiError, Kind};
 use crate::net::Received;
-use crate::net::body::collect;
 use crate::net::grpc::Reply;
 
 const SEGMENTS: &str = "/TraceSegments";
@@ -78,7 +77,7 @@ async fn put_segments(
     *authorized_tenant = Some(tenant.clone());
     let (encoding, limits) = (super::otlp_http::encoding(request.headers())?, receiver.inflate_limits);
     let mut permit = receiver.in_flight.permit();
-    let body = collect(request.into_body(), &receiver.body_limits, &mut permit).await?;
+    let body = receiver.read_body(request.into_body(), &mut permit).await?;
     let convert = move || -> Result<_, ApiError> {
         let body = inflate(encoding, body, &limits).map_err(refuse)?;
         Ok(xray::from_request(&body, limits.bytes_max)?)

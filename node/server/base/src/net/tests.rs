@@ -1,6 +1,6 @@
 //! Tests the timeouts of one connection over an in-memory pipe, with tokio's paused clock.
 
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::time::{Instant, sleep};
 
@@ -15,16 +15,23 @@ fn connected() -> DuplexStream {
 }
 
 fn connected_as(accept: impl FnOnce(DuplexStream) -> Accepted<DuplexStream>) -> DuplexStream {
+    connected_with(&ListenSettings::default(), accept)
+}
+
+fn connected_with(
+    listen: &ListenSettings,
+    accept: impl FnOnce(DuplexStream) -> Accepted<DuplexStream>,
+) -> DuplexStream {
     let (client, server) = tokio::io::duplex(1 << 16);
-    let limits = ConnectionLimits::new(&ListenSettings::default(), Metrics::new().refused_connections.clone());
-    assert_eq!(limits.header_timeout, HEADER_TIMEOUT);
+    let limits = ConnectionLimits::new(listen, Metrics::new().refused_connections.clone());
+    assert_eq!(limits.timeouts.header, HEADER_TIMEOUT);
     let service = |_: Request<Received>| async { Response::new(Full::new(Bytes::from_static(b"ok"))) };
     let http = builder(&limits);
     tokio::spawn(connection(
         http,
         accept(server),
         SocketAddr::from(([127, 0, 0, 1], 1)),
-        HEADER_TIMEOUT,
+        limits.timeouts,
         service,
         CancellationToken::new(),
     ));
@@ -106,6 +113,53 @@ async fn an_unfinished_http2_head_closes_the_connection() {
     client.write_all(&started).await.unwrap();
     let continuation = [0, 0, 0, 9, 0, 0, 0, 0, 3].repeat(4);
     assert_eq!(send_slowly(client, &continuation, Duration::from_secs(1)).await, 10);
+}
+
+fn connected_in_a_cluster() -> TokioIo<DuplexStream> {
+    let listen = ListenSettings {
+        peer: Some(SocketAddr::from(([127, 0, 0, 1], 7946))),
+        ..ListenSettings::default()
+    };
+    TokioIo::new(connected_with(&listen, Accepted::plain))
+}
+
+fn get() -> Request<Full<Bytes>> {
+    Request::get("http://x/").body(Full::default()).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_http1_connection_ends_with_its_next_response() {
+    let (mut client, driver) = hyper::client::conn::http1::handshake(connected_in_a_cluster())
+        .await
+        .unwrap();
+    tokio::spawn(driver);
+    // At 0, 22 and 62 seconds.
+    for (pause, is_last) in [(0, false), (22, false), (40, true)] {
+        sleep(Duration::from_secs(pause)).await;
+        client.ready().await.unwrap();
+        let response = client.send_request(get()).await.unwrap();
+        assert_eq!(response.headers().contains_key(CONNECTION), is_last);
+        response.into_body().collect().await.unwrap();
+    }
+    assert!(client.ready().await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_http2_connection_ends_after_its_next_requests() {
+    let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), connected_in_a_cluster());
+    let (client, driver) = handshake.await.unwrap();
+    tokio::spawn(driver);
+    for pause in [0, 22, 40] {
+        sleep(Duration::from_secs(pause)).await;
+        assert!(!client.is_closed());
+        let responses: Vec<_> = (0..8).map(|_| client.clone().send_request(get())).collect();
+        for response in responses {
+            let body = response.await.unwrap().into_body().collect().await.unwrap();
+            assert_eq!(body.to_bytes(), "ok");
+        }
+    }
+    sleep(Duration::from_secs(1)).await;
+    assert!(client.is_closed());
 }
 
 /// A client with a certificate must reconnect after an hour, or when the trusted CAs change.

@@ -5,6 +5,7 @@
 
 use std::error::Error;
 
+use admin_protocol::StorageProblem;
 use object_store::client::{HttpError, HttpErrorKind};
 use object_store::path::Path as ObjectPath;
 
@@ -74,15 +75,15 @@ pub(super) fn is_refusal(error: &object_store::Error) -> bool {
     ![UNREACHABLE, OTHER].contains(&of(error))
 }
 
-/// The operator's name for the problem whose advice appears in `text`.
-pub(super) fn problem(text: &str) -> &'static str {
+/// The problem whose advice appears in `text`.
+pub(super) fn problem(text: &str) -> StorageProblem {
     let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
     if has(&[NO_BUCKET]) {
-        "BucketNotFound"
+        StorageProblem::BucketNotFound
     } else if has(&[NOT_ALLOWED, LIST_DENIED, WRONG_CREDENTIALS, NO_CREDENTIALS, WRONG_CLOCK]) {
-        "AccessDenied"
+        StorageProblem::AccessDenied
     } else {
-        "Unreachable"
+        StorageProblem::Unreachable
     }
 }
 

@@ -5,8 +5,11 @@
 //! changes.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin_protocol::StorageProblem;
+use jiff::Timestamp;
 use object_store::path::Path as ObjectPath;
 use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _};
 use settings::storage::StorageType;
@@ -15,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::advice::{self, Step};
 use super::{open, prefix};
+use crate::telemetry::metrics::Metrics;
 use crate::telemetry::notice::Notices;
 
 /// Subject of the notices.
@@ -28,10 +32,15 @@ const FAILURES_MAX: u32 = 2;
 /// Timeout of one probe, including its retries.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Probes until stopped. A filesystem store is not probed: its writers notice failures.
-pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: CancellationToken) {
+/// Probes until stopped. A filesystem store is probed only at startup: its writers notice failures.
+pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, metrics: Arc<Metrics>, stop: CancellationToken) {
+    let note_probe = || {
+        metrics
+            .store_probed_unix
+            .store(Timestamp::now().as_second(), Ordering::Relaxed)
+    };
     if settings.storage.r#type == StorageType::Filesystem {
-        return;
+        return note_probe();
     }
     let mut short_retries = NodeSettings::clone(&settings);
     short_retries.storage.retries_max = short_retries.storage.retries_max.min(1);
@@ -48,6 +57,7 @@ pub async fn watch(settings: Arc<NodeSettings>, notices: Arc<Notices>, stop: Can
         let mut failures = 0;
         loop {
             probe_once(&*store, &key, &notices, &mut failures).await;
+            note_probe();
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
     };
@@ -97,8 +107,8 @@ pub fn refused(notices: &Notices, part: u64, error: Option<&anyhow::Error>) {
     }
 }
 
-/// The store's current problem: the operator's name for it, and the message.
-pub fn current_problem(notices: &Notices) -> Option<(&'static str, String)> {
+/// The store's current problem, and its message.
+pub fn current_problem(notices: &Notices) -> Option<(StorageProblem, String)> {
     let notice = notices.first_of(SUBJECT)?;
     Some((advice::problem(&notice), notice))
 }
@@ -125,7 +135,7 @@ mod tests {
         set_notice(&notices, READS, Step::Read, &key, &refusal("down"));
         assert_eq!(
             current_problem(&notices).map(|(problem, _)| problem),
-            Some("Unreachable")
+            Some(StorageProblem::Unreachable)
         );
         probe_once(&InMemory::new(), &key, &notices, &mut failures).await;
         assert_eq!((failures, current_problem(&notices)), (0, None));
@@ -138,7 +148,7 @@ mod tests {
             anyhow::Error::new(refusal("Server returned non-2xx status code: 403 Forbidden: no")).context("flush");
         refused(&notices, 3, Some(&error));
         let (problem, message) = current_problem(&notices).unwrap();
-        assert_eq!(problem, "AccessDenied");
+        assert_eq!(problem, StorageProblem::AccessDenied);
         assert!(
             message.starts_with("object store: cannot write") && message.contains("grant"),
             "{message}"

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::Volume;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use catalog::GroupKey;
 use model::{ByteReader, Generation, Limit, LogIndex, NodeId, ShardId, TenantId, TraceId};
@@ -15,6 +16,7 @@ use query::source::TimeRange;
 use wire::ingest::TraceExcess;
 
 use crate::api_error::{ApiError, Kind};
+use crate::backend::admin::DiskUsage;
 use crate::backend::querier::{Consistency, HeldMemory, ScanStats, TraceAnswer, TraceQuery, TraceSources};
 
 const FORMAT: u8 = 1;
@@ -50,6 +52,8 @@ pub enum PeerRequest {
     Job(Bytes),
     /// To any member: the lagging shard replicas that it knows of.
     Behind,
+    /// To any member: its log, spool and volume. From feature level 2.
+    DiskUsage,
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
     RemoteScan(Bytes),
     /// To the leader of generations: scan their tails ([`search::live_scan::LiveScanRequest`]). From feature level 2.
@@ -84,13 +88,16 @@ pub enum PeerResponse {
     Job(Bytes),
     /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
+    DiskUsage(DiskUsage),
     /// The callee is not the leader; `leader` and `address` are hints.
     NotLeader {
         leader: Option<NodeId>,
         address: Option<Arc<str>>,
     },
     /// The generation is sealed; retry with the current one. `epoch` is that of the callee's shard map.
-    Sealed { epoch: u64 },
+    Sealed {
+        epoch: u64,
+    },
     /// The request failed.
     Refused(ApiError),
 }
@@ -137,6 +144,7 @@ impl PeerRequest {
             }
             Self::RingIndex => out.put_u8(4),
             Self::Behind => out.put_u8(7),
+            Self::DiskUsage => out.put_u8(45),
             Self::Trace(request) => {
                 out.put_u8(5);
                 let tenants = &request.tenants;
@@ -212,6 +220,7 @@ impl PeerRequest {
             30 => Self::Job(reader.rest()),
             4 => Self::RingIndex,
             7 => Self::Behind,
+            45 => Self::DiskUsage,
             8 => Self::Copy {
                 group: reader.group()?,
                 after: LogIndex(reader.bytes.u64()?),
@@ -275,6 +284,13 @@ impl PeerResponse {
                     out.put_u32_le(u32::try_from(entry.command.len()).unwrap_or(u32::MAX));
                     out.put_slice(&entry.command);
                 }
+            }
+            Self::DiskUsage(usage) => {
+                out.put_u8(45);
+                out.put_u64_le(usage.wal_bytes);
+                out.put_u32_le(usage.uploads);
+                out.put_u64_le(usage.volume.used_bytes);
+                out.put_u64_le(usage.volume.total_bytes);
             }
             Self::Behind(behind) => {
                 out.put_u8(8);
@@ -370,6 +386,14 @@ impl PeerResponse {
                 let behind = (0..count).map(|_| Some((NodeId(reader.bytes.u64()?), reader.bytes.u32()?)));
                 Self::Behind(behind.collect::<Option<_>>()?)
             }
+            45 => Self::DiskUsage(DiskUsage {
+                wal_bytes: reader.bytes.u64()?,
+                uploads: reader.bytes.u32()?,
+                volume: Volume {
+                    used_bytes: reader.bytes.u64()?,
+                    total_bytes: reader.bytes.u64()?,
+                },
+            }),
             5 => {
                 let kind = Kind::from_label(&reader.text()?)?;
                 let wait = Duration::from_millis(u64::from(reader.bytes.u32()?));
@@ -512,6 +536,7 @@ mod tests {
             PeerRequest::Job(Bytes::from_static(b"lease")),
             PeerRequest::RingIndex,
             PeerRequest::Behind,
+            PeerRequest::DiskUsage,
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
             PeerRequest::Copy {
@@ -580,6 +605,14 @@ mod tests {
             },
             PeerResponse::Sealed { epoch: 8 },
             PeerResponse::Behind(vec![(NodeId(3), 2)]),
+            PeerResponse::DiskUsage(DiskUsage {
+                wal_bytes: 1,
+                uploads: 2,
+                volume: Volume {
+                    used_bytes: 3,
+                    total_bytes: 4,
+                },
+            }),
             PeerResponse::Tail {
                 entries: vec![TailEntry {
                     index: LogIndex(3),

@@ -27,6 +27,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::{ReceiverView, SpanMetricsView, TenantMetricsView};
 use futures::future::join_all;
 use jiff::Timestamp;
 use model::TenantId;
@@ -37,7 +38,6 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Unit;
-use serde::Serialize;
 use settings::SpanMetricsSettings;
 use settings::span_metrics::remote_write::RemoteWriteSettings;
 use span_metrics::Series;
@@ -68,35 +68,6 @@ pub struct RemoteWrite {
     collect: Collect,
     instance: Arc<str>,
     targets: Mutex<BTreeMap<TargetKey, Running>>,
-}
-
-/// The status of span metrics, as the operator reads it.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct SpanMetricsStatus {
-    label_sets: u64,
-    overflowed: u64,
-    receivers: Vec<ReceiverStatus>,
-    /// The tenants that have counters.
-    tenants: BTreeMap<TenantId, TenantStatus>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct TenantStatus {
-    label_sets: u64,
-    overflowed: u64,
-    /// When a receiver last accepted its series, in whole seconds.
-    last_written: Option<Timestamp>,
-}
-
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ReceiverStatus {
-    name: String,
-    tenant: Option<String>,
-    last_written_ms: Option<u64>,
-    problem: Option<String>,
 }
 
 struct Running {
@@ -158,10 +129,10 @@ impl RemoteWrite {
     }
 
     /// The status for the admin API.
-    pub fn status(&self) -> SpanMetricsStatus {
+    pub fn status(&self) -> SpanMetricsView {
         let receivers = self.targets().into_iter().map(|((tenant, name), target)| {
             let queue = target.queue.lock();
-            ReceiverStatus {
+            ReceiverView {
                 name,
                 tenant: tenant.map(|tenant| tenant.to_string()),
                 last_written_ms: queue.counted().written_ms,
@@ -170,15 +141,15 @@ impl RemoteWrite {
         });
         let label_sets = self.context.span_counters.label_sets();
         let tenants = label_sets.into_iter().map(|(tenant, counts)| {
-            let status = TenantStatus {
+            let status = TenantMetricsView {
                 label_sets: counts.distinct,
                 overflowed: counts.overflowed,
                 last_written: self.last_written(&tenant),
             };
-            (tenant, status)
+            (tenant.to_string(), status)
         });
         let tenants: BTreeMap<_, _> = tenants.collect();
-        SpanMetricsStatus {
+        SpanMetricsView {
             label_sets: tenants.values().map(|tenant| tenant.label_sets).sum(),
             overflowed: tenants.values().map(|tenant| tenant.overflowed).sum(),
             receivers: receivers.collect(),

@@ -5,7 +5,7 @@
 //! bounded by the settings.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use model::TenantId;
 use parking_lot::Mutex;
@@ -20,6 +20,7 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 use crate::api_error::Kind;
 use crate::backend::ingest::IngestOutcome;
 use crate::telemetry::ingest_stats::IngestStats;
+use crate::telemetry::refusals::Refusals;
 
 /// A counter without labels.
 pub type Count = Counter<u64, AtomicU64>;
@@ -103,6 +104,11 @@ pub struct Metrics {
     pub ingest_stats: IngestStats,
     /// Requests that were refused because the node is overloaded, not because a tenant is over its limit.
     pub shed_requests: AtomicU64,
+    pub refusals: Refusals,
+    /// Queries that wait for their turn.
+    pub queued_queries: Gauge,
+    /// When the object store was last checked, in Unix seconds; 0: never.
+    pub store_probed_unix: AtomicI64,
     /// Requests that were not acknowledged.
     pub refused_requests: Family<ReasonLabels, Count>,
     /// Counted while access control is required or in observe mode.
@@ -191,6 +197,9 @@ impl Metrics {
             acknowledged: Acknowledged::default(),
             ingest_stats: IngestStats::default(),
             shed_requests: AtomicU64::new(0),
+            refusals: Refusals::default(),
+            queued_queries: registry.add("queries_queued", "Queries that wait behind the limit of their tenant or of the node"),
+            store_probed_unix: AtomicI64::new(0),
             registry: Mutex::new(registry.0),
         };
         let build = Info::new(vec![("version", crate::VERSION), ("revision", crate::revision())]);

@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin_protocol::{Command, DrainMode};
 use catalog::GroupKey;
 use consensus::ring::{Body, NodeRecord, NodeState, RingCommandError};
 use consensus::{ConsensusError, Kind};
 use model::{Generation, NodeId, ShardId};
-use serde::Deserialize;
 use settings::LimitSettings;
 use shard::catalog_client::CatalogClient as _;
 
+use super::listener::truncated;
 use super::status::UNREACHABLE_AFTER;
 use super::{Admin, CommandError};
 use crate::node::membership::clocks::are_close;
@@ -28,61 +29,28 @@ const RECOVER_ADVICE: &str = "a single node cannot continue alone without losing
     directory with `vivace catalog rebuild`, start one node on it and the others with empty ones, then run `vivace \
     salvage` on each remaining old data directory to recover the spans that were not flushed";
 
-/// The JSON body of `POST /admin/v1/command`.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(tag = "command", rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub enum AdminCommand {
-    /// Remove a member permanently. Without `lost` it must be drained first.
-    Remove {
-        member: u64,
-        #[serde(default)]
-        lost: bool,
-    },
-    /// Make another voter the ring's leader.
-    TransferLeadership { to: u64 },
-    /// Drain a member, for a restart or for removal.
-    Drain { member: u64, mode: DrainMode },
-    /// Cancel a drain.
-    Undrain { member: u64 },
-    /// Continue as a single node from this node's log.
-    Recover { member: u64, cluster: String },
-    /// Raise the cluster's feature level.
-    Finalize { format: u32 },
-    /// Replace the tenants' limits and retention on this node.
-    SetLimits { limits: Box<LimitSettings> },
-    /// Give up the unflushed spans of a sealed generation, either because all nodes with a replica are lost, or because
-    /// the replicas are damaged and their intact entries were `salvaged`.
-    Abandon {
-        shard: u32,
-        generation: u64,
-        #[serde(default)]
-        salvaged: bool,
-    },
-    /// Snapshot the ring and the local shards, and purge the log entries that the snapshots cover.
-    Snapshot,
-    /// Reset the cluster's time to the clocks of the ring's voters.
-    ResetClock,
-}
-
-/// The purpose of a drain.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum DrainMode {
-    Restart,
-    Remove,
-}
-
 impl Admin {
-    pub(super) async fn execute(&self, command: AdminCommand) -> Result<(), CommandError> {
+    /// Runs a command and logs its outcome.
+    pub(super) async fn execute(&self, command: Command) -> Result<(), CommandError> {
+        let description = truncated(&format!("{command:?}"));
+        let outcome = self.dispatch(command).await;
+        match &outcome {
+            Ok(()) => tracing::info!(command = description, "executed an admin command"),
+            Err(error) => tracing::warn!(command = description, ?error, "an admin command failed"),
+        }
+        outcome
+    }
+
+    async fn dispatch(&self, command: Command) -> Result<(), CommandError> {
         match command {
-            AdminCommand::Remove { member, lost } => self.remove(NodeId(member), lost).await,
-            AdminCommand::TransferLeadership { to } => self.transfer(NodeId(to)).await,
-            AdminCommand::Drain { member, mode } => self.drain(NodeId(member), mode).await,
-            AdminCommand::Undrain { member } => self.undrain(NodeId(member)).await,
-            AdminCommand::Recover { .. } => Err(CommandError::refused(RECOVER_ADVICE)),
-            AdminCommand::Finalize { format } => self.change(Body::RaiseFeatureLevel(format)).await,
-            AdminCommand::SetLimits { limits } => self.set_limits(*limits),
-            AdminCommand::Abandon {
+            Command::Remove { member, lost } => self.remove(NodeId(member.0), lost).await,
+            Command::TransferLeadership { to } => self.transfer(NodeId(to.0)).await,
+            Command::Drain { member, mode } => self.drain(NodeId(member.0), mode).await,
+            Command::Undrain { member } => self.undrain(NodeId(member.0)).await,
+            Command::Recover { .. } => Err(CommandError::refused(RECOVER_ADVICE)),
+            Command::Finalize { format } => self.finalize(format).await,
+            Command::SetLimits { limits } => self.set_limits(*limits),
+            Command::Abandon {
                 shard,
                 generation,
                 salvaged,
@@ -90,9 +58,16 @@ impl Admin {
                 let (shard, generation) = (ShardId(shard), Generation(generation));
                 self.abandon(GroupKey { shard, generation }, salvaged).await
             }
-            AdminCommand::Snapshot => self.snapshot().await,
-            AdminCommand::ResetClock => self.reset_clock().await,
+            Command::Snapshot => self.snapshot().await,
+            Command::ResetClock => self.reset_clock().await,
         }
+    }
+
+    async fn finalize(&self, level: u32) -> Result<(), CommandError> {
+        for body in self.ring.commands_to_raise_level(level) {
+            self.change(body).await?;
+        }
+        Ok(())
     }
 
     /// Validates the limits as a reload of the settings file does.

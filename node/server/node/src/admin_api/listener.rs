@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::{COMMAND_PATH, Command, STATUS_PATH};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -19,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::{Admin, AdminCommand, CommandError};
+use super::{Admin, CommandError};
 use crate::net::{response, text_response};
 use crate::peer::tls::PeerTls;
 
@@ -87,39 +88,34 @@ async fn connection(admin: Arc<Admin>, socket: TcpStream, tls: Option<Arc<PeerTl
 async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
-        ("/admin/v1/status", &Method::GET) => {
+        (STATUS_PATH, &Method::GET) => {
             let is_brief = head.uri.query() == Some("brief");
-            response(StatusCode::OK, JSON, admin.status(is_brief).await.to_string())
+            let status = serde_json::to_string(&admin.node_status(is_brief).await);
+            response(StatusCode::OK, JSON, status.expect("a status has only strings as keys"))
         }
         ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
             Ok(settings) => text_response(StatusCode::OK, settings),
             Err(why) => text_response(StatusCode::CONFLICT, why),
         },
-        ("/admin/v1/command", &Method::POST) => {
+        (COMMAND_PATH, &Method::POST) => {
             let body = match crate::net::small_body::read_posted(body).await {
                 Ok(body) => body,
                 Err(refusal) => return text_response(refusal.kind.http_status(), refusal.message.into_owned()),
             };
-            match serde_json::from_slice::<AdminCommand>(&body) {
+            match serde_json::from_slice::<Command>(&body) {
                 Ok(command) => run_command(admin, command).await,
                 Err(error) => text_response(StatusCode::BAD_REQUEST, truncated(&error.to_string())),
             }
         }
-        ("/admin/v1/status" | "/admin/v1/command", _) => {
+        (STATUS_PATH | COMMAND_PATH, _) => {
             text_response(StatusCode::METHOD_NOT_ALLOWED, "status is GET, command is POST")
         }
         _ => text_response(StatusCode::NOT_FOUND, "no such path"),
     }
 }
 
-async fn run_command(admin: &Admin, command: AdminCommand) -> Response<Full<Bytes>> {
-    let description = truncated(&format!("{command:?}"));
-    let outcome = admin.execute(command).await;
-    match &outcome {
-        Ok(()) => tracing::info!(command = description, "executed an admin command"),
-        Err(error) => tracing::warn!(command = description, ?error, "an admin command failed"),
-    }
-    match outcome {
+async fn run_command(admin: &Admin, command: Command) -> Response<Full<Bytes>> {
+    match admin.execute(command).await {
         Ok(()) => response(StatusCode::OK, JSON, "{}"),
         Err(CommandError::Refused(message)) => text_response(StatusCode::CONFLICT, message),
         Err(CommandError::Unknown(message)) => text_response(StatusCode::SERVICE_UNAVAILABLE, message),
@@ -131,6 +127,6 @@ async fn run_command(admin: &Admin, command: AdminCommand) -> Response<Full<Byte
     }
 }
 
-fn truncated(text: &str) -> String {
+pub(super) fn truncated(text: &str) -> String {
     text.chars().take(ECHO_CHARS_MAX).collect()
 }

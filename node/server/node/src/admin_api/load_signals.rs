@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use admin_protocol::Signals;
 
 use super::Admin;
 
@@ -68,7 +68,7 @@ impl LoadSamples {
 }
 
 impl Admin {
-    pub(super) fn signals(&self) -> Value {
+    pub(super) fn signals(&self) -> Signals {
         let metrics = &self.context.metrics;
         let now = Sample {
             at: self.context.clock.monotonic(),
@@ -82,23 +82,24 @@ impl Admin {
         let rates = rates(&from, &now);
         let usage = self.wal.usage();
         let quota = self.context.settings.wal.quota_bytes.bytes().max(1);
-        json!({
-            "ageSeconds": 0,
-            "ingestBytesPerSecond": rates.bytes,
-            "rejectedSpansPerSecond": rates.shed_spans,
-            "cpuMillis": rates.cpu_millis,
-            "memoryBytes": resident_bytes().unwrap_or(0),
-            "walPercent": usage.used.saturating_mul(100) / quota,
-            "queryQueue": self.reader.scheduler.waiting(),
-        })
+        Signals {
+            age_seconds: 0,
+            ingest_bytes_per_second: rates.bytes,
+            rejected_spans_per_second: rates.shed_spans,
+            cpu_millis: rates.cpu_millis,
+            memory_bytes: resident_bytes().unwrap_or(0),
+            wal_percent: usage.used.saturating_mul(100) / quota,
+            query_queue: u64::try_from(metrics.queued_queries.get()).unwrap_or(0),
+        }
     }
 }
 
-/// The resident set size of this process: the second field of proc(5) statm, in pages of 4 KiB.
+/// The resident set size of this process, from proc(5).
 fn resident_bytes() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * 4096)
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kibibytes: u64 = size.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
 }
 
 #[cfg(test)]

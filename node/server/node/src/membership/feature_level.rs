@@ -7,12 +7,9 @@ use crate::api_error::{ApiError, Kind};
 use crate::node::FEATURE_LEVEL;
 
 impl RingClient {
-    /// Errors: [`Kind::Rejected`] while a member runs a program that does not know `level`.
-    pub(crate) async fn require_feature_level(&self, level: u32) -> Result<(), ApiError> {
+    /// The ring commands that raise the feature level, in order.
+    pub(crate) fn commands_to_raise_level(&self, level: u32) -> Vec<Body> {
         let view = self.ring_view();
-        if view.state.feature_level >= level {
-            return Ok(());
-        }
         // A node without peers does not update its record when it is upgraded.
         let outdated = view
             .state
@@ -26,7 +23,15 @@ impl RingClient {
                 ..own
             })
         });
-        for body in update.into_iter().chain([Body::RaiseFeatureLevel(level)]) {
+        update.into_iter().chain([Body::RaiseFeatureLevel(level)]).collect()
+    }
+
+    /// Errors: [`Kind::Rejected`] while a member runs a program that does not know `level`.
+    pub(crate) async fn require_feature_level(&self, level: u32) -> Result<(), ApiError> {
+        if self.ring_view().state.feature_level >= level {
+            return Ok(());
+        }
+        for body in self.commands_to_raise_level(level) {
             let result = self
                 .command(body)
                 .await

@@ -25,7 +25,7 @@ use crate::process::sleep_unless_stopped;
 const POLL: Duration = Duration::from_secs(10);
 /// A healthy ring advances its time at least this often.
 const STEP_MAX: Duration = Duration::from_secs(60);
-const NOTICE: &str = "clock";
+pub(crate) const NOTICE: &str = "clock";
 
 pub(super) struct ClockWatch {
     pub(super) context: NodeContext,

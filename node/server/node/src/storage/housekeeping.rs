@@ -55,7 +55,7 @@ const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
 
 const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
-const RETENTION_NOTICE: &str = "retention";
+pub(crate) const RETENTION_NOTICE: &str = "retention";
 
 /// Whether this node leads the ring; checked before each job.
 pub(super) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;

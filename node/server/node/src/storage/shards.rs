@@ -38,6 +38,7 @@ use wal::Wal;
 use super::flusher::{self, FlushContext};
 use super::scrub::DamagedLog;
 use super::stored_blocks::StoredBlocks;
+use crate::backend::admin::DiskUsage;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::proposal_batcher::ProposalBatcher;
@@ -144,6 +145,18 @@ impl Shards {
             .values()
             .map(|replica| replica.shard.head().heap_bytes())
             .sum()
+    }
+
+    pub(crate) fn disk_usage(&self) -> DiskUsage {
+        let (view, me) = (self.shared.ring.ring_view(), self.shared.ring.node());
+        // Log bytes that no generation needs do not count as data at risk.
+        let holds_copies = view.state.map.uses(me);
+        let uploads: usize = self.live().iter().map(|shard| shard.head().spooled_blocks()).sum();
+        DiskUsage {
+            wal_bytes: if holds_copies { self.shared.wal.usage().used } else { 0 },
+            uploads: u32::try_from(uploads).unwrap_or(u32::MAX),
+            volume: crate::process::volume(&self.shared.context.settings.node.data_dir).unwrap_or_default(),
+        }
     }
 
     /// Opens the replicas that the map assigns to this node; closes and deletes the retired ones.

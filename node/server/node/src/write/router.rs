@@ -262,6 +262,7 @@ impl Router {
                 | PeerResponse::Trace(_)
                 | PeerResponse::Tail { .. }
                 | PeerResponse::Behind(_)
+                | PeerResponse::DiskUsage(_)
                 | PeerResponse::ScanResult(_),
             )
             | Err(_) => Err(WriteError::NotLeader(None)),

@@ -131,7 +131,7 @@ async fn the_advice_for_not_implemented_depends_on_the_step() {
     for step in [Step::List, Step::ReadMissing] {
         let message = step_error(step, &endpoint, "k").await;
         assert!(message.contains(&format!("k: {LIST_DENIED} (")), "{message}");
-        assert_eq!(problem(&message), "AccessDenied");
+        assert_eq!(problem(&message), StorageProblem::AccessDenied);
     }
 }
 

@@ -1,11 +1,10 @@
-//! Contract test of the admin API's JSON, with the same documents against which the node's own tests check its
-//! responses.
+//! The JSON of released nodes and operators keeps its names and meaning. The documents are never regenerated.
 
+use admin_protocol::{Command, NodeStatus, Refusal, RefusalReason};
 use serde_json::Value;
-use vivace_operator::admin::{Command, NodeStatus};
 
-const STATUS: &str = include_str!("../../../node/server/testdata/admin/status.json");
-const COMMANDS: &str = include_str!("../../../node/server/testdata/admin/commands.json");
+const STATUS: &str = include_str!("../testdata/status-0.1.json");
+const COMMANDS: &str = include_str!("../testdata/commands-0.1.json");
 
 /// Whether `whole` contains every field of `part`; an absent field counts as null.
 fn has(whole: &Value, part: &Value) -> bool {
@@ -37,4 +36,10 @@ fn every_command_is_serialized_as_nodes_expect() {
         let serialized = serde_json::to_value(&command).unwrap();
         assert!(has(&serialized, &document), "{serialized:#}");
     }
+}
+
+#[test]
+fn a_later_nodes_reason_for_a_refusal_is_parsed() {
+    let refusal: Refusal = serde_json::from_str(r#"{"reason": "Later", "message": "why", "more": 1}"#).unwrap();
+    assert_eq!(refusal.reason, RefusalReason::SomeRefused);
 }

@@ -1,0 +1,36 @@
+//! The admin protocol: the JSON of a node's status and of its commands, as serde types. No I/O.
+//!
+//! The node, the operator and `vivace admin` all use these types, for a single node as for a cluster.
+//!
+//! Invariants: the documents of every released node parse, so a new field has a default; unknown fields are ignored, so
+//! an older operator reads a newer node; a command names its node by ring id, so a late command is harmless.
+
+mod command;
+mod ring;
+mod signals;
+mod span_metrics;
+mod status;
+
+pub use command::{Command, DrainMode};
+pub use ring::{LAG_MAX, Member, MemberState, RaftId, RingView, Role, Shard, Shards, TenantUse, Volume};
+use settings::{LimitSettings, NodeSettings};
+pub use signals::Signals;
+pub use span_metrics::{ReceiverView, SpanMetricsView, TenantMetricsView};
+pub use status::{
+    AccessView, Drain, ErasureView, NodeStatus, Refusal, RefusalReason, RetentionView, StorageProblem, StorageView,
+};
+
+/// `GET` returns a [`NodeStatus`]. With the query `brief`, a follower lists only itself and the leader as members, so
+/// that a poll of n nodes reads 3n members and not n².
+pub const STATUS_PATH: &str = "/admin/v1/status";
+/// `POST` runs a [`Command`].
+pub const COMMAND_PATH: &str = "/admin/v1/command";
+
+/// The hash of the limits' canonical YAML, by which nodes report the limits in effect.
+pub fn limits_hash(limits: &LimitSettings) -> String {
+    let settings = NodeSettings {
+        limits: limits.clone(),
+        ..NodeSettings::default()
+    };
+    format!("{:016x}", twox_hash::XxHash3_64::oneshot(settings.to_yaml().as_bytes()))
+}

@@ -1,0 +1,21 @@
+//! Load signals for autoscaling.
+
+use serde::{Deserialize, Serialize};
+
+/// A node's load, as the autoscaler reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Signals {
+    /// Age of these measurements.
+    pub age_seconds: u64,
+    pub ingest_bytes_per_second: u64,
+    /// Spans per second that were refused because the node is full, not because a tenant is over its limit.
+    pub rejected_spans_per_second: u64,
+    /// Thousandths of a CPU.
+    pub cpu_millis: u64,
+    pub memory_bytes: u64,
+    /// Usage of the log's disk quota, in percent.
+    pub wal_percent: u64,
+    /// Queries that wait for their turn, behind the limit of their tenant or of the node.
+    pub query_queue: u64,
+}

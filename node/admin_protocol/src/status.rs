@@ -1,0 +1,210 @@
+//! A node's status.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::{Member, RaftId, RingView, Signals, SpanMetricsView, TenantUse};
+
+/// A node's report on itself, its bucket and its view of the ring.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeStatus {
+    /// Version of the node's binary.
+    pub version: String,
+    /// Identity of the disk, generated when the node first starts on it.
+    pub incarnation: String,
+    /// The cluster this disk belongs to; absent on an empty disk.
+    #[serde(default)]
+    pub cluster_id: Option<String>,
+    /// The node's id in the ring; absent on an empty disk.
+    #[serde(default)]
+    pub raft_id: Option<RaftId>,
+    /// Whether the node serves writes and queries.
+    #[serde(default)]
+    pub ready: bool,
+    #[serde(default)]
+    pub drain: Drain,
+    /// Highest format level that the node supports.
+    #[serde(default)]
+    pub formats: u32,
+    #[serde(default)]
+    pub storage: StorageView,
+    /// When the node last checked the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_probed_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refusal: Option<Refusal>,
+    /// Tenants whose requests have been refused for a while, for any cause, with the error that their senders get.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub refused_tenants: BTreeMap<String, String>,
+    /// Only the ring's leader reports this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention: Option<RetentionView>,
+    /// The node's view of the ring; absent on an empty disk.
+    #[serde(default)]
+    pub view: Option<RingView>,
+    #[serde(default)]
+    pub signals: Option<Signals>,
+    /// The state of span metrics generation, if it is enabled.
+    #[serde(default)]
+    pub span_metrics: Option<SpanMetricsView>,
+    /// Hash of the limits in effect, see [`crate::limits_hash`].
+    #[serde(default)]
+    pub limits: Option<String>,
+    /// The node's input to the condition `Erased`; absent in versions that cannot erase.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<ErasureView>,
+    #[serde(default, skip_serializing_if = "AccessView::is_unknown")]
+    pub access: AccessView,
+    /// Hash of the certificates that the node trusts: XXH3-64 of the PEM file.
+    #[serde(default)]
+    pub trust: Option<String>,
+    /// Hash of the certificate that the node presents, likewise.
+    #[serde(default)]
+    pub certificate: Option<String>,
+    /// Tenants that have spans, on a standalone node of version 0.1, which has no view.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenants: Option<BTreeMap<String, TenantUse>>,
+}
+
+/// A node's progress in erasing the traces that match the `erase` queries of its limits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ErasureView {
+    /// Whether the report covers the bucket; only the leader's does.
+    pub checks_bucket: bool,
+    /// Tenants whose erasure is incomplete, with the reason.
+    pub pending: BTreeMap<String, String>,
+}
+
+impl NodeStatus {
+    /// Tenants that have spans; `None` if the node does not report them.
+    pub fn stored_tenants(&self) -> Option<&BTreeMap<String, TenantUse>> {
+        self.view.as_ref().map_or(&self.tenants, |view| &view.tenants).as_ref()
+    }
+
+    /// Whether this node is, or was, the given member: a disk's incarnation is its node id in hexadecimal.
+    pub fn is(&self, member: RaftId) -> bool {
+        self.raft_id == Some(member) || self.incarnation == member.incarnation()
+    }
+
+    /// This node's own entry among the members.
+    pub fn own_member(&self) -> Option<&Member> {
+        let mut members = self.view.as_ref()?.members.iter();
+        members.find(|member| self.is(member.raft_id))
+    }
+}
+
+/// The access policy that a node reports. Versions without access control omit the field; null means that the settings
+/// have no policy.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(from = "Option<String>", into = "Option<String>")]
+pub enum AccessView {
+    /// The node cannot parse the settings section `access`, or has not been polled.
+    #[default]
+    Unknown,
+    Absent,
+    /// Hash of the policy in force, [`settings::AccessSettings::hash`].
+    Policy(String),
+}
+
+impl AccessView {
+    fn is_unknown(&self) -> bool {
+        *self == Self::Unknown
+    }
+}
+
+impl From<Option<String>> for AccessView {
+    fn from(hash: Option<String>) -> Self {
+        hash.map_or(Self::Absent, Self::Policy)
+    }
+}
+
+impl From<AccessView> for Option<String> {
+    fn from(view: AccessView) -> Self {
+        match view {
+            AccessView::Policy(hash) => Some(hash),
+            AccessView::Absent | AccessView::Unknown => None,
+        }
+    }
+}
+
+/// The drain state of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Drain {
+    #[default]
+    None,
+    /// The node is transferring its leaderships before a restart.
+    Restart,
+    /// The node can now restart without disruption.
+    RestartReady,
+    /// The node is moving all its shards away before its removal.
+    Remove,
+}
+
+/// Whether a node can use the bucket.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(tag = "state")]
+pub enum StorageView {
+    /// The node has not checked the store yet.
+    #[default]
+    Unknown,
+    Usable {
+        /// Bytes stored under the prefix, if known.
+        #[serde(default, rename = "usedBytes", skip_serializing_if = "Option::is_none")]
+        used_bytes: Option<u64>,
+    },
+    /// The store is unusable, with the reason.
+    Unusable { problem: StorageProblem, message: String },
+}
+
+/// Why a bucket cannot be used; the name is the condition's reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StorageProblem {
+    AccessDenied,
+    BucketNotFound,
+    Unreachable,
+}
+
+/// A lasting refusal of spans that is caused by the node or its cluster, not by a sender.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    pub reason: RefusalReason,
+    /// The cause and the remedy. Stays the same while the cause does.
+    pub message: String,
+}
+
+/// The cause of a [`Refusal`]; the name is a condition's reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RefusalReason {
+    /// The file system has no room for the log.
+    VolumeFull,
+    /// The log has reached its quota.
+    LogFull,
+    /// Live spans fill their memory.
+    MemoryFull,
+    /// The node acknowledges no request.
+    AllRefused,
+    /// The node refuses some requests; also a reason that this version does not know.
+    #[serde(other)]
+    SomeRefused,
+}
+
+impl RefusalReason {
+    /// Whether the node stores nothing, whichever node received the spans.
+    pub fn is_full(self) -> bool {
+        matches!(self, Self::VolumeFull | Self::LogFull | Self::MemoryFull)
+    }
+}
+
+/// Spans that are still stored, and served, well past their retention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct RetentionView {
+    /// The end of each such tenant's oldest block.
+    pub overdue: BTreeMap<String, Timestamp>,
+    /// The safeguard that delays the deletion, if one does.
+    pub cause: Option<String>,
+}

@@ -1,0 +1,26 @@
+//! The part of the admin API that the query port serves, so that a single node needs no admin port.
+
+use admin_protocol::{Command, NodeStatus, Volume};
+use futures::future::BoxFuture;
+
+use crate::api_error::ApiError;
+
+/// The figures of a member that only it can measure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskUsage {
+    pub wal_bytes: u64,
+    /// Blocks that wait for their upload.
+    pub uploads: u32,
+    /// Of zero bytes if it cannot be measured.
+    pub volume: Volume,
+}
+
+pub trait AdminService: Send + Sync + 'static {
+    /// See [`admin_protocol::STATUS_PATH`].
+    fn status(&self, is_brief: bool) -> BoxFuture<'_, NodeStatus>;
+
+    /// Runs a command that arrived on the query port.
+    ///
+    /// Errors: the command is only for the admin port, or it failed.
+    fn command(&self, command: Command) -> BoxFuture<'_, Result<(), ApiError>>;
+}
