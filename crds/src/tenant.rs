@@ -119,14 +119,15 @@ section! {
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: the cluster's. Change: live.
         thin_after: Option<Period> = None,
-        /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: the cluster's. Change: live.
+        /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Replaces the cluster's list, but
+        /// lines that name one trace always add to the other list. Default: the cluster's. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
         keep: Option<Vec<String>> = None,
         /// Percent of all other traces that stay after thinAfter. Default: the cluster's. Change: live.
         #[schemars(range(min = 0, max = 100))]
         keep_percent: Option<f64> = None,
         /// TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased
-        /// reports. Name the attribute, not the secret. Default: the cluster's. Change: live.
+        /// reports. Name the attribute, not the secret. The cluster's queries apply too. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
         erase: Option<Vec<String>> = None,
     }

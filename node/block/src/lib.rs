@@ -62,7 +62,7 @@ pub use index::{AttributeSummary, BlockIndex, Fence, Totals};
 pub use merge::{MERGE_INPUTS_MAX, MERGE_READS_IN_FLIGHT, MergeOptions, merge};
 pub use range::{GAP_BYTES_MAX, JoiningReader, MemoryReader, RangeReader, StoreReader};
 pub use reader::{Block, Columns, RowGroup, SectionLocation};
-pub use rewrite::rewrite;
+pub use rewrite::{rewrite, rewrite_forgetting};
 pub use rows::{Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, Sparse, SparseView, Text, TextView};
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
 pub use writer::{BlockSummary, BlockWriter, Parts, SectionSummary};

@@ -1,8 +1,7 @@
 //! Rewrites a block without some of its traces, for thinning and erasure.
 //!
 //! Kept spans are copied into a new table, as if they had just been received, and the columns are chosen from them. No
-//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied
-//! unchanged.
+//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied.
 //!
 //! Memory: one decoded row group of the input, and one of the result.
 
@@ -28,8 +27,20 @@ pub async fn rewrite<W: Write + Send>(
     keeps: &(dyn Fn(&TraceId) -> bool + Sync),
     sink: W,
 ) -> Result<(W, BlockSummary)> {
+    rewrite_forgetting(input, keeps, &|_| false, sink).await
+}
+
+/// [`rewrite`] with a summary that no longer names the services that `forgets` accepts.
+pub async fn rewrite_forgetting<W: Write + Send>(
+    input: &Block,
+    keeps: &(dyn Fn(&TraceId) -> bool + Sync),
+    forgets: &(dyn Fn(&[u8]) -> bool + Sync),
+    sink: W,
+) -> Result<(W, BlockSummary)> {
     let tenant = input.index().tenant();
-    let mut output = Output::Waiting(sink, Summary::of_block(input).await?);
+    let mut summary = Summary::of_block(input).await?;
+    summary.forget_services(forgets);
+    let mut output = Output::Waiting(sink, summary);
     let mut table = SpanTable::new();
     let mut last = None;
     for group in 0..input.index().fences().len() {

@@ -141,6 +141,19 @@ impl Summary {
         Ok(summary)
     }
 
+    /// Counts the spans of the services that `is_erased` accepts as those of no service.
+    pub fn forget_services(&mut self, is_erased: &dyn Fn(&[u8]) -> bool) {
+        let mut has_changed = false;
+        for group in &mut self.groups {
+            if matches!(&group.service, Service::Named(name) if is_erased(name)) {
+                (group.service, has_changed) = (Service::Unnamed, true);
+            }
+        }
+        if has_changed {
+            *self = Self::sum(&[self], self.grain);
+        }
+    }
+
     /// Adds `other`, at the coarser grain of the two.
     pub(crate) fn add(&mut self, other: &Self) {
         let grain = self.grain.zip(other.grain).map(|(own, other)| own.max(other));

@@ -2,7 +2,7 @@
 
 use model::{BlockId, LogIndex, TenantId};
 
-use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, TraceIndexRecord};
+use super::{BlockRecord, GroupKey, ObjectId, ObjectRecord, Tombstones, TraceIndexRecord};
 
 /// A change to the catalog. Encoded with [`Command::encode`].
 #[derive(Debug, Clone, PartialEq)]
@@ -69,6 +69,8 @@ pub enum Command {
     },
     /// [`Command::ForgetObject`] for many objects; those that it would refuse are ignored. Needs feature level 2.
     ForgetObjects { objects: Vec<ObjectId> },
+    /// Adds tombstones. An empty list removes those of its tenant and cause.
+    PutTombstones(Tombstones),
 }
 
 /// Why blocks are deleted.

@@ -15,6 +15,8 @@ use super::{
     ObjectRecord, PendingObject, SplitTraces, TraceIndexRecord,
 };
 
+mod tombstones;
+
 const FORMAT: u8 = 1;
 
 type Result<T> = std::result::Result<T, DecodeError>;
@@ -69,6 +71,11 @@ impl Command {
             Self::ForgetObjects { objects } => write_message(&mut out, 40, |out| {
                 put_ids(out, 1, objects.iter().map(|object| object.0));
             }),
+            Self::PutTombstones(list) => {
+                // A reader takes the last command that it knows.
+                write_message(&mut out, 7, |_| {});
+                write_message(&mut out, 41, |out| tombstones::put(out, list));
+            }
             Self::PutTraceIndex { tenant, old, new } => write_message(&mut out, 5, |out| {
                 write_bytes(out, 1, tenant.as_str().as_bytes());
                 put_ids(out, 2, old.iter().map(|object| object.0));
@@ -101,6 +108,7 @@ impl Command {
                 40 => Some(Command::ForgetObjects {
                     objects: get_object_ids(entry.bytes()?)?,
                 }),
+                41 => Some(Command::PutTombstones(tombstones::get(entry.bytes()?)?)),
                 _ => return Ok(()),
             };
             Ok(())
@@ -260,12 +268,15 @@ pub(super) fn encode_view(view: &CatalogView) -> Vec<u8> {
     if !view.announced.is_empty() {
         put_ids(&mut out, 7, view.announced().map(|object| object.0));
     }
+    for list in view.tombstones.iter() {
+        write_message(&mut out, 8, |out| tombstones::put(out, list));
+    }
     out
 }
 
 /// The reverse of [`encode_view`]; each object is encoded before its blocks.
 pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
-    let mut view = CatalogView::default();
+    let (mut view, mut lists) = (CatalogView::default(), Vec::new());
     each_field(fields_of(FORMAT, bytes)?, |entry| {
         match entry.number {
             1 => view.revision = entry.varint()?,
@@ -303,10 +314,12 @@ pub(super) fn decode_view(bytes: &[u8]) -> Result<CatalogView> {
                     view.announced.insert_mut(ObjectId(id));
                 }
             }
+            8 => lists.push(Arc::new(tombstones::get(entry.bytes()?)?)),
             _ => {}
         }
         Ok(())
     })?;
+    view.tombstones = lists.into();
     if view.announced().any(|object| view.knows_object(object)) {
         return Err(DecodeError::Inconsistent("an object that is announced and named"));
     }
@@ -513,6 +526,7 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
         shared_times,
         hashes,
         is_thinned,
+        arrived_unix_nanos,
     } = &block.extent;
     if !times.is_empty() {
         put_times(out, 20, times);
@@ -526,6 +540,9 @@ fn put_block(out: &mut Vec<u8>, block: &BlockRecord) {
     }
     if *is_thinned {
         write_varint_field(out, 24, 1);
+    }
+    if let Some(arrived) = arrived_unix_nanos {
+        write_fixed64(out, 25, *arrived);
     }
 }
 
@@ -579,6 +596,7 @@ fn get_block(bytes: &[u8]) -> Result<BlockRecord> {
             22 => hashes.0 = Some(entry.fixed64()?),
             23 => hashes.1 = Some(entry.fixed64()?),
             24 => extent.is_thinned = entry.varint()? != 0,
+            25 => extent.arrived_unix_nanos = Some(entry.fixed64()?),
             _ => {}
         }
         Ok(())

@@ -29,12 +29,14 @@ mod adopt;
 mod command;
 mod encoding;
 mod record;
+mod tombstones;
 mod view;
 
 pub use self::command::{CatalogError, Change, Command, DeleteReason};
 pub use self::record::{
     AHEAD_NANOS, BlockExtent, BlockRecord, ByteRange, LogRange, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord,
 };
+pub use self::tombstones::{Cause, TOMBSTONES_MAX, TOMBSTONES_PER_COMMAND, Tombstones};
 pub use self::view::{CatalogView, PendingObject, TenantBlocks};
 
 use std::collections::BTreeMap;
@@ -152,6 +154,10 @@ impl Catalog {
             Command::Withdraw { objects } => Ok(self.withdraw(&objects)),
             Command::ForgetObject { object } => self.forget(object, now),
             Command::ForgetObjects { objects } => Ok(self.forget_all(&objects, now)),
+            Command::PutTombstones(tombstones) => {
+                self.put_tombstones(tombstones);
+                Ok(Change::default())
+            }
         }
     }
 
@@ -407,6 +413,10 @@ impl Catalog {
             if !view.knows_object(object) {
                 view.announce(object);
             }
+        }
+        let known = Arc::clone(&view.tombstones);
+        for list in part.tombstones.iter().filter(|list| !known.contains(list)) {
+            view.put_tombstones(Arc::clone(list));
         }
         Ok(new)
     }

@@ -8,8 +8,8 @@ use model::{BlockId, LogIndex, TenantId, TimeCoverage, TraceId};
 
 use super::GroupKey;
 
-/// A block whose latest span ends more than this after the block was stored has impossible timestamps.
-pub const AHEAD_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
+/// A block whose latest span ends more than this after its spans arrived has impossible timestamps.
+pub const AHEAD_NANOS: u64 = 3_600 * 1_000_000_000;
 
 /// The unique id of an object in the bucket. A version 7 UUID, so it includes its creation time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -99,14 +99,17 @@ pub struct BlockExtent {
     /// The block was thinned: only the traces that rules keep remain. `times` and the summary still cover all of its
     /// original spans.
     pub is_thinned: bool,
+    /// Of a merged or rewritten block: the latest [`BlockRecord::arrived_unix_nanos`] of its inputs.
+    pub arrived_unix_nanos: Option<u64>,
 }
 
 impl BlockExtent {
     /// The extent of a merge of these blocks. The caller determines the traces shared with other blocks.
     pub fn merged<'a>(records: impl IntoIterator<Item = &'a BlockRecord>) -> Self {
         let (mut times, mut hashes) = (TimeCoverage::default(), Some((u64::MAX, 0)));
-        let mut is_thinned = false;
+        let (mut is_thinned, mut arrived_unix_nanos) = (false, None);
         for record in records {
+            arrived_unix_nanos = arrived_unix_nanos.max(Some(record.arrived_unix_nanos()));
             is_thinned |= record.extent.is_thinned;
             times.add_all(&record.times());
             let both = hashes.zip(record.extent.hashes);
@@ -117,11 +120,12 @@ impl BlockExtent {
             hashes,
             shared_times: None,
             is_thinned,
+            arrived_unix_nanos,
         }
     }
 }
 
-/// One tenant's spans in one object.
+/// One tenant's spans in one object. From feature level 2 a rewrite may leave a block without spans, for its summary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BlockRecord {
     /// Never reused.
@@ -243,19 +247,22 @@ impl BlockRecord {
             && self.with_joined_times(|own| other.with_joined_times(|its| are_near(own, its, JOINED_WITHIN_NANOS)))
     }
 
-    /// Whether the block's latest span has an impossible time: more than [`AHEAD_NANOS`] after the block became
-    /// visible.
-    pub fn is_ahead(&self) -> bool {
-        self.max_unix_nanos > self.created_unix_nanos.saturating_add(AHEAD_NANOS)
+    /// The ring time at which the last of its spans entered the catalog. Merges and rewrites do not renew it.
+    pub fn arrived_unix_nanos(&self) -> u64 {
+        self.extent.arrived_unix_nanos.unwrap_or(self.created_unix_nanos)
     }
 
-    /// The time from which retention counts: the end of the latest span, or the time when the block became visible if
-    /// that end is impossible. Otherwise one span with a wrong clock would keep its block for ever.
+    /// The time from which retention counts: the latest time of a span that is not more than [`AHEAD_NANOS`] after the
+    /// block's arrival; without such a span, the arrival. So a wrong clock prolongs the life of no other span.
     pub fn ages_from_unix_nanos(&self) -> u64 {
-        if self.is_ahead() {
-            self.created_unix_nanos
-        } else {
-            self.max_unix_nanos
+        let possible = self.arrived_unix_nanos().saturating_add(AHEAD_NANOS);
+        match self.max_unix_nanos <= possible {
+            true => self.max_unix_nanos,
+            false => self
+                .extent
+                .times
+                .latest_until(possible)
+                .unwrap_or(self.arrived_unix_nanos()),
         }
     }
 
@@ -266,11 +273,12 @@ impl BlockRecord {
 
     /// Whether the fields are consistent, as in every record from a block writer.
     pub(super) fn is_plausible(&self) -> bool {
-        self.spans > 0
-            && self.traces > 0
+        let has_spans = self.spans > 0;
+        has_spans == (self.traces > 0)
             && self.traces <= self.spans
             && self.min_unix_nanos <= self.max_unix_nanos
             && self.min_trace <= self.max_trace
-            && self.row_groups.start < self.row_groups.end
+            && self.row_groups.start <= self.row_groups.end
+            && has_spans != self.row_groups.is_empty()
     }
 }

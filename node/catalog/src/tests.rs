@@ -12,6 +12,7 @@ mod blocks;
 mod format;
 mod objects;
 mod properties;
+mod tombstones;
 mod trace_indexes;
 
 const HOUR_NANOS: u64 = 3_600 * NANOS_PER_SECOND;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use model::{BlockId, LogIndex, TenantId};
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
-use super::{ANNOUNCED_MAX, BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, TraceIndexRecord};
+use super::{ANNOUNCED_MAX, BlockRecord, GroupKey, ObjectId, ObjectRecord, SplitTraces, Tombstones, TraceIndexRecord};
 
 /// Encoded size of a block's and its object's records, without lists.
 const RECORD_BYTES: usize = 400;
@@ -27,6 +27,7 @@ pub struct CatalogView {
     pub(super) tenant_of: Map<BlockId, TenantId>,
     /// The tenant of each trace-id index.
     pub(super) index_tenants: Map<ObjectId, TenantId>,
+    pub(super) tombstones: Arc<[Arc<Tombstones>]>,
 }
 
 /// An object that contains at least one live block.
@@ -60,7 +61,7 @@ impl CatalogView {
         !(self.objects.is_empty() && self.pending.is_empty() && self.index_tenants.is_empty())
     }
 
-    /// The revision, which increases with every change.
+    /// The revision, which increases with every change but one of tombstones.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -210,7 +211,13 @@ impl CatalogView {
     /// Splits the catalog, without its trace-id indexes, into parts for [`super::Catalog::absorb`]. Each part encodes
     /// to about `bytes`.
     pub fn parts(&self, bytes: usize) -> Vec<Self> {
-        let mut parts = vec![self.with_only([])];
+        let of_tombstones = |lists: &[Arc<Tombstones>], rest| Self {
+            tombstones: lists.into(),
+            ..rest
+        };
+        let mut parts = vec![of_tombstones(&[], self.with_only([]))];
+        let lists = self.tombstones.chunks(1);
+        parts.extend(lists.map(|list| of_tombstones(list, Self::default())));
         let (mut records, mut size) = (Vec::new(), 0);
         for record in self.blocks() {
             records.push(record);
@@ -234,6 +241,7 @@ impl CatalogView {
             watermarks: self.watermarks.clone(),
             pending: self.pending.clone(),
             announced: self.announced.clone(),
+            tombstones: Arc::clone(&self.tombstones),
             ..self.only(records)
         }
     }

@@ -2,17 +2,17 @@
 //! which leases the reading and writing of blocks to all nodes.
 //!
 //! ```text
-//! count the matches ─► rewrite their blocks ─► when none is left, record the objects that may still have their bytes
+//! count the matches ─► judge the settled suspects ─► tombstones ─► rewrite their blocks
+//!       ─► when none is left, record the objects that may still have their bytes ([`crate::shared_objects`])
 //!       ─► move other blocks out of those objects ─► wait until retention and the garbage collector delete the objects
 //! ```
-//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not record
-//! the tenant of a replaced section, so every object with such a section is assumed to contain the bytes.
+//! The same moves free the objects in which expired spans lie beside another tenant's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{CatalogView, ObjectId};
+use catalog::{CatalogView, Cause, ObjectId};
 use model::{BlockId, TenantId, TraceId};
 use parking_lot::Mutex;
 use search::error::chain;
@@ -22,7 +22,11 @@ use shard::jobs::{JobRunner, JobSpec, TRACES_MAX};
 
 use crate::erasures::{Erasures, Findings};
 use crate::probes::probe;
-use crate::{HOUR_NANOS, Host, must_wait, percent};
+use crate::verdicts::{self, Holder, Verdicts};
+use crate::{HOUR_NANOS, Host, must_wait, percent, shared_objects, sorted, tombstones};
+
+/// While new matches keep arriving, the filters of all blocks are read this often, for the verdicts on suspects.
+const FULL_PROBE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug)]
 pub struct Eraser {
@@ -43,6 +47,8 @@ struct Matches {
     queries: Arc<[String]>,
     /// Ascending.
     traces: Arc<[TraceId]>,
+    /// The same traces by the cause of their tombstone; without those that have one.
+    by_cause: BTreeMap<Cause, Vec<TraceId>>,
 }
 
 /// A claimed block and the traces to erase from it.
@@ -56,8 +62,14 @@ pub struct Erasure {
 struct Progress {
     /// The findings of the previous round. `None` in the first round, which only counts the matches.
     before: Option<Arc<Findings>>,
-    /// Blocks that hold none of the matched traces.
+    /// The traces that the previous round looked for.
+    wanted: Arc<[TraceId]>,
+    /// Blocks that hold none of them.
     cleared: BTreeSet<BlockId>,
+    /// When all blocks were last probed, or the first round began.
+    fully_probed: Option<Duration>,
+    /// Suspects that match no query as a whole, ascending.
+    spared: Vec<TraceId>,
     large_since: Option<Duration>,
     clean: Option<Clean>,
 }
@@ -110,14 +122,14 @@ impl Eraser {
             let both = progress.before.as_ref().zip(findings.get(tenant));
             both.is_some_and(|(before, now)| before.queries == now.queries)
         });
-        let view = host.catalog().view();
+        let (view, limits) = (host.catalog().view(), host.limits());
         let mut round = Round {
             host,
             runner,
+            vacated: shared_objects::overdue(&view, &limits, host.catalog().now().unix_nanos),
             view,
             queue: Queue::new(),
             tainted: None,
-            vacated: BTreeSet::new(),
         };
         let mut bucket = BTreeMap::new();
         for (tenant, findings) in findings.into_iter().filter(|(_, findings)| findings.is_searched) {
@@ -139,6 +151,13 @@ impl Eraser {
         *self.tenants.lock() = progress_by_tenant;
         *self.queue.lock() = round.queue;
         self.erasures.0.lock().bucket = bucket;
+        let is_withdrawn = |tenant: &TenantId, cause: Cause| {
+            let queries = limits.erase_rules(tenant.as_str());
+            matches!(cause, Cause::Erased { .. }) && queries.iter().all(|query| tombstones::erased_by(query) != cause)
+        };
+        if let Err(error) = tombstones::remove(host.catalog(), is_withdrawn).await {
+            tracing::warn!("erasure: obsolete tombstones stay: {}", chain(&error));
+        }
     }
 
     /// Whether the last plan has blocks left.
@@ -158,18 +177,15 @@ impl Eraser {
     ///
     /// Cancel: the block stays as it is, and the next round lists it again.
     pub async fn erase(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, erasure: Erasure) {
-        let (claim, Matches { queries, traces }) = (erasure.claim, erasure.matches);
+        let Erasure { claim, matches } = erasure;
         let (tenant, block) = (claim.job().tenant.clone(), claim.job().inputs[0].id);
-        let is_allowed = || {
-            let limits = host.limits();
-            let erase = limits.erase_of(tenant.as_str());
-            queries.iter().all(|query| erase.contains(query))
-        };
-        let job = JobSpec::Erase { block, traces };
-        match crate::rewrite(compactor, runner, claim, job, is_allowed).await {
+        match rewrite(host, compactor, runner, claim, &matches).await {
             Ok(None) => {}
+            Ok(Some(_)) if matches.traces.is_empty() => {
+                tracing::debug!(%tenant, %block, "moved a block out of a partly used object");
+            }
             Ok(Some(traces)) => {
-                let queries: Vec<_> = queries.iter().map(|query| redact(query)).collect();
+                let queries: Vec<_> = matches.queries.iter().map(|query| redact(query)).collect();
                 tracing::info!(%tenant, %block, traces, ?queries, "rewrote a block for erasure");
             }
             Err(error) => {
@@ -179,6 +195,88 @@ impl Eraser {
             }
         }
     }
+}
+
+/// Returns the number of removed traces; `None` if nothing changed.
+async fn rewrite(
+    host: &dyn Host,
+    compactor: &Compactor,
+    runner: &dyn JobRunner,
+    claim: Claim,
+    matches: &Matches,
+) -> shard::Result<Option<u64>> {
+    let (tenant, catalog) = (claim.job().tenant.clone(), host.catalog());
+    let is_allowed = || {
+        let erase = host.limits().erase_rules(tenant.as_str());
+        matches.queries.iter().all(|query| erase.contains(query))
+    };
+    if !is_allowed() {
+        return Ok(None);
+    }
+    let job = JobSpec::Erase {
+        block: claim.job().inputs[0].id,
+        traces: Arc::clone(&matches.traces),
+        erase: matches.queries.to_vec(),
+    };
+    let output = runner.run(job).await?;
+    for (cause, traces) in &matches.by_cause {
+        // Another block of these traces may have been rewritten since the plan.
+        let known = tombstones::of_causes(&catalog.view(), &tenant, |known| known == *cause);
+        tombstones::add(catalog, &tenant, *cause, &sorted::difference(traces, &known)).await?;
+    }
+    // The rules may have changed while the job ran.
+    match is_allowed() {
+        true => compactor.commit_rewrite(claim, output).await,
+        false => Ok(None),
+    }
+}
+
+/// The traces that are to be deleted in one round, and why.
+struct Sentences<'a> {
+    findings: &'a Findings,
+    /// The cause of each query.
+    causes: Vec<Cause>,
+    erased: Vec<TraceId>,
+    verdicts: Verdicts,
+}
+
+impl Sentences<'_> {
+    /// The position of a query that matches the trace for good.
+    fn query_of(&self, trace: &TraceId) -> Option<usize> {
+        let Findings { queries, certain, .. } = self.findings;
+        let matches = |query: &String| certain.get(query).is_some_and(|traces| sorted::contains(traces, trace));
+        let judged = &self.verdicts.matching;
+        let of_verdict = || Some(judged[judged.binary_search_by_key(trace, |(trace, _)| *trace).ok()?].1);
+        queries.iter().position(matches).or_else(of_verdict)
+    }
+
+    fn is_suspect(&self, trace: &TraceId) -> bool {
+        !sorted::contains(&self.erased, trace) && self.query_of(trace).is_none()
+    }
+
+    fn matches(&self, held: &[TraceId], queries: &Arc<[String]>) -> Matches {
+        // The next round finds any others in the rewritten block.
+        let traces = held.iter().filter(|trace| !self.is_suspect(trace)).take(TRACES_MAX);
+        let (traces, mut by_cause): (Arc<[TraceId]>, BTreeMap<_, Vec<_>>) =
+            (traces.copied().collect(), BTreeMap::new());
+        for trace in traces.iter().filter(|trace| !sorted::contains(&self.erased, trace)) {
+            if let Some(query) = self.query_of(trace) {
+                by_cause.entry(self.causes[query]).or_default().push(*trace);
+            }
+        }
+        Matches {
+            queries: Arc::clone(queries),
+            traces,
+            by_cause,
+        }
+    }
+}
+
+/// The blocks that hold the traces of one round.
+struct Probed {
+    holders: Vec<Holder>,
+    /// Why other blocks may hold them too.
+    gap: Option<String>,
 }
 
 /// Redacts a query for the log: cuts it before its first string literal, which may be the secret.
@@ -196,47 +294,41 @@ impl Round<'_> {
         findings: &Arc<Findings>,
         progress: &mut Progress,
     ) -> Option<String> {
-        let is_stable = progress
-            .before
-            .as_ref()
-            .is_some_and(|before| before.traces == findings.traces);
-        progress
-            .cleared
-            .retain(|block| is_stable && self.view.block(*block).is_some());
-        let (mut unknown, mut holders, mut traces, mut reason) = (Vec::new(), Vec::new(), 0, None);
-        for record in self.view.blocks_of(tenant) {
-            if findings.traces.is_empty() || progress.cleared.contains(&record.id) {
-                continue;
-            }
-            // While new matches keep arriving, each round would otherwise read the filters of the whole history again.
-            if !is_stable && !record.is_joined_with(&findings.times) {
-                reason.get_or_insert_with(|| "the remaining blocks are checked for these traces next".to_owned());
-                continue;
-            }
-            unknown.push(Arc::clone(record));
-        }
-        let probed = probe(self.runner, &self.view, tenant, &unknown, &findings.traces).await;
-        let queries: Arc<[String]> = findings.queries.as_slice().into();
-        for (record, held) in unknown.iter().zip(probed) {
-            match held {
-                Ok(held) if held.is_empty() => _ = progress.cleared.insert(record.id),
-                Ok(held) => {
-                    traces += held.len() as u64;
-                    let matches = Matches {
-                        queries: Arc::clone(&queries),
-                        // The next round finds the others in the rewritten block.
-                        traces: held[..held.len().min(TRACES_MAX)].into(),
-                    };
-                    holders.push(((record.max_unix_nanos, record.id), matches));
-                }
-                Err(error) => reason = Some(format!("block {} cannot be read: {error}", record.id)),
-            }
-        }
+        let mut sentences = Sentences {
+            findings,
+            causes: findings
+                .queries
+                .iter()
+                .map(|query| tombstones::erased_by(query))
+                .collect(),
+            erased: tombstones::erased(&self.view, tenant, &findings.queries),
+            verdicts: Verdicts::default(),
+        };
+        let is_unsettled =
+            |trace: &&TraceId| sentences.is_suspect(trace) && !seeded_bugs::is(SeededBug::EraseUnsettled);
+        let unsettled: Vec<TraceId> = findings.unsettled.iter().filter(is_unsettled).copied().collect();
+        // New spans of a spared trace make it unsettled, and call for a new verdict.
+        progress.spared.retain(|trace| {
+            sorted::contains(&findings.traces, trace)
+                && sentences.is_suspect(trace)
+                && !sorted::contains(&unsettled, trace)
+        });
+        let hidden = sorted::union([&*findings.traces, &sentences.erased]);
+        let wanted = sorted::difference(&hidden, &sorted::union([&unsettled[..], &progress.spared]));
+        let has_suspects = wanted.iter().any(|trace| sentences.is_suspect(trace));
+        let Probed { holders, gap } = self.probe(tenant, findings, wanted, has_suspects, progress).await;
+        let traces = holders.iter().map(|(_, held)| held.len() as u64).sum();
         let is_delayed = must_wait(self.host, &mut progress.large_since, traces, findings.searched);
-        if holders.is_empty() {
-            return reason;
+        if holders.is_empty() && unsettled.is_empty() {
+            return gap;
         }
         progress.clean = None;
+        if holders.is_empty() {
+            return Some(format!(
+                "{} traces are hidden, and are judged an hour after their last span",
+                unsettled.len()
+            ));
+        }
         let (blocks, share) = (holders.len(), percent(traces, findings.searched));
         let state = if is_delayed {
             format!(
@@ -246,19 +338,87 @@ impl Round<'_> {
         } else if progress.before.is_none() {
             "their deletion starts with the next run of retention".to_owned()
         } else {
-            self.queue.extend(holders);
-            "their blocks are being rewritten".to_owned()
+            let mut unjudged = gap.filter(|_| has_suspects);
+            if has_suspects && unjudged.is_none() {
+                let is_suspect = |trace: &TraceId| sentences.is_suspect(trace);
+                match verdicts::judge(self.host, tenant, &findings.queries, &holders, is_suspect).await {
+                    Ok(verdicts) => sentences.verdicts = verdicts,
+                    Err(error) => unjudged = Some(format!("{error:#}")),
+                }
+                progress.spared = sorted::union([&progress.spared[..], &sentences.verdicts.spared]);
+            }
+            self.enqueue(&holders, &sentences);
+            match unjudged {
+                Some(reason) => format!("some are not judged yet: {reason}"),
+                None => "their blocks are being rewritten".to_owned(),
+            }
         };
         Some(format!(
             "{traces} traces in {blocks} blocks are hidden, {share:.0} % of the tenant's: {state}"
         ))
     }
 
+    fn enqueue(&mut self, holders: &[Holder], sentences: &Sentences<'_>) {
+        let queries: Arc<[String]> = sentences.findings.queries.as_slice().into();
+        for (record, held) in holders {
+            let matches = sentences.matches(held, &queries);
+            if !matches.traces.is_empty() {
+                self.queue.insert((record.max_unix_nanos, record.id), matches);
+            }
+        }
+    }
+
+    /// Finds the blocks that hold the `wanted` traces.
+    async fn probe(
+        &self,
+        tenant: &TenantId,
+        findings: &Findings,
+        wanted: Vec<TraceId>,
+        has_suspects: bool,
+        progress: &mut Progress,
+    ) -> Probed {
+        let is_stable = progress.before.is_some() && *progress.wanted == *wanted;
+        progress.wanted = wanted.into();
+        progress
+            .cleared
+            .retain(|block| is_stable && self.view.block(*block).is_some());
+        // While new matches keep arriving, each round would otherwise read the filters of the whole history again.
+        let now = self.host.clock().monotonic();
+        let fully_probed = progress.fully_probed.get_or_insert(now);
+        let is_full = is_stable || (has_suspects && *fully_probed + FULL_PROBE_INTERVAL <= now);
+        if is_full {
+            *fully_probed = now;
+        }
+        let (mut unknown, mut holders, mut gap) = (Vec::new(), Vec::new(), None);
+        for record in self.view.blocks_of(tenant) {
+            if progress.wanted.is_empty() || progress.cleared.contains(&record.id) {
+                continue;
+            }
+            if !is_full && !record.is_joined_with(&findings.times) {
+                gap.get_or_insert_with(|| "the remaining blocks are checked for these traces next".to_owned());
+                continue;
+            }
+            unknown.push(Arc::clone(record));
+        }
+        let probed = probe(self.runner, &self.view, tenant, &unknown, &progress.wanted).await;
+        for (record, held) in unknown.into_iter().zip(probed) {
+            match held {
+                Ok(held) if held.is_empty() => _ = progress.cleared.insert(record.id),
+                Ok(held) => holders.push((record, held)),
+                Err(error) => gap = Some(format!("block {} cannot be read: {error}", record.id)),
+            }
+        }
+        Probed { holders, gap }
+    }
+
     /// Returns why the bucket may still have bytes that no block holds.
     fn wait_for_objects(&mut self, epoch: u64, clean: &mut Option<Clean>) -> Option<String> {
         let (view, now) = (&self.view, self.host.catalog().now());
         let Some(clean) = clean.as_mut().filter(|clean| clean.epoch == epoch && now.is_trusted) else {
-            let tainted = Arc::clone(self.tainted.get_or_insert_with(|| Arc::new(tainted_objects(view))));
+            let tainted = Arc::clone(self.tainted.get_or_insert_with(|| {
+                let pending = view.pending().map(|pending| pending.object.id);
+                Arc::new(pending.chain(shared_objects::partly_used(view)).collect())
+            }));
             *clean = Some(Clean {
                 epoch,
                 since_unix_nanos: now.unix_nanos,
@@ -288,24 +448,4 @@ impl Round<'_> {
             (orphans > 0).then(|| format!("{orphans} failed uploads are deleted after retention.orphan_age"))
         }
     }
-}
-
-/// Objects that are pending deletion, and objects with a replaced or expired section.
-fn tainted_objects(view: &CatalogView) -> BTreeSet<ObjectId> {
-    // Per object: row groups in its blocks, and the ends of the last row group and index among them.
-    let mut named: BTreeMap<ObjectId, (usize, u32, Option<u64>)> = BTreeMap::new();
-    for record in view.blocks() {
-        let (groups, last, end) = named.entry(record.object).or_default();
-        *groups += record.row_groups.len();
-        (*last, *end) = (record.row_groups.end.max(*last), record.index.end().max(*end));
-    }
-    named.retain(|object, (groups, last, end)| {
-        let is_fully_used =
-            *groups == *last as usize && *end == view.object(*object).map(|object| object.footer.offset);
-        !is_fully_used && !seeded_bugs::is(SeededBug::EraseLeavesSharedObject)
-    });
-    named
-        .into_keys()
-        .chain(view.pending().map(|pending| pending.object.id))
-        .collect()
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use model::{TenantId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use search::snapshot::Snapshot;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use settings::LimitSettings;
 
 /// The log is wiped this often while there is an `erase`, since a node may hold a match that it never saw.
@@ -25,14 +25,20 @@ const NOT_SEARCHED: &str = "not all spans have been searched yet";
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Findings {
     pub(crate) queries: Vec<String>,
-    /// Ascending.
+    /// All hidden traces, ascending: those of `certain`, the suspects, and those with a tombstone.
     pub(crate) traces: Arc<[TraceId]>,
+    /// The matches of each query on single spans, ascending.
+    pub(crate) certain: BTreeMap<String, Arc<[TraceId]>>,
+    /// The suspects of which further spans may still arrive, ascending.
+    pub(crate) unsettled: Arc<[TraceId]>,
     /// The time ranges of the matching spans.
     pub(crate) times: TimeCoverage,
     /// Traces of the blocks that were searched.
     pub(crate) searched: u64,
     /// Whether the first pass over all blocks is complete, or has reached the limit of traces.
     pub(crate) is_searched: bool,
+    /// Spans from this time on have been searched since the node started, for these or for earlier queries.
+    pub(crate) searched_from: Option<u64>,
     /// Why matches may be missing after that pass.
     pub(crate) problem: Option<String>,
     /// Changes with the queries and with every match, also of a known trace.
@@ -67,6 +73,8 @@ pub struct Erasures(pub(crate) Mutex<State>);
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
+    /// The limits with which the node started.
+    at_start: Arc<LimitSettings>,
     pub(crate) findings: BTreeMap<TenantId, Arc<Findings>>,
     /// On the leader: the epoch that was checked, and why the bucket is not clean.
     pub(crate) bucket: BTreeMap<TenantId, (u64, Option<String>)>,
@@ -76,7 +84,7 @@ pub(crate) struct State {
 }
 
 /// A node's part of the condition `Erased`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErasureStatus {
     /// Whether this status covers the bucket, which only the ring's leader checks.
@@ -97,6 +105,39 @@ fn incomplete<'f>(findings: Option<&'f Arc<Findings>>, queries: &[String]) -> Op
 }
 
 impl Erasures {
+    /// The state of a node that starts with these limits.
+    pub fn new(at_start: Arc<LimitSettings>) -> Self {
+        Self(Mutex::new(State {
+            at_start,
+            ..State::default()
+        }))
+    }
+
+    /// Whether a query for the spans from this time on has to wait. Other nodes, and this one before its start, already
+    /// hide the matches of a rule that it started with, so it must not show them while it searches.
+    pub fn withholds(&self, tenant: &TenantId, limits: &LimitSettings, start_unix_nanos: u64) -> bool {
+        let queries = limits.erase_rules(tenant.as_str());
+        if queries.is_empty() {
+            return false;
+        }
+        let state = self.0.lock();
+        let searched_from = state.findings.get(tenant).and_then(|findings| findings.searched_from);
+        let is_in_effect = |query: &String| queries.contains(query);
+        searched_from.is_none_or(|from| start_unix_nanos < from)
+            && state.at_start.erase_rules(tenant.as_str()).iter().any(is_in_effect)
+    }
+
+    /// Makes the scanner aware of a tenant, whose spans may all be live on other nodes.
+    pub fn add_tenant(&self, tenant: &TenantId) {
+        self.0.lock().findings.entry(tenant.clone()).or_default();
+    }
+
+    /// Whether the live spans of a tenant have not been searched since the start.
+    pub fn has_new_tenant(&self) -> bool {
+        let state = self.0.lock();
+        state.findings.values().any(|findings| findings.searched_from.is_none())
+    }
+
     /// Hides the traces that the tenant's `erase` has found. The snapshot is partial until everything was searched.
     pub fn hide(&self, snapshot: &mut Snapshot, limits: &LimitSettings) {
         self.apply(self.hiding(&snapshot.tenant, limits), snapshot);
@@ -104,20 +145,23 @@ impl Erasures {
 
     /// The first half of [`Erasures::hide`], for a snapshot that other nodes help to take.
     pub fn hiding(&self, tenant: &TenantId, limits: &LimitSettings) -> Hiding {
-        let queries = limits.erase_of(tenant.as_str());
+        let queries = limits.erase_rules(tenant.as_str());
         if queries.is_empty() {
             return Hiding::default();
         }
         let findings = self.0.lock().findings.get(tenant).cloned().unwrap_or_default();
-        Hiding::of(&findings, incomplete(Some(&findings), queries))
+        let hiding = Hiding::of(&findings, incomplete(Some(&findings), &queries));
+        Hiding {
+            rules: queries,
+            ..hiding
+        }
     }
 
     /// The second half of [`Erasures::hide`].
     pub fn apply(&self, hiding: Hiding, snapshot: &mut Snapshot) {
         (snapshot.hidden, snapshot.hidden_by) = (hiding.traces, hiding.rules);
         if let Some(gap) = hiding.gap.filter(|_| !snapshot.is_empty()) {
-            // Inserting the entry makes the scanner aware of a tenant whose spans are all live on other nodes.
-            self.0.lock().findings.entry(snapshot.tenant.clone()).or_default();
+            self.add_tenant(&snapshot.tenant);
             snapshot.missing.push(gap);
         }
     }
@@ -133,7 +177,7 @@ impl Erasures {
     /// The tenants that have an `erase`, among the `stored` tenants, the tenants named in the limits, and the tenants
     /// that already have findings.
     pub fn tenants(&self, limits: &LimitSettings, stored: impl FnOnce() -> Vec<TenantId>) -> BTreeSet<TenantId> {
-        let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();
+        let erases = |tenant: &str| !limits.erase_rules(tenant).is_empty();
         let named = limits.tenants.keys().filter(|tenant| erases(tenant));
         let mut tenants: BTreeSet<_> = named.filter_map(|tenant| TenantId::new(tenant).ok()).collect();
         if !limits.defaults.erase.is_empty() {
@@ -188,7 +232,7 @@ impl Erasures {
                     .as_deref()
                     .unwrap_or("this node's log is not wiped yet")
             });
-            let reasons = [incomplete(findings, limits.erase_of(tenant.as_str())), bucket, log];
+            let reasons = [incomplete(findings, &limits.erase_rules(tenant.as_str())), bucket, log];
             let reasons: Vec<&str> = reasons.into_iter().flatten().collect();
             (!reasons.is_empty()).then(|| (tenant.to_string(), reasons.join("; ")))
         };

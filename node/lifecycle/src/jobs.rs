@@ -9,13 +9,13 @@ use std::sync::Arc;
 use catalog::{BlockRecord, CatalogView};
 use futures::future::BoxFuture;
 use model::{BlockId, TraceId};
+use search::erased_services::ErasedServices;
 use search::error::chain;
-use shard::compaction::Merger;
+use shard::compaction::{Merger, Rewrite};
 use shard::jobs::{JobFailure, JobOutput, JobRunner, JobSpec, TRACES_MAX};
 use shard::{Kind, Result};
 
-use crate::Host;
-use crate::thinner::kept_traces;
+use crate::{Host, kept, sorted};
 
 /// Runs the jobs of thinning and erasure on this node.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ impl JobRunner for RuleJobs<'_> {
                 keep,
                 keep_percent,
             } => Box::pin(self.thin(block, keep, keep_percent)),
-            JobSpec::Erase { block, traces } => Box::pin(self.erase(block, traces)),
+            JobSpec::Erase { block, traces, erase } => Box::pin(self.erase(block, traces, erase)),
             JobSpec::Probe { blocks, traces } => Box::pin(async move { Ok(self.probe(blocks.view(), &traces).await) }),
             JobSpec::Merge { .. } | JobSpec::Index { .. } => Box::pin(async { Err(JobFailure::unexpected()) }),
         }
@@ -50,16 +50,25 @@ impl RuleJobs<'_> {
         let Some(record) = self.host.catalog().view().block(block).map(Arc::clone) else {
             return Ok(JobOutput::Obsolete);
         };
-        let kept = kept_traces(self.host, &record, &keep, keep_percent).await;
+        let kept = kept::judge(self.host, &record, &keep, keep_percent).await;
         // Mostly a neighbouring block or a shard is unreadable, so another node would fail too.
         let kept = kept.map_err(|error| JobFailure::new(Kind::Corrupt, format!("{error:#}")))?;
-        let keeps = Arc::new(move |trace: &TraceId| kept.binary_search(trace).is_ok());
-        self.merger.rewrite(block, keeps, true).await
+        let (traces, split) = (kept.traces, kept.dropped_split);
+        let keeps = Arc::new(move |trace: &TraceId| sorted::contains(&traces, trace));
+        Ok(match self.merger.rewrite(block, Rewrite::Thin { keeps }).await? {
+            JobOutput::Change { command, .. } => {
+                let split = split[..split.len().min(TRACES_MAX)].to_vec();
+                JobOutput::Thinned { command, split }
+            }
+            other => other,
+        })
     }
 
-    async fn erase(self, block: BlockId, traces: Arc<[TraceId]>) -> Result<JobOutput> {
-        let keeps = Arc::new(move |trace: &TraceId| traces.binary_search(trace).is_err());
-        let output = self.merger.rewrite(block, keeps, false).await;
+    async fn erase(self, block: BlockId, traces: Arc<[TraceId]>, erase: Vec<String>) -> Result<JobOutput> {
+        let keeps = Arc::new(move |trace: &TraceId| !sorted::contains(&traces, trace));
+        let services = ErasedServices::new(&erase);
+        let forgets = Arc::new(move |name: &[u8]| services.contains(name));
+        let output = self.merger.rewrite(block, Rewrite::Erase { keeps, forgets }).await;
         // The message becomes part of the condition `Erased`.
         output.map_err(|error| JobFailure::new(error.kind(), chain(&error)).into())
     }
@@ -71,7 +80,7 @@ impl RuleJobs<'_> {
             if !blocks.is_empty() && listed + traces.len() > TRACES_MAX {
                 break;
             }
-            let held = held_traces(self.host, view, record, traces).await;
+            let held = held_traces(self.host, view, record, traces, Precision::Candidates).await;
             listed += held.as_ref().map_or(0, Vec::len);
             blocks.push(held.map_err(|error| format!("{error:#}")));
         }
@@ -79,13 +88,21 @@ impl RuleJobs<'_> {
     }
 }
 
-/// The subset of `traces` that a block's trace filter may hold; none if the block's trace ids show that all are false
-/// positives.
-async fn held_traces(
+/// The precision of [`held_traces`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Precision {
+    /// With the false positives of the block's filter, unless all are. Mostly reads one row group's trace ids.
+    Candidates,
+    Exact,
+}
+
+/// The subset of `traces` that a block holds.
+pub(crate) async fn held_traces(
     host: &dyn Host,
     view: &CatalogView,
     record: &BlockRecord,
     traces: &Arc<[TraceId]>,
+    precision: Precision,
 ) -> anyhow::Result<Vec<TraceId>> {
     let blocks = host.background_context().blocks;
     let (filter, traces) = (blocks.trace_filter(view, record).await?, Arc::clone(traces));
@@ -102,11 +119,14 @@ async fn held_traces(
         .iter()
         .flat_map(|trace| open.index().groups_of_trace(trace))
         .collect();
+    let mut held = Vec::new();
     for group in groups {
         let ids = open.block().trace_ids(group).await?;
-        if ids.iter().any(|trace| candidates.binary_search(trace).is_ok()) {
+        held.extend(ids.into_iter().filter(|trace| sorted::contains(&candidates, trace)));
+        if precision == Precision::Candidates && !held.is_empty() {
             return Ok(candidates);
         }
     }
-    Ok(Vec::new())
+    held.dedup();
+    Ok(held)
 }

@@ -6,15 +6,16 @@
 //! ring's leader                       findings ─► Eraser  ─┬► a job on any node (RuleJobs) ─► check again ─► Replace
 //!                 thin_after, keep ─────────────► Thinner ─┘
 //! ```
-//! The settings are the desired state and the blocks record the progress. Nothing else is stored, so any node may crash
-//! at any point, and the next leader continues.
+//! The settings are the desired state, the blocks record the progress, and tombstones keep a verdict whose spans are
+//! gone. So any node may crash at any point, and the next leader continues.
 //!
 //! Invariants:
 //! - Thinning drops nothing before `thin_after` has passed, or while a safeguard is on.
 //! - A trace whose spans lie within an hour, and arrived before its first block was due, is kept or dropped entirely.
+//! - A trace is erased if one span matches, or if the whole trace matches an hour after its last span arrived.
 //! - No block is thinned by a selection that could not read everything.
 //! - Only the leader commits a rewrite, by its own rules and safeguards, whichever node wrote the block.
-//! - A rewrite changes no query result that is computed from summaries.
+//! - A rewrite changes no query result that is computed from summaries, but for the name of an erased service.
 //! - Erasure is reported as done only when no object and no log holds a matched span.
 //!
 //! Out of scope: deleting blocks past their retention (`shard::retention`), timers and the log's files (`server`).
@@ -22,10 +23,16 @@
 mod eraser;
 mod erasures;
 mod jobs;
+mod kept;
 mod probes;
 mod scanner;
+mod shared_objects;
+mod sorted;
+mod suspects;
 mod thinner;
+pub mod tombstones;
 pub mod trial;
+mod verdicts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,8 +45,6 @@ use search::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 use settings::{LimitSettings, RetentionSettings};
 use shard::catalog_client::CatalogClient;
-use shard::compaction::{Claim, Compactor};
-use shard::jobs::{JobRunner, JobSpec};
 
 pub use self::eraser::{Eraser, Erasure};
 pub use self::erasures::{ErasureStatus, Erasures, Hiding};
@@ -86,25 +91,6 @@ async fn select(host: &dyn Host, snapshot: &Arc<Snapshot>, target: Target<'_>, r
         failed.missing.push(error.to_string());
         failed
     })
-}
-
-/// Runs a rewrite and commits it. `is_allowed` is checked before both, because rules and safeguards may change while
-/// the job runs. Returns the number of removed traces; `None` if nothing changed.
-async fn rewrite(
-    compactor: &Compactor,
-    runner: &dyn JobRunner,
-    claim: Claim,
-    job: JobSpec,
-    is_allowed: impl Fn() -> bool,
-) -> shard::Result<Option<u64>> {
-    if !is_allowed() {
-        return Ok(None);
-    }
-    let output = runner.run(job).await?;
-    match is_allowed() {
-        true => compactor.commit_rewrite(claim, output).await,
-        false => Ok(None),
-    }
 }
 
 /// Whether a deletion has to wait: it is large, and has been so in every round for less than `large_drop_wait`.

@@ -1,17 +1,20 @@
 //! Searches for the traces that match `erase`, on every node: the live spans in each pass, and each block once.
 //!
-//! Live spans are searched where they are; only the ids of the matches travel ([`search::live_scan`]).
+//! A match of a single span is final. A match of a whole trace is not ([`crate::suspects`]). Live spans are searched
+//! where they are; only the ids of the matches travel ([`search::live_scan`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{BlockId, TenantId};
-use search::select::{Selection, Target};
+use catalog::{BlockRecord, CatalogView, Tombstones};
+use model::{BlockId, TenantId, TraceId};
+use search::select::{Rules, Selection, Target};
 use search::snapshot::Snapshot;
 
 use crate::erasures::{Erasures, Findings};
-use crate::{Host, rules, select};
+use crate::suspects::{SETTLE_NANOS, Suspects};
+use crate::{Host, rules, select, sorted, tombstones};
 
 /// Blocks of one tenant in one pass, so that a long history delays neither live spans nor other tenants.
 const BLOCKS_PER_PASS: usize = 64;
@@ -19,11 +22,13 @@ const BLOCKS_PER_PASS: usize = 64;
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A full set of findings is rebuilt after this time, during which the leader has erased some of its traces.
 const REBUILD_FULL_AFTER: Duration = Duration::from_secs(3_600);
+/// For this long after the first pass, shards that do not answer are taken to be starting.
+const START_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub struct Scanner {
     erasures: Arc<Erasures>,
-    /// Maximum number of hidden traces per tenant.
+    /// Maximum number of matches per tenant.
     traces_max: usize,
     tenants: BTreeMap<TenantId, Progress>,
     epochs: u64,
@@ -32,9 +37,18 @@ pub struct Scanner {
 #[derive(Debug, Default)]
 struct Progress {
     findings: Findings,
+    suspects: Suspects,
+    /// The catalog's tombstones when they were last read.
+    tombstones: Option<Arc<[Arc<Tombstones>]>>,
+    /// The traces among them that this tenant's queries have erased, ascending.
+    erased: Vec<TraceId>,
+    /// The number of hidden traces that are not in `erased`.
+    matches: usize,
     seen: BTreeSet<BlockId>,
     /// The time and error of each block's last failed read. These blocks are retried one at a time.
     unreadable: BTreeMap<BlockId, (Duration, String)>,
+    started: Option<Duration>,
+    /// Whether the queries have changed or spans have matched in this pass.
     has_changed: bool,
 }
 
@@ -56,20 +70,18 @@ impl Scanner {
         let mut has_blocks_left = false;
         for tenant in tenants {
             let progress = self.tenants.entry(tenant.clone()).or_default();
-            progress.sync_queries(
-                host.limits().erase_of(tenant.as_str()),
-                self.traces_max,
-                host.clock().monotonic(),
-            );
-            if progress.findings.traces.len() < self.traces_max {
+            let queries = host.limits().erase_rules(tenant.as_str());
+            progress.sync_queries(queries, self.traces_max, host.clock().monotonic());
+            if progress.matches < self.traces_max {
                 match progress.search(host, tenant, self.traces_max).await {
                     Ok(has_more) => has_blocks_left |= has_more,
                     Err(error) => progress.findings.problem = Some(format!("{error:#}")),
                 }
             }
+            progress.update_hidden(host, tenant);
             let findings = &mut progress.findings;
-            if findings.traces.len() >= self.traces_max {
-                findings.is_searched = true;
+            if progress.matches >= self.traces_max {
+                (findings.is_searched, findings.searched_from) = (true, Some(0));
                 findings.problem = Some(format!(
                     "{} traces or more match, the others follow later",
                     self.traces_max
@@ -87,17 +99,21 @@ impl Scanner {
 }
 
 impl Progress {
-    /// Starts over if the queries have changed. Traces stay hidden meanwhile, unless a query was removed.
-    fn sync_queries(&mut self, queries: &[String], traces_max: usize, now: Duration) {
-        let is_full = self.findings.traces.len() >= traces_max;
+    /// Starts over if the queries have changed. The matches of the remaining queries stay hidden meanwhile.
+    fn sync_queries(&mut self, queries: Vec<String>, traces_max: usize, now: Duration) {
+        let is_full = self.matches >= traces_max;
         if self.findings.queries == queries && !(is_full && self.findings.changed_at + REBUILD_FULL_AFTER <= now) {
             return;
         }
-        let before = std::mem::take(self).findings;
-        if !is_full && before.queries.iter().all(|query| queries.contains(query)) {
-            (self.findings.traces, self.findings.times) = (before.traces, before.times);
+        let before = std::mem::take(self);
+        (self.started, self.findings.searched_from) = (before.started, before.findings.searched_from);
+        if !is_full {
+            (self.findings.certain, self.findings.times) = (before.findings.certain, before.findings.times);
+            (self.findings.traces, self.suspects) = (before.findings.traces, before.suspects);
+            self.findings.certain.retain(|query, _| queries.contains(query));
+            self.suspects.start_over();
         }
-        (self.findings.queries, self.has_changed) = (queries.to_vec(), true);
+        (self.findings.queries, self.has_changed) = (queries, true);
     }
 
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {
@@ -105,72 +121,149 @@ impl Progress {
         let mut snapshot = host.unfiltered_snapshot(tenant, Target::Live, &rules).await?;
         let mut unavailable = std::mem::take(&mut snapshot.missing).pop();
         let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());
+        let ring_now = host.catalog().now().unix_nanos;
         self.seen.retain(|block| snapshot.view.block(*block).is_some());
         self.unreadable.retain(|block, _| snapshot.view.block(*block).is_some());
+        self.suspects.begin_pass(&snapshot.view, &mut self.seen, ring_now);
 
-        let live = self.add(select(host, &snapshot, Target::Live, &rules).await);
-        let batch = self.next_batch(&snapshot, traces_max, now);
+        let mut live = select(host, &snapshot, Target::Live, &rules).await;
+        let suspects = self.add(&live, &rules, true);
+        self.suspects.add_live(suspects, ring_now);
+        let batch = self.next_batch(&snapshot, traces_max, now, ring_now);
         let mut has_merged = false;
         if !batch.is_empty() {
-            let target = Target::Blocks(&batch);
+            let ids: Vec<BlockId> = batch.iter().map(|record| record.id).collect();
+            let target = Target::Blocks(&ids);
             let mut of_batch = host.unfiltered_snapshot(tenant, target, &rules).await?;
             // An unreachable shard must not make every block count as unreadable.
             unavailable = unavailable.or(std::mem::take(&mut of_batch.missing).pop());
             // The batch's blocks are those of the first snapshot. The output of a merge since then is searched next.
-            has_merged = batch.iter().any(|block| of_batch.view.block(*block).is_none());
-            match self.add(select(host, &Arc::new(of_batch), target, &rules).await) {
+            has_merged = ids.iter().any(|block| of_batch.view.block(*block).is_none());
+            let mut selection = select(host, &Arc::new(of_batch), target, &rules).await;
+            let suspects = self.add(&selection, &rules, false);
+            self.suspects
+                .add_blocks(&batch, suspects, &self.findings.traces, ring_now);
+            match selection.missing.pop() {
                 Some(reason) => self
                     .unreadable
-                    .extend(batch.iter().map(|block| (*block, (now, reason.clone())))),
+                    .extend(ids.iter().map(|block| (*block, (now, reason.clone())))),
                 None => {
-                    self.unreadable.retain(|block, _| !batch.contains(block));
-                    self.seen.extend(batch);
+                    self.unreadable.retain(|block, _| !ids.contains(block));
+                    self.seen.extend(ids);
                 }
             }
         }
-        let has_more = has_merged || !self.next_batch(&snapshot, traces_max, now).is_empty();
+        let has_more = has_merged || !self.next_batch(&snapshot, traces_max, now, ring_now).is_empty();
         let seen = snapshot.blocks().filter(|record| self.seen.contains(&record.id));
         self.findings.searched = seen.map(|record| record.traces).sum();
         self.findings.is_searched |= !has_more;
+        let is_starting = unavailable.is_some() && now < *self.started.get_or_insert(now) + START_TIME;
+        if !is_starting && !has_merged {
+            self.note_coverage(&snapshot);
+        }
         self.findings.problem = unavailable
-            .or(live)
+            .or(live.missing.pop())
             .or_else(|| Some(self.unreadable.values().next()?.1.clone()));
+        if !has_more && self.findings.problem.is_none() {
+            self.suspects.release();
+        }
         Ok(has_more)
     }
 
+    /// Extends [`Findings::searched_from`].
+    fn note_coverage(&mut self, snapshot: &Snapshot) {
+        let unseen = snapshot.blocks().filter(|record| self.is_new(record.id));
+        let from = unseen
+            .map(|record| record.max_unix_nanos.saturating_add(SETTLE_NANOS))
+            .max();
+        let known = self.findings.searched_from.unwrap_or(u64::MAX);
+        self.findings.searched_from = Some(from.unwrap_or(0).min(known));
+    }
+
+    fn is_new(&self, block: BlockId) -> bool {
+        !self.seen.contains(&block) && !self.unreadable.contains_key(&block)
+    }
+
     /// The newest blocks that were not tried, else an unreadable one whose retry delay has passed.
-    fn next_batch(&self, snapshot: &Snapshot, traces_max: usize, now: Duration) -> Vec<BlockId> {
-        let is_new = |block: &BlockId| !self.seen.contains(block) && !self.unreadable.contains_key(block);
-        let mut unseen: Vec<_> = snapshot.blocks().filter(|record| is_new(&record.id)).collect();
-        if unseen.is_empty() {
+    fn next_batch(
+        &self,
+        snapshot: &Snapshot,
+        traces_max: usize,
+        now: Duration,
+        ring_now: u64,
+    ) -> Vec<Arc<BlockRecord>> {
+        let mut unseen: Vec<_> = snapshot.blocks().filter(|record| self.is_new(record.id)).collect();
+        unseen.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
+        // The suspects of a batch settle together, so its blocks are all settled, all unmerged, or all merged.
+        let class =
+            |record: &BlockRecord| (record.arrived_unix_nanos() + SETTLE_NANOS > ring_now).then_some(record.level > 0);
+        let Some(first) = unseen.first().map(|record| class(record)) else {
             let oldest = self.unreadable.iter().min_by_key(|(_, (failed, _))| *failed);
             let due = oldest.filter(|(_, (failed, _))| *failed + RETRY_AFTER <= now);
-            return Vec::from_iter(due.map(|(block, _)| *block));
-        }
-        unseen.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
+            return Vec::from_iter(due.and_then(|(block, _)| snapshot.view.block(*block).cloned()));
+        };
         // Bounds the batch by its traces, because every trace may match.
         let mut traces = 0;
-        let fit = unseen.into_iter().take(BLOCKS_PER_PASS).take_while(|record| {
+        let alike = unseen.into_iter().filter(|record| class(record) == first);
+        let fit = alike.take(BLOCKS_PER_PASS).take_while(|record| {
             let has_capacity = traces <= traces_max as u64 / 2;
             traces += record.traces;
             has_capacity
         });
-        fit.map(|record| record.id).collect()
+        fit.cloned().collect()
     }
 
-    /// Adds a selection to the findings. Returns why the selection is incomplete, if it is.
-    fn add(&mut self, mut selection: Selection) -> Option<String> {
-        let known = &self.findings.traces;
-        let found = selection.found.iter().map(|(trace, _)| *trace);
-        let mut traces: Vec<_> = found.filter(|trace| known.binary_search(trace).is_err()).collect();
-        if !traces.is_empty() {
-            // Two ascending runs: sorting them is one merge.
-            traces.extend_from_slice(known);
-            traces.sort();
-            self.findings.traces = traces.into();
+    /// Adds the final matches of a selection to the findings, and returns the others.
+    fn add(&mut self, selection: &Selection, rules: &Rules, is_live: bool) -> Vec<TraceId> {
+        let mut final_bits = 0;
+        for (number, (query, selector)) in self.findings.queries.iter().zip(&rules.selectors).enumerate() {
+            if selector.needs_whole_trace() {
+                continue;
+            }
+            final_bits |= 1 << number;
+            let found = selection.found.iter().filter(|(_, bits)| bits & 1 << number != 0);
+            let found: Vec<TraceId> = found.map(|(trace, _)| *trace).collect();
+            if !found.is_empty() {
+                let known = self.findings.certain.entry(query.clone()).or_default();
+                *known = sorted::union([&**known, &found]).into();
+                self.has_changed = true;
+            }
         }
-        self.has_changed |= !selection.found.is_empty();
         self.findings.times.add_all(&selection.times);
-        selection.missing.pop()
+        let suspects = selection.found.iter().filter(|(_, bits)| bits & final_bits == 0);
+        let suspects: Vec<TraceId> = suspects.map(|(trace, _)| *trace).collect();
+        // A block that is searched again brings no new span.
+        let is_new = |trace: &TraceId| is_live || !sorted::contains(&self.findings.traces, trace);
+        self.has_changed |= suspects.iter().any(is_new);
+        suspects
+    }
+
+    /// Recomputes the hidden traces: the final matches, the suspects, and the traces that are already erased.
+    fn update_hidden(&mut self, host: &dyn Host, tenant: &TenantId) {
+        let has_tombstones_changed = self.read_tombstones(&host.catalog().view(), tenant);
+        if self.suspects.take_changed() || self.has_changed || has_tombstones_changed {
+            let certain = self.findings.certain.values().map(|traces| &**traces);
+            let traces = sorted::union(certain.chain(self.suspects.sets()).chain([self.erased.as_slice()]));
+            self.matches = traces.len() - self.erased.len();
+            // One query's matches are often all.
+            let same = self.findings.certain.values().find(|known| known.len() == traces.len());
+            self.findings.traces = same.map_or_else(|| traces.into(), Arc::clone);
+        }
+        let now = host.catalog().now();
+        self.findings.unsettled = self.suspects.unsettled(if now.is_trusted { now.unix_nanos } else { 0 });
+    }
+
+    /// Returns whether this tenant's tombstones have changed.
+    fn read_tombstones(&mut self, view: &CatalogView, tenant: &TenantId) -> bool {
+        let (known, traces) = (&mut self.tombstones, &mut self.erased);
+        if known
+            .as_ref()
+            .is_some_and(|known| Arc::ptr_eq(known, view.tombstones()))
+        {
+            return false;
+        }
+        *known = Some(Arc::clone(view.tombstones()));
+        let before = std::mem::replace(traces, tombstones::erased(view, tenant, &self.findings.queries));
+        before != *traces
     }
 }

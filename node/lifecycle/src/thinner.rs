@@ -1,29 +1,33 @@
 //! Thinning: a block that is `thin_after` old is rewritten once, with the traces that `keep` matches and a sample of
 //! the others.
+//!
+//! Two safeguards give an operator `retention.large_drop_wait` to notice a wrong rule. One delays a tenant's blocks when
+//! many are overdue at once. The other delays each block of *history*, whose spans arrived late, as imported ones do:
+//! they never had the time that `thin_after` gives to live spans. History goes earlier only if the rules were in effect
+//! before it came, each of them matches in the block, and no more history has come for an hour.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::bail;
-use catalog::BlockRecord;
-use model::{TenantId, TraceId};
+use catalog::{BlockRecord, CatalogView, Cause};
+use model::{BlockId, TenantId};
 use parking_lot::Mutex;
 use search::error::chain;
-use search::select::Target;
 use seeded_bugs::SeededBug;
-use settings::Limits;
+use settings::{LimitSettings, Limits};
 use shard::compaction::{Claim, Compactor};
-use shard::jobs::{JobRunner, JobSpec};
+use shard::jobs::{JobOutput, JobRunner, JobSpec};
 use shard::retention::Safeguards;
 
-use crate::{HOUR_NANOS, Host, must_wait, nanos, percent, rules, select};
+use crate::{HOUR_NANOS, Host, kept, must_wait, nanos, percent, tombstones};
 
 /// Finds blocks that are due, and thins them. Used on the ring's leader.
 #[derive(Debug)]
 pub struct Thinner {
     safeguards: Arc<Safeguards>,
     state: Mutex<State>,
+    rules: Mutex<RuleAges>,
 }
 
 #[derive(Debug, Default)]
@@ -31,87 +35,178 @@ struct State {
     /// Sorted with the oldest block last.
     due: Vec<Arc<BlockRecord>>,
     large_since: BTreeMap<TenantId, Option<Duration>>,
+    /// History in which a query of `keep` has matched nothing.
+    doubted: BTreeSet<BlockId>,
     /// The error of the latest rewrite that failed since the last round.
     failure: Option<String>,
 }
 
-/// The ring time at which a block is due for thinning. An hour is added to its age, for the adjacent blocks that hold
-/// other spans of its traces, and to its creation time, so that late spans are merged with each other first.
-fn due_at(record: &BlockRecord, limits: &Limits) -> Option<u64> {
-    let after = limits.thins_after().filter(|_| !record.extent.is_thinned)?;
-    let after = if seeded_bugs::is(SeededBug::ThinYoung) {
-        0
-    } else {
-        nanos(after.duration())
-    };
-    let aged = record.ages_from_unix_nanos().saturating_add(after);
-    Some(aged.max(record.created_unix_nanos).saturating_add(HOUR_NANOS))
+/// The times from which this node knows each tenant's rules to be in effect.
+#[derive(Debug)]
+struct RuleAges {
+    limits: Arc<LimitSettings>,
+    watched_from: u64,
+    changed: BTreeMap<TenantId, u64>,
 }
 
-impl Thinner {
-    pub fn new(safeguards: Arc<Safeguards>) -> Self {
+/// The times at which one tenant's blocks are thinned, in ring time.
+struct Schedule {
+    after: u64,
+    wait: u64,
+    rules_since: u64,
+    /// The latest arrival of history.
+    last_history: u64,
+}
+
+/// The blocks of a tenant that wait.
+struct Delay {
+    blocks: usize,
+    newest: Arc<BlockRecord>,
+    is_history: bool,
+}
+
+fn is_history(record: &BlockRecord) -> bool {
+    record.arrived_unix_nanos() > record.ages_from_unix_nanos().saturating_add(HOUR_NANOS)
+}
+
+fn has_same_rules(one: &Limits, other: &Limits) -> bool {
+    (one.thins_after(), &one.keep, one.keep_percent) == (other.thins_after(), &other.keep, other.keep_percent)
+}
+
+impl RuleAges {
+    fn new(host: &dyn Host) -> Self {
         Self {
-            safeguards,
-            state: Mutex::default(),
+            limits: host.limits(),
+            watched_from: host.clock().unix_nanos(),
+            changed: BTreeMap::new(),
         }
     }
 
-    /// Discards all state when this node loses the ring's leadership.
-    pub fn on_leadership_lost(&self) {
+    fn observe(&mut self, limits: &Arc<LimitSettings>, view: &CatalogView, now: u64) {
+        let before = std::mem::replace(&mut self.limits, Arc::clone(limits));
+        if before == *limits {
+            return;
+        }
+        self.changed.retain(|tenant, _| view.blocks_of(tenant).next().is_some());
+        for (tenant, _) in view.tenants() {
+            if !has_same_rules(&before.of(tenant.as_str()), &limits.of(tenant.as_str())) {
+                self.changed.insert(tenant.clone(), now);
+            }
+        }
+    }
+}
+
+impl Schedule {
+    /// The time at which a block is old enough. An hour is added to its age, for the adjacent blocks that hold other
+    /// spans of its traces, and to its arrival, so that late spans are merged with each other first.
+    fn due_at(&self, record: &BlockRecord) -> u64 {
+        let aged = record.ages_from_unix_nanos().saturating_add(self.after);
+        aged.max(record.arrived_unix_nanos()).saturating_add(HOUR_NANOS)
+    }
+
+    /// The end of the wait of history. New rules begin it again, but not once it is over, so it lasts two waits at most.
+    fn waits_until(&self, record: &BlockRecord) -> u64 {
+        if !is_history(record) {
+            return 0;
+        }
+        let own = record.arrived_unix_nanos().saturating_add(self.wait);
+        match self.rules_since < own.saturating_add(HOUR_NANOS) {
+            true => own.max(self.rules_since.saturating_add(self.wait)),
+            false => own,
+        }
+    }
+
+    /// Whether history may go before its wait is over, provided that every query matches in it.
+    fn may_go_early(&self, record: &BlockRecord, now: u64) -> bool {
+        seeded_bugs::is(SeededBug::ThinSkipsWait)
+            || (self.rules_since <= record.arrived_unix_nanos() && self.last_history + HOUR_NANOS <= now)
+    }
+}
+
+impl Thinner {
+    pub fn new(safeguards: Arc<Safeguards>, host: &dyn Host) -> Self {
+        Self {
+            safeguards,
+            state: Mutex::default(),
+            rules: Mutex::new(RuleAges::new(host)),
+        }
+    }
+
+    /// Discards all state while this node does not lead the ring.
+    pub fn on_leadership_lost(&self, host: &dyn Host) {
         *self.state.lock() = State::default();
+        *self.rules.lock() = RuleAges::new(host);
+    }
+
+    /// `None` if the tenant's blocks are not thinned.
+    fn schedule(&self, host: &dyn Host, view: &CatalogView, tenant: &TenantId, limits: &Limits) -> Option<Schedule> {
+        let after = nanos(limits.thins_after()?.duration());
+        let history = view.blocks_of(tenant).filter(|record| is_history(record));
+        let last_history = history.map(|record| record.arrived_unix_nanos()).max();
+        let rules = self.rules.lock();
+        Some(Schedule {
+            after: if seeded_bugs::is(SeededBug::ThinYoung) {
+                0
+            } else {
+                after
+            },
+            wait: nanos(host.settings().large_drop_wait.duration()),
+            rules_since: rules.changed.get(tenant).copied().unwrap_or(rules.watched_from),
+            last_history: last_history.unwrap_or(0),
+        })
     }
 
     /// Lists the blocks that are due. Returns a notice for operators, if thinning is delayed or has failed.
     pub async fn plan(&self, host: &dyn Host) -> Option<String> {
         let (view, now, settings) = (host.catalog().view(), host.catalog().now(), host.limits());
-        let before = std::mem::take(&mut *self.state.lock());
+        self.rules.lock().observe(&settings, &view, host.clock().unix_nanos());
+        let mut before = std::mem::take(&mut *self.state.lock());
         self.safeguards.check(now).ok()?;
+        let now = now.unix_nanos;
         // A block that has been due for longer than this did not become due by ageing alone.
-        let overdue = now
-            .unix_nanos
-            .saturating_sub(HOUR_NANOS + nanos(host.settings().interval.duration()));
-        let (mut state, mut delayed) = (State::default(), Vec::new());
+        let overdue = now.saturating_sub(HOUR_NANOS + nanos(host.settings().interval.duration()));
+        let (mut state, mut delays) = (State::default(), Vec::new());
+        before.doubted.retain(|block| view.block(*block).is_some());
         for (tenant, blocks) in view.tenants() {
-            let limits = settings.of(tenant.as_str());
-            let unthinned: Vec<_> = blocks
-                .iter()
-                .filter_map(|record| Some((due_at(record, &limits)?, record)))
-                .collect();
-            let due = unthinned
-                .iter()
-                .filter(|(at, _)| *at <= now.unix_nanos)
-                .map(|(_, record)| Arc::clone(record));
-            let overdue_blocks = unthinned.iter().filter(|(at, _)| *at < overdue).count();
+            let Some(schedule) = self.schedule(host, &view, tenant, &settings.of(tenant.as_str())) else {
+                continue;
+            };
+            let unthinned: Vec<_> = blocks.iter().filter(|record| !record.extent.is_thinned).collect();
+            let (mut due, mut waiting, mut overdue_blocks) = (Vec::new(), Vec::new(), 0);
+            for record in unthinned.iter().copied() {
+                let (at, until) = (schedule.due_at(record), schedule.waits_until(record));
+                overdue_blocks += usize::from(at.max(until) < overdue);
+                let may_go_early = schedule.may_go_early(record, now) && !before.doubted.contains(&record.id);
+                if at <= now && (until <= now || may_go_early) {
+                    due.push(record);
+                } else if at < until {
+                    waiting.push(record);
+                }
+            }
             let mut since = before.large_since.get(tenant).copied().flatten();
             match must_wait(host, &mut since, overdue_blocks as u64, unthinned.len() as u64) {
-                true => delayed.extend(
-                    due.max_by_key(|record| record.max_unix_nanos)
-                        .map(|newest| (overdue_blocks, newest)),
-                ),
-                false => state.due.extend(due),
+                true => delays.extend(Delay::new(&due, false)),
+                false => state.due.extend(due.into_iter().cloned()),
             }
+            delays.extend(Delay::new(&waiting, true));
             state.large_since.insert(tenant.clone(), since);
         }
-        state.due.sort_by_key(|record| std::cmp::Reverse(record.max_unix_nanos));
+        state
+            .due
+            .sort_by_key(|record| std::cmp::Reverse(record.ages_from_unix_nanos()));
+        state.doubted = before.doubted;
         *self.state.lock() = state;
-        let Some((overdue_blocks, newest)) = delayed.iter().max_by_key(|(overdue_blocks, _)| *overdue_blocks) else {
-            return before.failure;
-        };
-        let limits = settings.of(newest.tenant.as_str());
-        let kept_share = match kept_traces(host, newest, &limits.keep, limits.keep_percent).await {
-            Ok(kept) => format!(
-                "{:.1} % of the traces would stay",
-                percent(kept.len() as u64, newest.traces)
-            ),
-            Err(error) => format!("the kept share is unknown: {error:#}"),
-        };
-        Some(format!(
-            "{overdue_blocks} blocks of tenant {} are due at once, so they wait for {} (retention.large_drop_wait), \
-             as do those of {} other tenants. Of the newest one {kept_share}",
-            newest.tenant,
-            host.settings().large_drop_wait,
-            delayed.len() - 1
-        ))
+        let removing = tombstones::remove(host.catalog(), |tenant, cause| is_obsolete(&view, tenant, cause));
+        if let Err(error) = removing.await {
+            tracing::warn!("thinning: obsolete tombstones stay: {}", chain(&error));
+        }
+        match delays.iter().max_by_key(|delay| delay.blocks) {
+            Some(largest) => {
+                let tenants: BTreeSet<_> = delays.iter().map(|delay| &delay.newest.tenant).collect();
+                Some(largest.notice(host, tenants.len() - 1).await)
+            }
+            None => before.failure,
+        }
     }
 
     /// Whether the last plan has blocks left.
@@ -129,54 +224,126 @@ impl Thinner {
     /// Cancel: the block stays as it is, and the next round lists it again.
     pub async fn thin(&self, host: &dyn Host, compactor: &Compactor, runner: &dyn JobRunner, claim: Claim) {
         let record = Arc::clone(&claim.job().inputs[0]);
-        let limits = host.limits().of(record.tenant.as_str());
-        let is_allowed = || {
-            let now = host.catalog().now();
-            host.limits().of(record.tenant.as_str()) == limits
-                && self.safeguards.check(now).is_ok()
-                && due_at(&record, &limits).is_some_and(|at| at <= now.unix_nanos)
-        };
-        let job = JobSpec::Thin {
-            block: record.id,
-            keep: limits.keep.clone(),
-            keep_percent: limits.keep_percent,
-        };
-        match crate::rewrite(compactor, runner, claim, job, is_allowed).await {
+        match self.try_thin(host, compactor, runner, claim).await {
             Ok(None) => {}
             Ok(Some(removed)) => {
                 tracing::info!(tenant = %record.tenant, block = %record.id, traces = record.traces, removed, "thinned a block");
             }
             Err(error) => {
                 let (block, tenant) = (record.id, &record.tenant);
-                let failure = format!("block {block} of tenant {tenant} stays as it is: {}", chain(&error));
+                let failure = format!("block {block} of tenant {tenant} stays as it is: {error:#}");
                 tracing::warn!("thinning: {failure}");
                 self.state.lock().failure = Some(failure);
             }
         }
     }
+
+    /// Returns the number of removed traces; `None` if nothing changed.
+    async fn try_thin(
+        &self,
+        host: &dyn Host,
+        compactor: &Compactor,
+        runner: &dyn JobRunner,
+        claim: Claim,
+    ) -> anyhow::Result<Option<u64>> {
+        let (record, catalog) = (Arc::clone(&claim.job().inputs[0]), host.catalog());
+        let tenant = record.tenant.as_str();
+        // The rules of the plan: newer ones have not passed its safeguards.
+        let limits = self.rules.lock().limits.of(tenant);
+        let Some(schedule) = self.schedule(host, &catalog.view(), &record.tenant, &limits) else {
+            return Ok(None);
+        };
+        let is_allowed = || {
+            let now = catalog.now();
+            has_same_rules(&host.limits().of(tenant), &limits)
+                && self.safeguards.check(now).is_ok()
+                && schedule.due_at(&record) <= now.unix_nanos
+        };
+        if !is_allowed() {
+            return Ok(None);
+        }
+        if catalog.now().unix_nanos < schedule.waits_until(&record) && !limits.keep.is_empty() {
+            let kept = kept::judge(host, &record, &limits.keep, limits.keep_percent).await?;
+            if kept.unmatched_query.is_some() && !seeded_bugs::is(SeededBug::ThinSkipsWait) {
+                self.state.lock().doubted.insert(record.id);
+                return Ok(None);
+            }
+        }
+        let job = JobSpec::Thin {
+            block: record.id,
+            keep: limits.keep.clone(),
+            keep_percent: limits.keep_percent,
+        };
+        let output = runner.run(job).await?;
+        if let JobOutput::Thinned { split, .. } = &output {
+            let cause = Cause::Thinned {
+                block: record.id,
+                min_unix_nanos: record.min_unix_nanos,
+                max_unix_nanos: record.max_unix_nanos,
+            };
+            // An earlier attempt may have had other rules.
+            tombstones::remove(catalog, |_, known| known == cause).await?;
+            tombstones::add(catalog, &record.tenant, cause, split).await?;
+        }
+        // Rules and safeguards may have changed while the job ran.
+        match is_allowed() {
+            true => Ok(compactor.commit_rewrite(claim, output).await?),
+            false => Ok(None),
+        }
+    }
 }
 
-/// The traces of a block to keep, ascending. Never empty, because the summary needs a block to be stored in.
-pub(crate) async fn kept_traces(
-    host: &dyn Host,
-    record: &BlockRecord,
-    keep: &[String],
-    keep_percent: f64,
-) -> anyhow::Result<Vec<TraceId>> {
-    let (rules, target) = (rules(keep, Some(keep_percent))?, Target::Blocks(&[record.id]));
-    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant, target, &rules).await?);
-    let selection = select(host, &snapshot, target, &rules).await;
-    if let Some(missing) = selection.missing.first() {
-        bail!("{missing}");
+/// Whether these are tombstones of thinning, and no block that may hold other parts of their traces is left to thin.
+fn is_obsolete(view: &CatalogView, tenant: &TenantId, cause: Cause) -> bool {
+    let Cause::Thinned {
+        min_unix_nanos,
+        max_unix_nanos,
+        ..
+    } = cause
+    else {
+        return false;
+    };
+    let (start, end) = (
+        min_unix_nanos.saturating_sub(HOUR_NANOS),
+        max_unix_nanos.saturating_add(HOUR_NANOS),
+    );
+    let mut later = view.blocks_ending_from(tenant, start);
+    !later.any(|record| !record.extent.is_thinned && record.overlaps(start, end))
+}
+
+impl Delay {
+    fn new(blocks: &[&Arc<BlockRecord>], is_history: bool) -> Option<Self> {
+        let newest = blocks.iter().max_by_key(|record| record.ages_from_unix_nanos())?;
+        Some(Self {
+            blocks: blocks.len(),
+            newest: Arc::clone(newest),
+            is_history,
+        })
     }
-    if selection.traces < record.traces {
-        bail!(
-            "only {} of its {} traces were evaluated",
-            selection.traces,
-            record.traces
-        );
+
+    async fn notice(&self, host: &dyn Host, other_tenants: usize) -> String {
+        let Self { blocks, newest, .. } = self;
+        let (tenant, wait) = (&newest.tenant, host.settings().large_drop_wait);
+        let limits = host.limits().of(tenant.as_str());
+        let outlook = match kept::judge(host, newest, &limits.keep, limits.keep_percent).await {
+            Ok(kept) => {
+                let share = percent(kept.traces.len() as u64, newest.traces);
+                let unmatched = kept.unmatched_query.map(|at| format!(", and keep[{at}] matches none"));
+                format!("{share:.1} % of the traces would stay{}", unmatched.unwrap_or_default())
+            }
+            Err(error) => format!("the kept share is unknown: {error:#}"),
+        };
+        let state = match self.is_history {
+            true => format!(
+                "arrived late, as by an import. They wait for {wait} (retention.large_drop_wait), or for an hour if the \
+                 rules were there first and each of them matches"
+            ),
+            false => format!("are due at once, so they wait for {wait} (retention.large_drop_wait)"),
+        };
+        let others = match other_tenants {
+            0 => String::new(),
+            others => format!(". Blocks of {others} other tenants wait too"),
+        };
+        format!("{blocks} blocks of tenant {tenant} {state}. Of the newest one {outlook}{others}")
     }
-    let placeholder = selection.first_of_sample().filter(|_| selection.found.is_empty());
-    let found = selection.found.into_iter().map(|(trace, _)| trace);
-    Ok(found.chain(placeholder).collect())
 }

@@ -93,7 +93,7 @@ where
 fn newest_blocks(snapshot: &Snapshot) -> Vec<Arc<BlockRecord>> {
     let mut records: Vec<_> = snapshot
         .blocks()
-        .filter(|record| !record.extent.is_thinned)
+        .filter(|record| !record.extent.is_thinned && record.spans > 0)
         .cloned()
         .collect();
     records.sort_by_key(|record| std::cmp::Reverse(record.ages_from_unix_nanos()));

@@ -57,7 +57,7 @@ struct Sample {
 }
 
 impl<'a> TenantImport<'a> {
-    /// Sends an empty request, which checks the credential and returns the tenant's retention.
+    /// Sends an empty request, which checks the credential and returns the tenant's retention and thinning.
     pub(crate) async fn begin(
         import: &'a mut Import,
         tenant: Option<&str>,
@@ -71,6 +71,9 @@ impl<'a> TenantImport<'a> {
         if let Some(destination) = &mut destination {
             destination.tenant = destination.tenant.take().or(tenant.map(str::to_owned));
             totals = destination.import(Default::default()).await?;
+            if let Some(thinning) = &totals.thinning {
+                writeln!(out, "tenant {}: {thinning}", totals.tenant)?;
+            }
         }
         Ok(Self {
             import,

@@ -15,6 +15,9 @@ pub struct Receipt {
     pub tenant: String,
     /// Spans that ended earlier are past the tenant's retention.
     pub oldest_unix_nanos: u64,
+    /// A sentence on the spans that thinning will remove, if the tenant has `thin_after`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thinning: Option<String>,
     pub stored: u64,
     pub duplicates: u64,
     /// Spans by reason.

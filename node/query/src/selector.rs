@@ -1,11 +1,12 @@
 //! A search as a predicate on traces, without window, order or limit: a rule of `keep` or `erase`.
 
-use model::TraceId;
+use model::{Scope, TraceId};
 
 use crate::ast::Body;
 use crate::budget::Budget;
 use crate::codec::{Codec, Malformed};
 use crate::error::{Error, Result};
+use crate::field::Field;
 use crate::plan::{SearchPlan, SearchRequest};
 use crate::source::{Chunk, TimeRange};
 
@@ -43,6 +44,17 @@ impl TraceSelector {
     /// False if a trace matches exactly when one of its spans does, each evaluated on its own.
     pub fn needs_whole_trace(&self) -> bool {
         self.0.plan.needs_whole_trace()
+    }
+
+    /// Whether the query is one filter on the name of the service alone.
+    pub fn reads_only_service(&self) -> bool {
+        let Some(filter) = self.0.plan.only_filter().filter(|filter| !filter.needs_roots()) else {
+            return false;
+        };
+        let mut fields = Vec::new();
+        filter.fields(&mut fields);
+        let names = [Some(Scope::Resource), None].map(|scope| Field::attribute(scope, "service.name"));
+        !fields.is_empty() && fields.iter().all(|field| names.contains(field))
     }
 
     /// The matching traces of the chunk, among those that are not `is_split`.

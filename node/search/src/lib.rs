@@ -11,6 +11,7 @@ pub mod caches;
 pub mod chunk;
 pub mod compare;
 pub mod context;
+pub mod erased_services;
 pub mod error;
 pub mod executor;
 pub mod fair_scheduler;

@@ -97,6 +97,16 @@ impl TagLookup {
 }
 
 impl RemotePlan {
+    /// A range that includes the times of the spans that the plan is about.
+    pub fn window(&self) -> TimeRange {
+        match self {
+            Self::Search(plan) | Self::Lookup(plan, _) => plan.request().window,
+            Self::Metrics(plan) | Self::LiveMetrics(plan) => plan.intervals().window(),
+            Self::TagNames(lookup, _) | Self::TagValues(lookup, _) => lookup.window,
+            _ => TimeRange::ALWAYS,
+        }
+    }
+
     /// The traces that the plan is about; `None` if it may read any.
     pub fn only_traces(&self) -> Option<Vec<TraceId>> {
         match self {

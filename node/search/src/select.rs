@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use catalog::CatalogView;
+use catalog::{BlockRecord, CatalogView};
 use model::{BlockId, TimeCoverage, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
@@ -15,9 +15,9 @@ use query::source::{Chunk, TimeRange};
 use query::{Inspected, TraceSelector};
 
 use crate::context::QueryContext;
-use crate::error::Result;
+use crate::error::{Result, chain};
 use crate::executor::{self, ChunkOutcome, ScanOperator};
-use crate::job::Job;
+use crate::job::{Job, JoinedPlaces};
 use crate::remote_plan::{RemotePlan, RemoteSelection};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
 use crate::snapshot::Snapshot;
@@ -38,7 +38,7 @@ pub enum Target<'a> {
 /// The rules of one selection.
 #[derive(Debug)]
 pub struct Rules {
-    /// Fewer than 64, because each has a bit in [`Selection::found`].
+    /// At most 64, because each has a bit in [`Selection::found`].
     pub selectors: Vec<TraceSelector>,
     /// `Some`: every trace gets a verdict, and this fraction of the traces (0 to 1) is selected by the hash of the
     /// trace id. `None`: a match need only be found in the block that holds the matching spans, so indexes and filters
@@ -99,6 +99,8 @@ pub struct Selection {
     pub traces: u64,
     /// The first of these traces in the order (is split, sample hash).
     first: Option<(bool, u64, TraceId)>,
+    /// Traces of the target that may have parts elsewhere, ascending. Not sent to other nodes.
+    pub split: Vec<TraceId>,
     /// Parts that could not be read; the selection may lack traces unless this is empty.
     pub missing: Vec<String>,
 }
@@ -129,7 +131,7 @@ impl Selection {
             found,
             traces: traces.len() as u64,
             first: traces.iter().map(|trace| (true, sample_hash(trace), *trace)).min(),
-            missing: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -154,7 +156,7 @@ impl Codec for Selection {
             times,
             traces,
             first: first.map(|(is_split, trace)| (is_split, sample_hash(&trace), trace)),
-            missing: Vec::new(),
+            ..Self::default()
         })
     }
 }
@@ -212,6 +214,7 @@ pub async fn select(
         let mut traces = std::mem::take(&mut *work.split.lock());
         traces.sort_unstable();
         traces.dedup();
+        selection.lock().split.extend(&traces);
         let claimed: Vec<TraceId> = traces.extract_if(.., |trace| leaders.claimed.contains(trace)).collect();
         selection.lock().add(verdicts.of(&claimed));
         if !traces.is_empty() {
@@ -226,7 +229,53 @@ pub async fn select(
     }
     let mut selection = std::mem::take(&mut *selection.lock());
     combine(&mut selection.found);
+    selection.split.sort_unstable();
+    selection.split.dedup();
     selection.missing = stats.missing;
+    Ok(selection)
+}
+
+/// Evaluates each of `traces` as a whole: its parts in `records`, however far apart, and its live spans. A trace with
+/// live spans on another node gets no verdict, and is listed in [`Selection::split`]. Leaders must have scanned for
+/// the [`Rules::remote_plan`] of these blocks.
+///
+/// Errors: budget errors.
+pub async fn judge(
+    snapshot: &Arc<Snapshot>,
+    mut traces: Vec<TraceId>,
+    records: Vec<Arc<BlockRecord>>,
+    rules: &Arc<Rules>,
+    context: &QueryContext,
+) -> Result<Selection> {
+    let (mut stats, leaders) = (ScanStats::default(), &snapshot.scanned);
+    stats.missing.clone_from(&snapshot.missing);
+    let ignore = |_: &[u8], _: &Budget| Ok(true);
+    leaders.merge(&snapshot.tenant, context, &mut stats, ignore).await?;
+    let split = traces.extract_if(.., |trace| leaders.claimed.contains(trace)).collect();
+    let mut spooled = Vec::new();
+    for block in snapshot.spooled() {
+        if let Some(section) = block.section_of(&snapshot.tenant) {
+            match context.blocks.open_spooled(block, section).await {
+                Ok(open) => spooled.push(open),
+                Err(error) => stats.missing.push(chain(&error)),
+            }
+        }
+    }
+    let work = Arc::new(SelectionScan {
+        rules: Arc::clone(rules),
+        stage: Stage::default(),
+        split: Mutex::default(),
+        selection: Arc::default(),
+    });
+    let whole = Job::Join {
+        traces,
+        latest_start: u64::MAX,
+        places: Arc::new(JoinedPlaces { records, spooled }),
+    };
+    executor::run(snapshot, context, &work, vec![whole], &mut stats).await?;
+    let mut selection = std::mem::take(&mut *work.selection.lock());
+    combine(&mut selection.found);
+    (selection.split, selection.missing) = (split, stats.missing);
     Ok(selection)
 }
 

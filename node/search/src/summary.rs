@@ -24,8 +24,10 @@ use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 
 pub use self::day_sum::DaySums;
+pub(crate) use self::day_sum::table_of;
 use self::day_sum::{Binning, DayKey, DaySum};
 use crate::context::QueryContext;
+use crate::erased_services::ErasedServices;
 use crate::error::{Result, unreadable};
 use crate::metrics_query::{MetricsAnswer, measure};
 use crate::snapshot::{Snapshot, rfc3339};
@@ -53,8 +55,24 @@ pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option
 }
 
 fn may_scan(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
-    let is_thinned = |snapshot: &Arc<Snapshot>| snapshot.thinned_until(plan.intervals().window()).is_some();
-    !plan.is_long_range() && !snapshots.iter().any(is_thinned)
+    !plan.is_long_range() && thinned_until(snapshots, plan).is_none()
+}
+
+fn thinned_until(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Option<u64> {
+    let window = plan.intervals().window();
+    snapshots
+        .iter()
+        .filter_map(|snapshot| snapshot.thinned_until(window))
+        .max()
+}
+
+/// The reason that marks an answer as partial if thinning forces longer intervals than the query has.
+fn widening_note(snapshots: &[Arc<Snapshot>], requested: &MetricsPlan, used: &Intervals) -> Option<String> {
+    let until = thinned_until(snapshots, requested).filter(|_| !requested.intervals().are_of_whole_cells())?;
+    let (until, minutes) = (rfc3339(until), used.step_nanos().div_ceil(60 * 1_000_000_000));
+    Some(format!(
+        "before {until} spans are counted by whole five minutes, so each value covers {minutes} minutes"
+    ))
 }
 
 /// Answers a query from summaries. Also returns the plan with the intervals actually used. `None`: the snapshots must
@@ -67,7 +85,7 @@ pub async fn answer(
     context: &QueryContext,
     cache: &DaySums,
 ) -> Result<Option<(Arc<MetricsPlan>, MetricsAnswer)>> {
-    let may_scan = may_scan(snapshots, plan);
+    let (may_scan, requested) = (may_scan(snapshots, plan), plan);
     let Some((plan, pipelines)) = widened(snapshots, plan)?.zip(plan.summary_pipelines()) else {
         return Ok(None);
     };
@@ -76,10 +94,11 @@ pub async fn answer(
     let mut answer = MetricsAnswer::default();
     for snapshot in snapshots {
         let (mut legs, mut stats) = (Vec::new(), ScanStats::default());
-        let mut uncounted = 0;
+        let (mut uncounted, erased) = (0, ErasedServices::new(&snapshot.hidden_by));
         for pipeline in &pipelines {
             let summing = Summing {
                 snapshot,
+                erased: &erased,
                 pipeline,
                 intervals: plan.intervals(),
                 context,
@@ -118,6 +137,8 @@ pub async fn answer(
         answer.partial.merge(live.partial, series_max);
         answer.stats.add(live.stats);
     }
+    let note = widening_note(snapshots, requested, &plan.intervals());
+    answer.stats.missing.extend(note);
     Ok(Some((plan, answer)))
 }
 
@@ -134,6 +155,7 @@ fn prefers_summaries(snapshots: &[Arc<Snapshot>], requested: &Intervals) -> bool
 /// Evaluates one pipeline over the summaries of one tenant's blocks.
 struct Summing<'a> {
     snapshot: &'a Snapshot,
+    erased: &'a ErasedServices,
     pipeline: &'a Arc<SummaryPipeline>,
     intervals: Intervals,
     context: &'a QueryContext,
@@ -229,7 +251,10 @@ impl Summing<'_> {
     async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
         let key = DayKey {
             tenant: self.snapshot.tenant.clone(),
-            pipeline: self.pipeline.cache_key.clone(),
+            pipeline: match self.erased.is_empty() {
+                true => self.pipeline.cache_key.clone(),
+                false => format!("{} {:?}", self.pipeline.cache_key, self.snapshot.hidden_by),
+            },
             day,
             binning,
         };
@@ -281,6 +306,7 @@ impl Summing<'_> {
         budget.spend_bytes(bytes)?;
         budget.hold(bytes)?;
         let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
+        let erased = self.erased.clone();
         let added = self.context.compute(&self.snapshot.tenant, move |budget| {
             let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
             for (record, stored) in records.into_iter().zip(fetched) {
@@ -290,7 +316,10 @@ impl Summing<'_> {
                     Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)
                 });
                 match decoded {
-                    Ok(summary) => {
+                    Ok(mut summary) => {
+                        if let Some(summary) = summary.as_mut().filter(|_| !erased.is_empty()) {
+                            summary.forget_services(&|name| erased.contains(name));
+                        }
                         // Charged twice, because sorting the cells lists them a second time.
                         let bytes = summary.as_ref().map_or(0, |summary| 2 * summary.cells.heap_bytes());
                         budget.hold(bytes)?;

@@ -78,6 +78,10 @@ seeded_bugs! {
     SummaryOfOneInput = "summary-of-one-input",
     /// Blocks are thinned before they are `thin_after` old.
     ThinYoung = "thin-young",
+    /// Blocks that arrived as history are thinned without the wait, by rules that are newer than they are.
+    ThinSkipsWait = "thin-skips-wait",
+    /// A trace is erased on a verdict about its first spans, before the others have had time to arrive.
+    EraseUnsettled = "erase-unsettled",
     /// A rewritten block counts only the spans that it keeps.
     ThinWithoutSummary = "thin-without-summary",
     /// Other tenants' blocks stay in an object from which a trace was erased, and keep it in the bucket.

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
+use crate::retention_rules::{inherit_erase, inherit_keep};
 use crate::section::{limits, named, section};
 
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
@@ -63,11 +64,13 @@ limits! {
         retention: Period = Period::days(14),
         /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
         thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
-        /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`.
+        /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`. A tenant's list replaces the
+        /// default one, but lines that name one trace always add to the other list.
         keep: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Share of all other traces that stays after `thin_after`, from 0 to 100.
         keep_percent: f64 = 0.0 => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
+        /// A tenant's list applies together with the default one.
         erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.
         queries_concurrent_max: u32 = 20,
@@ -125,15 +128,22 @@ section! {
 }
 
 impl LimitSettings {
-    /// The tenant's effective limits.
+    /// The tenant's effective limits; see [`Limits::of_tenant`].
     pub fn of(&self, tenant: &str) -> Limits {
         match self.tenants.get(tenant) {
-            Some(patch) => self.defaults.patched(patch),
+            Some(patch) => self.defaults.of_tenant(patch),
             None => self.defaults.clone(),
         }
     }
 
-    /// The tenant's `erase`, without a copy of its other limits.
+    /// The tenant's effective `erase`, without a copy of its other limits.
+    pub fn erase_rules(&self, tenant: &str) -> Vec<String> {
+        let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
+        inherit_erase(&self.defaults.erase, own.map_or(&[], Vec::as_slice))
+    }
+
+    /// The tenant's own `erase`, or else the default one.
+    #[deprecated(note = "both lists apply: use `erase_rules`")]
     pub fn erase_of(&self, tenant: &str) -> &[String] {
         let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
         own.unwrap_or(&self.defaults.erase)
@@ -178,6 +188,20 @@ impl LimitSettings {
 const INGEST_RATE_SHARED: ByteSize = ByteSize::mb(30);
 
 impl Limits {
+    /// These defaults with a tenant's overrides. Each replaces its default, but for the lists of rules
+    /// ([`inherit_keep`], [`inherit_erase`]).
+    #[must_use]
+    pub fn of_tenant(&self, patch: &LimitsPatch) -> Self {
+        let mut limits = self.patched(patch);
+        if let Some(own) = &patch.keep {
+            limits.keep = inherit_keep(&self.keep, own);
+        }
+        if let Some(own) = &patch.erase {
+            limits.erase = inherit_erase(&self.erase, own);
+        }
+        limits
+    }
+
     /// The effective rate; `None` if unlimited.
     pub fn ingest_rate_where(&self, multitenancy: bool) -> Option<ByteSize> {
         self.ingest_rate.or(multitenancy.then_some(INGEST_RATE_SHARED))

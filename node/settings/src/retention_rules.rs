@@ -1,4 +1,4 @@
-//! Extracts the rules `keep` and `erase` from a settings file or a resource, for a dry run.
+//! The rules `keep` and `erase`: how a tenant inherits them, and their extraction from a file for a dry run.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,6 +14,33 @@ pub struct RetentionRules {
     pub keep: Vec<String>,
     pub keep_percent: f64,
     pub erase: Vec<String>,
+}
+
+/// Whether a query names one trace, as the line from `vivace retention keep` does.
+pub fn is_pin(query: &str) -> bool {
+    let query: String = query.split_whitespace().collect();
+    let id = query
+        .strip_prefix("{trace:id=\"")
+        .and_then(|rest| rest.strip_suffix("\"}"));
+    id.is_some_and(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()))
+}
+
+/// A tenant's effective `keep`. Its own list replaces the default one, but a pin neither replaces nor is replaced, so
+/// that adding one to either list never deletes more.
+pub fn inherit_keep(defaults: &[String], own: &[String]) -> Vec<String> {
+    let only_pins = !own.is_empty() && own.iter().all(|query| is_pin(query));
+    let inherited = defaults.iter().filter(|query| only_pins || is_pin(query));
+    union(inherited, own)
+}
+
+/// A tenant's effective `erase`: both lists, so that no tenant escapes the cluster's.
+pub fn inherit_erase(defaults: &[String], own: &[String]) -> Vec<String> {
+    union(defaults.iter(), own)
+}
+
+fn union<'a>(inherited: impl Iterator<Item = &'a String>, own: &'a [String]) -> Vec<String> {
+    let inherited = inherited.filter(|query| !own.contains(query));
+    inherited.chain(own).cloned().collect()
 }
 
 /// Any YAML mapping that holds the rules or encloses them.
@@ -57,9 +84,11 @@ impl RetentionRules {
         }
         let mut rules = Self::default();
         for section in sections.into_iter().flatten().chain([top]) {
-            rules.keep = section.keep.unwrap_or(rules.keep);
+            if let Some(own) = section.keep {
+                rules.keep = inherit_keep(&rules.keep, &own);
+            }
             rules.keep_percent = section.keep_percent.unwrap_or(rules.keep_percent);
-            rules.erase = section.erase.unwrap_or(rules.erase);
+            rules.erase = inherit_erase(&rules.erase, &section.erase.unwrap_or_default());
         }
         match rules == Self::default() {
             true => Err(format!("has no keep, keep_percent or erase for tenant {tenant}")),
@@ -91,6 +120,24 @@ mod tests {
                 .unwrap_err()
                 .contains("no keep")
         );
+    }
+
+    #[test]
+    fn a_tenant_has_both_lists_of_erase_and_a_pin_never_removes_a_rule_of_keep() {
+        const PIN: &str = r#"{ trace:id = "4bf9" }"#;
+        let of = |defaults: &str, own: &str| {
+            let text = format!("limits: {{defaults: {{{defaults}}}, tenants: {{a: {{{own}}}}}}}");
+            let limits = crate::parse(&text.replace("PIN", &format!("'{PIN}'"))).unwrap().limits;
+            assert_eq!(limits.erase_rules("a"), limits.of("a").erase);
+            limits.of("a")
+        };
+        assert_eq!(of("erase: [x, z]", "erase: [z, w]").erase, ["x", "z", "w"]);
+        assert_eq!(of("erase: [x]", "erase: []").erase, ["x"]);
+        assert_eq!(of("keep: [x]", "keep: [PIN]").keep, ["x", PIN]);
+        assert_eq!(of("keep: [x, PIN]", "keep: [z]").keep, [PIN, "z"]);
+        assert_eq!(of("keep: [x]", "keep: [z, PIN]").keep, ["z", PIN]);
+        assert!(of("keep: [x]", "keep: []").keep.is_empty());
+        assert!(!is_pin(r#"{ trace:id = "4b" && name = "f9" }"#));
     }
 
     #[test]

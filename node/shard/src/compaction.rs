@@ -28,7 +28,7 @@ mod picker;
 mod splits;
 
 pub use self::compactor::{Claim, Compactor, CompactorOptions, Outcome};
-pub use self::merger::{Merger, TracePredicate};
+pub use self::merger::{Merger, Rewrite, ServicePredicate, TracePredicate};
 pub use self::picker::{BLOCK_SPANS_MAX, Job, Rules, Window, due};
 
 #[cfg(test)]

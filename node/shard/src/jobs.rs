@@ -55,8 +55,12 @@ pub enum JobSpec {
         keep: Vec<String>,
         keep_percent: f64,
     },
-    /// Rewrite a block without these traces, which ascend.
-    Erase { block: BlockId, traces: Arc<[TraceId]> },
+    /// Rewrite a block without these traces, which ascend, and without the names of services that `erase` matches.
+    Erase {
+        block: BlockId,
+        traces: Arc<[TraceId]>,
+        erase: Vec<String>,
+    },
     /// Find which of these traces, which ascend, each block holds. The job carries the records, because the blocks may
     /// leave the catalog meanwhile.
     Probe { blocks: Catalog, traces: Arc<[TraceId]> },
@@ -73,6 +77,8 @@ pub enum JobOutput {
         /// Blocks that an index leaves out because they cannot be read.
         damaged: Vec<BlockId>,
     },
+    /// The command that commits a thinned block, and the dropped traces that other blocks may hold parts of, ascending.
+    Thinned { command: Box<Command>, split: Vec<TraceId> },
     /// For the first blocks of a probe, in order: the traces that it may hold, or why it cannot be read. The list ends
     /// early when it reaches [`TRACES_MAX`].
     Held(Vec<Result<Vec<TraceId>, String>>),

@@ -3,8 +3,8 @@
 //! [`expired`] chooses the blocks from the catalog, the ring's time and the [`Safeguards`]; [`Retention`] removes them.
 //!
 //! Invariants:
-//! - A block is removed only when its latest span is older than its tenant's retention. A block that ends in the future
-//!   is never removed.
+//! - A block is removed only when its latest span is older than its tenant's retention. Spans that ended over an
+//!   hour after they arrived do not count ([`catalog::BlockRecord::ages_from_unix_nanos`]).
 //! - While a safeguard is active, nothing is deleted, neither blocks nor objects: a wrong clock makes everything look
 //!   old. A safeguard that concerns the store alone keeps objects only ([`Safeguards::check_store`]).
 //! - Safeguards bound the share that is deleted, not the speed. A run drops at most a fifth of all blocks, or

@@ -79,10 +79,9 @@ impl SectionTraces {
     /// The extent for the block's record in the catalog.
     pub fn extent(&self) -> BlockExtent {
         BlockExtent {
-            is_thinned: false,
             times: self.times.clone(),
             hashes: self.hashes,
-            shared_times: None,
+            ..BlockExtent::default()
         }
     }
 }

@@ -34,7 +34,7 @@ const TIMEOUT_MILLIS: u64 = 10_000;
 const WRITES_MAX: usize = 24;
 const QUERIES_MAX: usize = 6;
 /// A time range that contains every span of a run.
-const WINDOW_UNIX_NANOS: (u64, u64) = (1_767_225_000_000_000_000, 1_767_236_000_000_000_000);
+const WINDOW_UNIX_NANOS: (u64, u64) = (1_767_225_000_000_000_000, 1_767_236_100_000_000_000);
 
 /// A batch's outcome as its client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -165,11 +165,7 @@ impl Clients {
         self.poll_responses();
         let now = self.world.now_millis();
         if self.rate_per_mille > 0 && self.writes.len() < WRITES_MAX && self.rng.per_mille(self.rate_per_mille) {
-            let batch = self.next_batch;
-            self.next_batch += 1;
-            self.states.insert(batch, BatchState::Unknown);
-            self.tally.sent += 1;
-            self.send(batch, machines);
+            self.send_next(machines);
         }
         while let Some((at, batch)) = self.retries.first().copied()
             && at <= now
@@ -178,6 +174,15 @@ impl Clients {
             self.tally.retries += 1;
             self.send(batch, machines);
         }
+    }
+
+    /// Sends a new batch.
+    pub(crate) fn send_next(&mut self, machines: &[Machine]) {
+        let batch = self.next_batch;
+        self.next_batch += 1;
+        self.states.insert(batch, BatchState::Unknown);
+        self.tally.sent += 1;
+        self.send(batch, machines);
     }
 
     /// Sends a random query to a random machine.
@@ -278,7 +283,7 @@ impl Clients {
     pub(crate) fn query_count(&mut self, tenant: TenantId, machine: &Machine, must_be_complete: bool) {
         let (done, answer) = oneshot::channel();
         let stored = self.states.iter().filter(|(_, state)| **state == BatchState::Stored);
-        // A block that holds only erased traces is deleted together with its summary.
+        // Below feature level 2 a block that holds only erased traces is deleted together with its summary.
         let is_counted = |batch: &u64| !self.erased.contains(&Trace::Own(*batch));
         let floor = self.spans_of(stored.map(|(batch, _)| *batch).filter(is_counted), &tenant);
         self.count_queries += 1;

@@ -90,7 +90,7 @@ impl StandaloneAdmin {
 /// Whether a page of `/status/overrides` has the tenant's limits.
 fn shows(page: &str, limits: &LimitSettings, tenant: &str) -> bool {
     let wanted = Limits {
-        erase: limits.erase_of(tenant).to_vec(),
+        erase: limits.erase_rules(tenant),
         ..limits.of(tenant)
     };
     // A refusal of the operator's token is prose, which is no map of limits.

@@ -271,6 +271,7 @@ fn wanted(
         patch.retention = Some(SHORTEST);
     }
     retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);
+    retention_rules::inherit(defaults, &mut patch);
     Ok((patch, note))
 }
 

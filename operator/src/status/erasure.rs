@@ -13,7 +13,7 @@ pub(super) const ERASED: &str = "Erased";
 /// Sets the condition for one tenant or, with `None`, for the whole cluster.
 pub(super) fn condition(conditions: &mut Conditions<'_>, cluster: &Cluster, observed: &Observed, tenant: Option<&str>) {
     let limits = &cluster.settings.limits;
-    let erases = |tenant: &str| !limits.erase_of(tenant).is_empty();
+    let erases = |tenant: &str| !limits.erase_rules(tenant).is_empty();
     let any_erases = || !limits.defaults.erase.is_empty() || limits.tenants.keys().any(|tenant| erases(tenant));
     if !tenant.map_or_else(any_erases, erases) {
         return;

@@ -284,7 +284,7 @@ proptest! {
 async fn another_node_uses_the_findings_once_all_blocks_are_searched() {
     let (mut node, tenant) = (node_with_leak().await, TenantId::single());
     node.configure(ERASE);
-    let rules = node.host.limits().erase_of(tenant.as_str()).to_vec();
+    let rules = node.host.limits().erase_rules(tenant.as_str());
     node.erasures
         .hide(&mut node.host.everything(&tenant), &node.host.limits());
     assert!(

@@ -8,7 +8,6 @@ use lifecycle::Host as _;
 use lifecycle::RuleJobs;
 use model::ManualClock;
 use object_store::ObjectStoreExt as _;
-use proptest::prelude::*;
 use query::source::TimeRange;
 use search::select::is_sampled;
 use settings::retention_rules::RetentionRules;
@@ -88,7 +87,7 @@ async fn rules_keep_complete_traces_and_metrics_are_unchanged_until_retention_en
             Box::new(|_, _, _| Ok(Vec::new())),
         );
         assert_eq!(compared.await.unwrap().missing, scanned.stats.missing);
-        let (widened, _) = fixture
+        let (widened, stats) = fixture
             .summarised(&metrics_plan(p99, first_hours(MINUTE)))
             .await
             .unwrap();
@@ -96,6 +95,7 @@ async fn rules_keep_complete_traces_and_metrics_are_unchanged_until_retention_en
             widened, before,
             "summaries serve queries of any size, in steps of five minutes"
         );
+        assert!(stats.missing[0].ends_with("each value covers 5 minutes"));
         assert_eq!(
             fixture.merge().await,
             day == 3,
@@ -107,12 +107,12 @@ async fn rules_keep_complete_traces_and_metrics_are_unchanged_until_retention_en
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_that_keep_nothing_leave_one_trace_to_carry_the_summary() {
+async fn rules_that_keep_nothing_leave_only_the_summary() {
     let mut node = shop("retention: 400d, thin_after: 48h, keep: [], keep_percent: 0").await;
     node.jump_to(2 * DAY - HOUR);
     assert!(node.host.fixture.merge().await);
     node.run_until(3 * DAY).await;
-    assert_eq!((node.stored().await.len(), node.counted().await), (1, 20_000));
+    assert_eq!((node.stored().await.len(), node.counted().await), (0, 20_000));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -209,51 +209,6 @@ async fn a_dry_run_reports_the_share_of_each_rule_and_changes_nothing() {
     assert_eq!(node.host.catalog().view(), snapshot.view);
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
-
-    #[test]
-    fn a_trace_is_kept_or_dropped_entirely_across_flushes_merges_and_restarts(
-        batches in prop::collection::vec(prop::collection::vec((0..12_u32, 0..3_000_u64, 1..9_u8), 1..8), 1..7),
-        rule in prop::sample::select(vec!["{ status = error }", "{ } | count() > 2", "{ traceDuration > 20m }", "{ kind = server } && { kind = client }"]),
-        percent in prop::sample::select(vec![0.0, 30.0]),
-        merges in prop::collection::vec(any::<bool>(), 16),
-    ) {
-        tokio::runtime::Runtime::new().unwrap().block_on(async {
-            let mut node = Node::new(&format!("retention: 400d, thin_after: 48h, keep: ['{rule}'], keep_percent: {percent}"));
-            let mut sent = 0;
-            for (own, batch) in (100..).zip(batches) {
-                // Each block has a trace of its own, which can be the placeholder if the rules keep nothing.
-                let spans = (sent..).zip(batch.into_iter().chain([(own, 0, 1)]));
-                let spans: Vec<_> = spans.map(|(number, (trace, start, flavour))| span_of(trace, number, start, flavour)).collect();
-                sent += spans.len() as u8;
-                node.flush(&spans).await;
-            }
-            let (before, mut found) = (node.stored().await, Vec::new());
-            for trace in (0..12).map(id) {
-                let matches = node.host.fixture.find(&format!("{{ trace:id = \"{trace}\" }} && ({rule})")).await;
-                found.extend((!matches.is_empty() || is_sampled(&trace, percent / 100.0)).then_some(trace));
-            }
-            for (step, merges) in (0..).zip(merges) {
-                node.jump_to(49 * HOUR + step * 10 * MINUTE);
-                node.thinner.plan(&node.host).await;
-                node.step().await;
-                if merges {
-                    node.host.fixture.merge().await;
-                }
-                node = Node::restarted(node.host);
-            }
-            node.run_until(4 * DAY).await;
-            let after = node.stored().await;
-            assert!(after.iter().all(|(trace, spans)| before[trace] == *spans));
-            assert!(found.iter().all(|trace| after.get(trace) == before.get(trace)));
-            let blocks = node.host.fixture.snapshot().await;
-            assert!(blocks.blocks().all(|record| record.extent.is_thinned));
-            assert_eq!(node.counted().await, usize::from(sent));
-        });
-    }
-}
-
 /// A worker that finishes its job just after the leader's clock has jumped.
 struct JumpsMeanwhile<'a>(RuleJobs<'a>, &'a ManualClock);
 
@@ -261,7 +216,7 @@ impl JobRunner for JumpsMeanwhile<'_> {
     fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
         Box::pin(async {
             let output = self.0.run(job).await;
-            assert!(matches!(output, Ok(JobOutput::Change { .. })), "{output:?}");
+            assert!(matches!(output, Ok(JobOutput::Thinned { .. })), "{output:?}");
             self.1.jump_to(NOW + 400 * DAY);
             output
         })

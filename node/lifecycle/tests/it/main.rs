@@ -7,4 +7,6 @@ mod erasing;
 #[allow(dead_code, reason = "the tests of `search` use the rest")]
 mod fixture;
 mod keeping;
+mod naive_model;
 mod node;
+mod verdicts;

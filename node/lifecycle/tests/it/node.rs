@@ -49,7 +49,7 @@ pub(crate) fn first_hours(step: u64) -> Intervals {
 pub(crate) struct TestHost {
     pub(crate) fixture: Fixture,
     pub(crate) clock: Arc<ManualClock>,
-    settings: NodeSettings,
+    pub(crate) settings: NodeSettings,
 }
 
 impl TestHost {
@@ -116,11 +116,11 @@ impl Node {
     pub(crate) fn restarted(host: TestHost) -> Self {
         let safeguards = Arc::new(Safeguards::new(Arc::clone(&host.clock) as _, Duration::from_secs(600)));
         safeguards.surveyed(0);
-        let erasures = Arc::<Erasures>::default();
+        let erasures = Arc::new(Erasures::new(host.limits()));
         Self {
             scanner: Scanner::new(Arc::clone(&erasures), 1_000),
             eraser: Eraser::new(Arc::clone(&erasures)),
-            thinner: Thinner::new(Arc::clone(&safeguards)),
+            thinner: Thinner::new(Arc::clone(&safeguards), &host),
             host,
             erasures,
             safeguards,
@@ -278,7 +278,11 @@ impl Node {
 
     /// The number of spans according to the summaries.
     pub(crate) async fn counted(&self) -> usize {
-        let set = self.summarised("{ } | count_over_time()").await;
+        let start = NOW - NOW % HOUR - HOUR;
+        let intervals = Intervals::range(start, start + 6 * DAY, HOUR).unwrap();
+        let plan = metrics_plan("{ } | count_over_time()", intervals).into_long_range();
+        let (set, stats) = self.host.fixture.summarised(&plan).await.unwrap();
+        assert_eq!(stats.missing, Vec::<String>::new());
         set.series
             .iter()
             .flat_map(|series| &series.samples)

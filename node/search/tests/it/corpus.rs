@@ -73,6 +73,7 @@ fn job_lease() {
             JobSpec::Erase {
                 block,
                 traces: traces.clone().into(),
+                erase: Vec::new(),
             },
             JobSpec::Probe {
                 blocks: fixture.catalog.edit(|catalog| catalog.clone()),

@@ -287,9 +287,9 @@ impl Api {
             Route::Status => status::overview(self),
             Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),
             Route::StatusAccess => status::text(&self.access.page()),
-            Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.erasure_status())),
             Route::AdminStatus => self.admin_status(query).await?,
             Route::AdminCommand => return Err(ApiError::new(Kind::WrongMethod, "use POST")),
+            Route::StatusErasure => status::json_page(&serde_json::json!(self.querier.cluster_erasure_status().await)),
             Route::StatusTenants => status::tenants(&*self.querier, query)?,
             Route::StatusConfig => status::config(&self.settings, query)?,
             Route::StatusRuntimeConfig => {

@@ -2,9 +2,11 @@
 
 pub mod reload;
 
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use lifecycle::Erasures;
 use model::Clock;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
@@ -26,6 +28,10 @@ pub struct NodeContext {
     /// The hot-reloaded sections of the settings.
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
+    /// The file from which they are reloaded, if there is one.
+    pub settings_file: Arc<OnceLock<PathBuf>>,
+    /// The traces that `erase` hides, and the progress of their deletion.
+    pub erasures: Arc<Erasures>,
     /// The span metrics counters, which follow the `span_metrics` settings.
     pub span_counters: Arc<SpanCounters>,
     pub tenancy: Arc<Tenancy>,
@@ -51,8 +57,12 @@ impl NodeContext {
     pub fn new(settings: NodeSettings, clock: Arc<dyn Clock>) -> Self {
         let budgets = Budgets::of(&settings, memory::available());
         let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));
+        let limits = Arc::new(ArcSwap::from_pointee(settings.limits.clone()));
+        let erasures = Arc::new(Erasures::new(limits.load_full()));
         let span_counters = Arc::new(SpanCounters::new(
             Arc::clone(&span_metrics),
+            Arc::clone(&limits),
+            Arc::clone(&erasures),
             Arc::clone(&clock),
             budgets.span_metrics.as_usize(),
         ));
@@ -67,8 +77,10 @@ impl NodeContext {
             Arc::clone(&notices),
         );
         Self {
-            limits: Arc::new(ArcSwap::from_pointee(settings.limits.clone())),
+            limits,
             span_metrics,
+            settings_file: Arc::default(),
+            erasures,
             span_counters,
             tenancy: Arc::new(Tenancy::new(&settings)),
             access: Arc::new(access),

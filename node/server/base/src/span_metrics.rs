@@ -2,4 +2,5 @@
 
 pub mod counters;
 pub mod page;
+mod redaction;
 pub mod remote_write;

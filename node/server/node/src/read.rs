@@ -3,6 +3,7 @@
 
 mod answers;
 mod compare;
+mod erasure_status;
 mod live_scans;
 pub(crate) mod live_tails;
 pub(crate) mod reader;

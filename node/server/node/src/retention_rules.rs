@@ -52,7 +52,7 @@ impl RuleTasks {
             reader: Arc::clone(&read.reader),
             shards: Arc::clone(&storage.shards),
             wal: storage.wal.clone(),
-            thinner: Thinner::new(Arc::clone(&storage.safeguards)),
+            thinner: Thinner::new(Arc::clone(&storage.safeguards), &*read.reader),
             eraser: Eraser::new(Arc::clone(&read.reader.erasures)),
         });
         background.spawn(|stop| stop.run_until_cancelled_owned(Arc::clone(&tasks).search()));
@@ -77,6 +77,10 @@ impl RuleTasks {
             context.notices.set(ERASURE_NOTICE, notice);
             while !has_more && tokio::time::Instant::now() < next && Arc::ptr_eq(&limits, &context.limits.load()) {
                 tokio::time::sleep(POLL).await;
+                // Queries may be waiting.
+                if reader.erasures.has_new_tenant() {
+                    break;
+                }
             }
         }
     }
@@ -151,7 +155,7 @@ impl RuleTasks {
                 };
             } else {
                 self.eraser.on_leadership_lost();
-                self.thinner.on_leadership_lost();
+                self.thinner.on_leadership_lost(reader);
             }
             set_notice(&context.notices, THINNING_NOTICE, notice);
         }

@@ -57,9 +57,13 @@ pub(crate) fn span(trace: u128, id: u128, start: u128) -> Value {
 }
 
 pub(crate) async fn post(node: &Running, path: &str, spans: &[Value]) -> Vec<u8> {
+    post_to(node.otlp_http, path, spans).await
+}
+
+pub(crate) async fn post_to(otlp_http: std::net::SocketAddr, path: &str, spans: &[Value]) -> Vec<u8> {
     let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "shop"}}]});
     let request = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]});
-    let post = reqwest::Client::new().post(format!("http://{}{path}", node.otlp_http));
+    let post = reqwest::Client::new().post(format!("http://{otlp_http}{path}"));
     let body = wire::json::export_request(request.to_string().as_bytes()).unwrap();
     let response = strict::send(post.header("content-type", "application/x-protobuf").body(body))
         .await

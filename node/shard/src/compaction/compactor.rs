@@ -224,7 +224,7 @@ impl Compactor {
         let done = match output {
             Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
             Ok(JobOutput::Change { command, .. }) => self.replace(job, *command).await,
-            Ok(JobOutput::Held(_)) => Err(JobFailure::unexpected()),
+            Ok(JobOutput::Held(_) | JobOutput::Thinned { .. }) => Err(JobFailure::unexpected()),
             Err(error) => Err(error),
         };
         let metrics = &self.options.metrics;
@@ -250,7 +250,7 @@ impl Compactor {
     pub async fn commit_rewrite(&self, claim: Claim, output: JobOutput) -> Result<Option<u64>> {
         let command = match output {
             JobOutput::Obsolete => return Ok(None),
-            JobOutput::Change { command, .. } => *command,
+            JobOutput::Change { command, .. } | JobOutput::Thinned { command, .. } => *command,
             JobOutput::Held(_) => return Err(JobFailure::unexpected()),
         };
         let (kept, is_done) = match &command {

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions};
+use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions, SectionSummary};
 use catalog::{BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::{BlockId, TraceId};
@@ -23,6 +23,27 @@ use crate::store::Store;
 
 /// Selects the traces that a rewrite keeps.
 pub type TracePredicate = Arc<dyn Fn(&TraceId) -> bool + Send + Sync>;
+
+/// Selects services by name.
+pub type ServicePredicate = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
+/// The changes that a rewrite makes to a block.
+#[derive(Clone)]
+pub enum Rewrite {
+    /// The result counts as thinned.
+    Thin { keeps: TracePredicate },
+    /// The summary no longer names the services of `forgets`.
+    Erase {
+        keeps: TracePredicate,
+        forgets: ServicePredicate,
+    },
+}
+
+impl std::fmt::Debug for Rewrite {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Rewrite").finish_non_exhaustive()
+    }
+}
 
 /// Writes merged blocks. Several jobs may run at once.
 ///
@@ -83,14 +104,15 @@ impl Merger {
         self.upload(inputs, record, &merged).await
     }
 
-    /// Writes a block again with the traces that `keeps` accepts; without any, the output deletes the block. The result
-    /// keeps the block's summary and times, and counts as thinned if `thins` is set.
-    pub async fn rewrite(&self, block: BlockId, keeps: TracePredicate, thins: bool) -> Result<JobOutput> {
+    /// Writes a block again with some of its traces, and with its summary and times. Below feature level 2 a block must
+    /// have spans: if none is kept, the output deletes the block.
+    pub async fn rewrite(&self, block: BlockId, rewrite: Rewrite) -> Result<JobOutput> {
         let view = self.catalog.view();
         let Some(job) = job_of(&view, &[block]) else {
             return Ok(JobOutput::Obsolete);
         };
-        let written = self.write(&view, &job, Some(keeps)).await?;
+        let thins = matches!(rewrite, Rewrite::Thin { .. });
+        let written = self.write(&view, &job, Some(rewrite)).await?;
         count(&self.metrics.rewritten_bytes_in, job.bytes());
         let Some((mut record, merged)) = written else {
             return Ok(JobOutput::change(Command::Delete {
@@ -102,18 +124,18 @@ impl Merger {
         self.upload(&[block], record, &merged).await
     }
 
-    /// Writes the result into a scratch file; `None` if it has no span.
+    /// Writes the result into a scratch file; `None` if the catalog cannot record it.
     async fn write(
         &self,
         view: &CatalogView,
         job: &Job,
-        keeps: Option<TracePredicate>,
+        rewrite: Option<Rewrite>,
     ) -> Result<Option<(BlockRecord, Merged)>> {
         let opening: Vec<_> = job.inputs.iter().map(|record| self.blocks.open(view, record)).collect();
         let opening = stream::iter(opening).buffered(MERGE_READS_IN_FLIGHT);
         let inputs: Vec<_> = opening.try_collect().await?;
         let object = ObjectId((self.new_block_id)());
-        let merged = self.merge_rows(object, &inputs, keeps).await?;
+        let merged = self.merge_rows(object, &inputs, rewrite).await?;
         let record = self.record(job, object, &inputs, &merged.summary).await?;
         Ok(record.map(|record| (record, merged)))
     }
@@ -150,7 +172,7 @@ impl Merger {
         &self,
         object: ObjectId,
         inputs: &[Arc<OpenBlock>],
-        keeps: Option<TracePredicate>,
+        rewrite: Option<Rewrite>,
     ) -> Result<Merged> {
         let inputs: Vec<Block> = inputs.iter().map(|open| open.block().clone()).collect();
         let (dir, options) = (self.scratch_dir.clone(), self.options);
@@ -160,8 +182,11 @@ impl Merger {
         let thread = tokio::task::spawn_blocking(move || {
             let (file, sink) = ScratchFile::create(dir.join(format!("{}.parquet", object.0)))?;
             let writing = async {
-                match keeps {
-                    Some(keeps) => block::rewrite(&inputs[0], &*keeps, sink).await,
+                match rewrite {
+                    Some(Rewrite::Thin { keeps }) => block::rewrite(&inputs[0], &*keeps, sink).await,
+                    Some(Rewrite::Erase { keeps, forgets }) => {
+                        block::rewrite_forgetting(&inputs[0], &*keeps, &*forgets, sink).await
+                    }
                     None => block::merge(&inputs, sink, options).await,
                 }
             };
@@ -193,13 +218,17 @@ impl Merger {
         inputs: &[Arc<OpenBlock>],
         summary: &BlockSummary,
     ) -> Result<Option<BlockRecord>> {
-        let Some(section) = summary.sections.first().filter(|section| section.traces.is_some()) else {
+        let is_recordable = |section: &&SectionSummary| section.traces.is_some() || self.catalog.is_scaled_out();
+        let Some(mut section) = summary.sections.first().filter(is_recordable).cloned() else {
             return Ok(None);
         };
+        if section.traces.is_none() {
+            (section.traces, section.totals.min_start) = (Some(Default::default()), u64::MAX);
+        }
         let view = self.catalog.view();
         let listed = splits::of_result(&self.blocks, &view, job, inputs, &section.split_traces).await?;
         let level = job.inputs.iter().map(|input| input.level).max().unwrap_or(0);
-        let record = record_of_section(section, (self.new_block_id)(), object, listed);
+        let record = record_of_section(&section, (self.new_block_id)(), object, listed);
         Ok(record.map(|mut record| {
             record.level = level.saturating_add(1);
             // The block's summary still counts removed spans, so queries and retention need the inputs' time range.

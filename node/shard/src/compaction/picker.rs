@@ -1,7 +1,7 @@
 //! The compaction policy: which blocks to merge next, trading write amplification against the number of blocks. Pure:
 //! blocks in, jobs out.
 //!
-//! Blocks are merged with neighbours in time only, those that end in the same [`Window`], so that retention can drop
+//! Blocks are merged with neighbours in time only, those that age from the same [`Window`], so that retention can drop
 //! old data without newer data in the same block holding it back. The less data a tenant sends, the longer its windows
 //! are ([`Rules::for_tenant`]): a tenant with a few spans a minute has a few blocks, not one for each hour. Inside a
 //! window:
@@ -106,8 +106,6 @@ pub enum Window {
     At(u64),
     /// The thinned blocks of the nth day.
     Thinned(u64),
-    /// Blocks that end implausibly far in the future. Kept apart, so that they do not delay the expiry of other blocks.
-    Ahead,
 }
 
 impl Rules {
@@ -133,9 +131,9 @@ impl Rules {
         now_unix_nanos: u64,
     ) -> Vec<(&'a TenantId, Self)> {
         let last_hour = |tenant| -> u64 {
-            let recent = view.blocks_ending_from(tenant, now_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS));
-            recent
-                .filter(|record| !record.is_ahead())
+            let from = now_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
+            view.blocks_ending_from(tenant, from)
+                .filter(|record| record.ages_from_unix_nanos() >= from)
                 .map(|record| record.spans)
                 .sum()
         };
@@ -155,12 +153,9 @@ impl Rules {
     /// by halving the longest one, so that blocks of short windows fit into long ones.
     pub fn for_tenant<'a>(&self, blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>, kept: Duration) -> Self {
         let (mut spans, mut first, mut last) = (0u64, u64::MAX, 0);
-        for record in blocks
-            .into_iter()
-            .filter(|record| !record.is_ahead() && !record.extent.is_thinned)
-        {
+        for record in blocks.into_iter().filter(|record| !record.extent.is_thinned) {
             spans = spans.saturating_add(record.spans);
-            let window = record.max_unix_nanos / self.window_nanos;
+            let window = record.ages_from_unix_nanos() / self.window_nanos;
             (first, last) = (first.min(window), last.max(window));
         }
         let windows = last.saturating_sub(first) + 1;
@@ -178,12 +173,9 @@ impl Rules {
 
     pub fn window_of(&self, record: &BlockRecord) -> Window {
         if record.extent.is_thinned {
-            return Window::Thinned(record.max_unix_nanos / DAY_NANOS);
+            return Window::Thinned(record.ages_from_unix_nanos() / DAY_NANOS);
         }
-        if record.is_ahead() {
-            return Window::Ahead;
-        }
-        Window::At(record.max_unix_nanos / self.window_nanos)
+        Window::At(record.ages_from_unix_nanos() / self.window_nanos)
     }
 
     fn is_closed(&self, window: Window, now_unix_nanos: u64) -> bool {
@@ -192,7 +184,7 @@ impl Rules {
                 let end = n.saturating_add(1).saturating_mul(self.window_nanos);
                 end.saturating_add(CLOSING_NANOS) <= now_unix_nanos
             }
-            Window::Ahead | Window::Thinned(_) => true,
+            Window::Thinned(_) => true,
         }
     }
 
@@ -261,7 +253,7 @@ fn windows<'a>(
     let mut unthinned_days = BTreeSet::new();
     for record in blocks {
         if !record.extent.is_thinned {
-            unthinned_days.insert(record.max_unix_nanos / DAY_NANOS);
+            unthinned_days.insert(record.ages_from_unix_nanos() / DAY_NANOS);
         }
         let size = rules.size(record);
         if !rules.is_full(size) {
@@ -343,7 +335,7 @@ fn jobs_of_open<'a>(blocks: Vec<Sized<'a>>, rules: &Rules) -> Vec<Vec<Sized<'a>>
     let mut jobs = Vec::new();
     for mut class in classes.into_values() {
         // Neighbours in time hold the pieces of the same traces.
-        class.sort_unstable_by_key(|sized| (sized.record.max_unix_nanos, sized.record.id));
+        class.sort_unstable_by_key(|sized| (sized.record.ages_from_unix_nanos(), sized.record.id));
         let mut rest = class.into_iter().peekable();
         while let Some(first) = rest.next() {
             let mut gathered = Inputs::of(first, rules);

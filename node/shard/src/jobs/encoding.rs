@@ -56,6 +56,7 @@ impl LeaseRequest {
             5 => JobSpec::Erase {
                 block: message.id(4)?,
                 traces: traces(message.bytes(5)?)?.into(),
+                erase: message.texts(6)?,
             },
             6 => JobSpec::Probe {
                 blocks: Catalog::decode(message.bytes(4)?)?,
@@ -91,9 +92,10 @@ fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
             write_fixed64(out, 6, keep_percent.to_bits());
             4
         }
-        JobSpec::Erase { block, traces } => {
+        JobSpec::Erase { block, traces, erase } => {
             put_ids(out, 4, [block]);
             put_traces(out, 5, traces);
+            erase.iter().for_each(|query| write_bytes(out, 6, query.as_bytes()));
             5
         }
         JobSpec::Probe { blocks, traces } => {
@@ -124,6 +126,11 @@ impl LeaseResponse {
                 write_bytes(&mut out, 2, &command.encode());
                 put_ids(&mut out, 3, damaged);
                 5
+            }
+            Self::Done(JobOutput::Thinned { command, split }) => {
+                write_bytes(&mut out, 2, &command.encode());
+                put_traces(&mut out, 3, split);
+                7
             }
             Self::Done(JobOutput::Held(blocks)) => {
                 for held in blocks {
@@ -169,6 +176,10 @@ impl LeaseResponse {
                 })?;
                 Self::Done(JobOutput::Held(blocks))
             }
+            7 => Self::Done(JobOutput::Thinned {
+                command: Box::new(Command::decode(message.bytes(2)?)?),
+                split: traces(message.bytes(3)?)?,
+            }),
             _ => return Err(DecodeError::OutOfRange("kind")),
         })
     }

@@ -211,6 +211,7 @@ fn trace_ids_out_of_order_are_refused() {
     let job = JobSpec::Erase {
         block: BlockId(1),
         traces: [TraceId([2; 16]), TraceId([1; 16])].into(),
+        erase: Vec::new(),
     };
     let (lease, revision) = (1, 1);
     assert!(LeaseRequest::decode(&LeaseRequest::Grant { lease, revision, job }.encode()).is_err());

@@ -109,7 +109,7 @@ fn a_block_expires_when_its_latest_span_is_older_than_the_retention() {
         ("short", now, now - 3 * DAY),
         ("long", u64::MAX, kept - 1),
         // An end time exactly at the limit of the possible.
-        ("short", now - 2 * DAY, now - 3 * DAY),
+        ("short", now - 2 * DAY, now - 2 * DAY - HOUR),
         ("for", 0, now),
     ];
     let catalog = catalog_stored(&blocks);
@@ -340,11 +340,10 @@ async fn an_expired_block_is_removed_from_the_catalog_then_the_store() {
     let (a, b) = (tenant("a"), tenant("b"));
     let uploaded = fixture.upload(&[(&a, &[(1, 1, START)]), (&b, &[(2, 1, START)])]).await;
     fixture.commit(uploaded.clone()).await.unwrap();
-    fixture.advance(2 * DAY + 12 * HOUR);
-    fixture.flush(&[(&a, &[(3, 1, START + 3 * DAY + 6 * HOUR)])]).await;
+    fixture.advance(3 * DAY + SECOND);
+    fixture.flush(&[(&a, &[(3, 1, START + 3 * DAY + HOUR + SECOND)])]).await;
     let retention_of = |of: &TenantId| Duration::from_nanos(if of.as_str() == "a" { 2 * DAY } else { 4 * DAY });
     let retention = fixture.retention();
-    fixture.advance(12 * HOUR);
     let run = retention.run(&retention_of).await.unwrap();
     assert_eq!((run.blocks_expired, run.objects_deleted), (1, 0));
     assert_eq!(fixture.traces(&a).await.keys().copied().collect::<Vec<_>>(), [trace(3)]);

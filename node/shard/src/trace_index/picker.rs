@@ -76,7 +76,7 @@ pub fn hashes_of<'a>(blocks: impl IntoIterator<Item = &'a Arc<BlockRecord>>) -> 
 /// Chooses the blocks of one cell that get an index; `None` if no work is needed. Takes at most `new_entries_max`
 /// traces of unindexed blocks, which must fit in memory.
 fn choose(uncovered: &[Arc<BlockRecord>], indexes: &[ExistingIndex], new_entries_max: u64) -> Option<PlannedIndex> {
-    let mut uncovered: Vec<_> = uncovered.iter().collect();
+    let mut uncovered: Vec<_> = uncovered.iter().filter(|record| record.traces > 0).collect();
     let mut choice = PlannedIndex {
         old: indexes
             .iter()

@@ -1,7 +1,8 @@
 //! After the scenario a trace is erased, and then all blocks are thinned, while twenty leaders of the ring are killed.
 //!
 //! I15: once every node reports erasure as done, no object and no log holds the trace. Before `thin_after` everything else is
-//! there; afterwards the kept traces are whole, and summaries still count every span.
+//! there; afterwards the kept traces are whole, and summaries still count every span. A trace that matches only
+//! while it is incomplete stays, and so does history during its wait.
 
 use anyhow::Context as _;
 use futures::{FutureExt as _, TryStreamExt as _};
@@ -22,8 +23,10 @@ const KEPT_BATCHES: u64 = 13;
 
 impl Run {
     pub(super) fn erase_and_thin(&mut self) -> anyhow::Result<()> {
+        self.send_a_trace_slowly()?;
         // Without merges the newest blocks stay in objects of both tenants.
         self.restart_with("{}")?;
+        self.query_all(false)?;
         self.clients.rate_per_mille = 50;
         self.wait(2_000)?;
         self.clients.rate_per_mille = 0;
@@ -69,7 +72,8 @@ impl Run {
         for more in 1..=2 {
             self.step_clocks(steps + more)?;
         }
-        self.restart_with(&format!("{{defaults: {{thin_after: 1h, {keep}}}}}"))?;
+        let thinning = format!("{{defaults: {{thin_after: 1h, {keep}}}}}");
+        self.restart_with(&thinning)?;
         let others = self
             .clients
             .traces()
@@ -90,10 +94,48 @@ impl Run {
             })
         })?;
         self.check_objects()?;
+        self.query_all(false)?;
+
+        self.world.note("scenario", "history arrives, and waits");
+        // The spans of every batch have the times of the run's start.
+        self.send_batches(5)?;
+        self.wait(FLUSH_MILLIS)?;
+        self.restart_waiting(&thinning, Period::days(1))?;
+        for more in 3..=4 {
+            self.step_clocks(steps + more)?;
+        }
+        self.wait(5_000)?;
         self.query_all(false)
     }
 
+    /// Sends a trace that matches `erase` until its last batch has arrived.
+    fn send_a_trace_slowly(&mut self) -> anyhow::Result<()> {
+        self.world.note("scenario", "an incomplete trace matches");
+        let (spans, [current, _]) = (self.clients.spans, Spans::traces_of(self.clients.tally.sent));
+        let first = Spans::batches_of(current).end;
+        let [trace, _] = Spans::traces_of(first);
+        self.send_batches(first - self.clients.tally.sent)?;
+        let (id, whole) = (spans.trace_id(trace), spans.of_trace(trace).len());
+        self.restart_with(&format!(
+            "{{defaults: {{erase: ['{{ trace:id = \"{id}\" }} | count() < {whole}']}}}}"
+        ))?;
+        self.send_batches(1)?;
+        self.wait(FLUSH_MILLIS + 20_000)?;
+        self.send_batches(Spans::batches_of(trace).end - first - 1)
+    }
+
+    fn send_batches(&mut self, count: u64) -> anyhow::Result<()> {
+        for _ in 0..count {
+            self.clients.send_next(&self.machines);
+        }
+        self.until("the batches are stored", RECOVER_MILLIS, |run| run.clients.all_stored())
+    }
+
     fn restart_with(&mut self, limits: &str) -> anyhow::Result<()> {
+        self.restart_waiting(limits, Period::secs(0))
+    }
+
+    fn restart_waiting(&mut self, limits: &str, large_drop_wait: Period) -> anyhow::Result<()> {
         let limits = settings::parse(&format!("limits: {limits}"))?.limits;
         for settings in self
             .machines
@@ -103,7 +145,7 @@ impl Run {
             settings.limits = limits.clone();
             (settings.compaction.enabled, settings.compaction.interval) = (false, Period::secs(1));
             let retention = &mut settings.retention;
-            (retention.interval, retention.large_drop_wait) = (Period::secs(1), Period::secs(0));
+            (retention.interval, retention.large_drop_wait) = (Period::secs(1), large_drop_wait);
             // The clocks are moved on purpose.
             (retention.delete_grace, retention.clock_jump_max) = (Period::hours(1), Period::days(2));
         }

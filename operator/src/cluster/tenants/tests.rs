@@ -177,7 +177,7 @@ fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
         "{problem}"
     );
     let tenants = resolved(
-        "auth: {mode: Header}, retention: {thinAfter: 2d, keep: ['{ status = error }'], keepPercent: 1}",
+        "auth: {mode: Header}, retention: {thinAfter: 2d, keep: ['{ status = error }'], keepPercent: 1, erase: ['{ .b = 1 }']}",
         &[wrong, candidate("tracing/own 01 retention: {keep: []}", &[])],
     );
     let [wrong, own] = ["wrong", "own"].map(|tenant| tenants.defaults.patched(&tenants.patches[tenant]));
@@ -185,7 +185,7 @@ fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
         (wrong.thins_after(), wrong.retention),
         (None, settings::Period::days(400))
     );
-    assert_eq!(wrong.erase, ["{ .a = 1 }"]);
+    assert_eq!(wrong.erase, ["{ .b = 1 }", "{ .a = 1 }"]);
     assert_eq!(
         (own.thins_after(), own.keep.len(), own.keep_percent),
         (Some(settings::Period::days(2)), 0, 1.0)

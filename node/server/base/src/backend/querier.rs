@@ -282,6 +282,10 @@ pub trait Querier: Send + Sync + 'static {
     fn erasure_status(&self) -> ErasureStatus {
         ErasureStatus::default()
     }
+    /// The parts of all nodes together.
+    fn cluster_erasure_status(&self) -> BoxFuture<'_, ErasureStatus> {
+        Box::pin(async { self.erasure_status() })
+    }
     /// The end of the tenant's latest thinned block, in nanoseconds since the epoch.
     fn thinned_until(&self, _tenant: &TenantId) -> Option<u64> {
         None

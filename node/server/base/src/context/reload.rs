@@ -16,6 +16,8 @@ use crate::context::NodeContext;
 use crate::process::sleep_unless_stopped;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const NOTICE: &str = "settings";
+const REFUSED: &str = "the settings file is invalid, so the former settings are in effect: see the log";
 
 /// The result of checking the file.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,7 +44,11 @@ impl Reload {
 pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
     // next start must not block changes of limits and tokens.
-    let settings = match settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings)) {
+    let settings = read(path);
+    context
+        .notices
+        .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
+    let settings = match settings {
         Ok(settings) => settings,
         Err(error) => {
             let problems = error.to_string();
@@ -76,6 +82,24 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     outcome
 }
 
+fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
+    settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings))
+}
+
+/// Why the file may have queries of `erase` that are not in effect. Reads it now, since the last poll may be older
+/// than an edit. The problems themselves are left out, because they may quote a secret.
+pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
+    let path = context.settings_file.get()?.clone();
+    let Ok(Ok(NodeSettings { limits: written, .. })) = tokio::task::spawn_blocking(move || read(&path)).await else {
+        return Some(REFUSED);
+    };
+    let in_effect = context.limits.load();
+    let mut tenants = written.tenants.keys().chain(in_effect.tenants.keys());
+    let is_same = written.defaults.erase == in_effect.defaults.erase
+        && tenants.all(|tenant| written.erase_rules(tenant) == in_effect.erase_rules(tenant));
+    (!is_same).then_some("the settings file has changed, and takes effect within 10 seconds")
+}
+
 /// Rejects queries in `keep` and `erase` that are not TraceQL searches, which the `settings` crate cannot check.
 pub fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
     let problems = settings.limits.query_problems(query::TraceSelector::parse);
@@ -101,6 +125,7 @@ pub fn warn_without_effect(settings: &SpanMetricsSettings) {
 /// Polls the file until stopped.
 pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken) {
     let mut last_problems = String::new();
+    context.settings_file.get_or_init(|| path.clone());
     while sleep_unless_stopped(POLL_INTERVAL, &stop).await {
         match reload(&path, &context) {
             Reload::Unchanged => last_problems.clear(),
@@ -167,6 +192,22 @@ mod tests {
         write("access: {mode: open}");
         assert_eq!(reload(&path, &context), Reload::Applied);
         assert!(context.access.is_open());
+    }
+
+    #[tokio::test]
+    async fn a_query_of_erase_is_unapplied_until_a_reload_accepts_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let context = NodeContext::new(NodeSettings::default(), Arc::new(ManualClock::at(0)));
+        context.settings_file.set(path.clone()).unwrap();
+        for (query, is_valid) in [("{ .a != nil", false), ("{ .a != nil }", true)] {
+            std::fs::write(&path, format!("limits: {{tenants: {{a: {{erase: ['{query}']}}}}}}")).unwrap();
+            assert!(unapplied_erase(&context).await.is_some());
+            reload(&path, &context);
+            let expected = (!is_valid).then_some(REFUSED);
+            assert_eq!(unapplied_erase(&context).await, expected);
+            assert_eq!(context.notices.of(NOTICE, 0).as_deref(), expected);
+        }
     }
 
     #[test]

@@ -54,6 +54,8 @@ pub enum PeerRequest {
     Behind,
     /// To any member: its log, spool and volume. From feature level 2.
     DiskUsage,
+    /// To any member: its part of the progress of erasure. A release that does not know it refuses it.
+    Erasure,
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
     RemoteScan(Bytes),
     /// To the leader of generations: scan their tails ([`search::live_scan::LiveScanRequest`]). From feature level 2.
@@ -86,6 +88,8 @@ pub enum PeerResponse {
     ScanResult(Bytes),
     /// The state of a leased job ([`shard::jobs::LeaseResponse`]).
     Job(Bytes),
+    /// A member's part of the progress of erasure, as JSON.
+    Erasure(Bytes),
     /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
     DiskUsage(DiskUsage),
@@ -145,6 +149,7 @@ impl PeerRequest {
             Self::RingIndex => out.put_u8(4),
             Self::Behind => out.put_u8(7),
             Self::DiskUsage => out.put_u8(45),
+            Self::Erasure => out.put_u8(55),
             Self::Trace(request) => {
                 out.put_u8(5);
                 let tenants = &request.tenants;
@@ -221,6 +226,7 @@ impl PeerRequest {
             4 => Self::RingIndex,
             7 => Self::Behind,
             45 => Self::DiskUsage,
+            55 => Self::Erasure,
             8 => Self::Copy {
                 group: reader.group()?,
                 after: LogIndex(reader.bytes.u64()?),
@@ -291,6 +297,10 @@ impl PeerResponse {
                 out.put_u32_le(usage.uploads);
                 out.put_u64_le(usage.volume.used_bytes);
                 out.put_u64_le(usage.volume.total_bytes);
+            }
+            Self::Erasure(report) => {
+                out.put_u8(55);
+                out.put_slice(report);
             }
             Self::Behind(behind) => {
                 out.put_u8(8);
@@ -381,6 +391,7 @@ impl PeerResponse {
                 }
             }
             9 => Self::ScanResult(reader.rest()),
+            55 => Self::Erasure(reader.rest()),
             8 => {
                 let count = reader.bytes.u32()?;
                 let behind = (0..count).map(|_| Some((NodeId(reader.bytes.u64()?), reader.bytes.u32()?)));
@@ -537,6 +548,7 @@ mod tests {
             PeerRequest::RingIndex,
             PeerRequest::Behind,
             PeerRequest::DiskUsage,
+            PeerRequest::Erasure,
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
             PeerRequest::Copy {
@@ -613,6 +625,7 @@ mod tests {
                     total_bytes: 4,
                 },
             }),
+            PeerResponse::Erasure(Bytes::new()),
             PeerResponse::Tail {
                 entries: vec![TailEntry {
                     index: LogIndex(3),

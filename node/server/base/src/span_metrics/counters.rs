@@ -11,16 +11,18 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use catalog::GroupKey;
+use lifecycle::Erasures;
 use model::{Clock, TenantId};
 use parking_lot::{Mutex, RwLock};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-use settings::SpanMetricsSettings;
+use settings::{LimitSettings, SpanMetricsSettings};
 use shard::head::HeadChunk;
 use shard::shard_state::Shard;
 use shard::span_counter::{SpanCounter, Uncounted};
 use span_metrics::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters};
 
+use super::redaction::Redaction;
 use crate::telemetry::metrics::encode_values;
 
 /// Rows counted per lock acquisition. Appends to the table and readers of the counters wait for one slice, which takes
@@ -30,6 +32,8 @@ const SLICE_ROWS: u32 = 8192;
 pub struct SpanCounters {
     settings: Arc<ArcSwap<SpanMetricsSettings>>,
     enablement: ArcSwap<Enablement>,
+    limits: Arc<ArcSwap<LimitSettings>>,
+    erasures: Arc<Erasures>,
     clock: Arc<dyn Clock>,
     memory: Arc<Memory>,
     tenants: RwLock<HashMap<TenantId, Arc<Mutex<TenantState>>>>,
@@ -72,6 +76,8 @@ impl Enablement {
 struct TenantState {
     counters: TenantCounters,
     settings: Arc<SpanMetricsSettings>,
+    /// The queries of `erase` that every counted span was checked against.
+    erase: Vec<String>,
     /// When the tenant's series were last scraped, on the monotonic clock; `None` if never, or not since
     /// [`SpanCounters::end`].
     last_scrape: Option<Duration>,
@@ -95,10 +101,18 @@ impl std::fmt::Debug for SpanCounters {
 }
 
 impl SpanCounters {
-    pub fn new(settings: Arc<ArcSwap<SpanMetricsSettings>>, clock: Arc<dyn Clock>, bytes_max: usize) -> Self {
+    pub fn new(
+        settings: Arc<ArcSwap<SpanMetricsSettings>>,
+        limits: Arc<ArcSwap<LimitSettings>>,
+        erasures: Arc<Erasures>,
+        clock: Arc<dyn Clock>,
+        bytes_max: usize,
+    ) -> Self {
         Self {
             enablement: ArcSwap::from_pointee(Enablement::new(settings.load_full())),
             settings,
+            limits,
+            erasures,
             clock,
             memory: Memory::new(bytes_max),
             tenants: RwLock::default(),
@@ -247,13 +261,19 @@ impl SpanCounters {
     /// Applies the newest settings; returns whether span metrics are still enabled for the tenant.
     fn refresh(&self, state: &mut TenantState, tenant: &TenantId) -> bool {
         let settings = self.settings.load_full();
-        if Arc::ptr_eq(&settings, &state.settings) {
+        let erase = self.limits.load().erase_rules(tenant.as_str());
+        let has_new_rule = erase.iter().any(|rule| !state.erase.contains(rule));
+        state.erase = erase;
+        if Arc::ptr_eq(&settings, &state.settings) && !has_new_rule {
             return true;
         }
         let Some(options) = Options::of(&settings, tenant.as_str()) else {
             return false;
         };
-        if options != *state.counters.options() {
+        if has_new_rule {
+            // Any label may be text of a trace that the new rule erases.
+            state.counters = TenantCounters::new(options, Arc::clone(&self.memory));
+        } else if options != *state.counters.options() {
             state.counters.set_options(options, self.now());
         }
         state.settings = settings;
@@ -273,6 +293,7 @@ impl SpanCounters {
             Arc::new(Mutex::new(TenantState {
                 counters,
                 settings,
+                erase: self.limits.load().erase_rules(tenant.as_str()),
                 last_scrape: None,
             }))
         });
@@ -304,6 +325,9 @@ impl SpanCounter for ShardCounter {
             return;
         };
         let mut notes = TableCache::default();
+        let hiding = self.counters.erasures.hiding(tenant, &self.counters.limits.load());
+        let has_rules = !hiding.rules.is_empty();
+        let redaction = has_rules.then(|| Redaction::new(&chunk.table(), &hiding)).flatten();
         let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
             let starts = rows.clone().step_by(SLICE_ROWS as usize);
             starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE_ROWS)), *arrived))
@@ -311,12 +335,24 @@ impl SpanCounter for ShardCounter {
         for (slice, arrived) in slices {
             let table = chunk.table();
             let mut state = state.lock();
-            if !self.counters.refresh(&mut state, tenant) {
+            // A rule that was added meanwhile has reset the counters, and these rows were not checked against it.
+            if !self.counters.refresh(&mut state, tenant) || state.erase.iter().any(|rule| !hiding.rules.contains(rule))
+            {
                 return;
             }
-            let now = self.counters.now();
-            let counters = &mut state.counters;
-            counters.count(self.shard, &table, slice, &mut notes, arrived, now);
+            let (counters, now) = (&mut state.counters, self.counters.now());
+            let Some(redaction) = &redaction else {
+                counters.count(self.shard, &table, slice, &mut notes, arrived, now);
+                continue;
+            };
+            let (runs, redacted) = redaction.divide(&table, slice);
+            for run in runs {
+                counters.count(self.shard, &table, run, &mut notes, arrived, now);
+            }
+            if !redacted.is_empty() {
+                let rows = 0..redacted.len() as u32;
+                counters.count(self.shard, &redacted, rows, &mut TableCache::default(), arrived, now);
+            }
         }
     }
 

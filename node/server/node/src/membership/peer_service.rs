@@ -136,6 +136,7 @@ impl PeerServiceParts {
                 self.tail(shards.tails.serve_tail(group, after, LogBound::Unconfirmed).await)
             }
             (PeerRequest::DiskUsage, Some(shards)) => PeerResponse::DiskUsage(shards.tails.shards.disk_usage()),
+            (PeerRequest::Erasure, Some(shards)) => PeerResponse::Erasure(shards.reader.serve_erasure()),
             (PeerRequest::Behind, Some(shards)) => {
                 let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());
                 PeerResponse::Behind(lag.into_iter().collect())

@@ -111,7 +111,7 @@ impl Reader {
             tenant_pools: Mutex::default(),
             backoff: PeerBackoff::default(),
             verdicts: VerdictCache::default(),
-            erasures: Arc::default(),
+            erasures: Arc::clone(&node_context.erasures),
             day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
             node_context,
         }
@@ -335,6 +335,10 @@ impl Querier for Reader {
 
     fn erasure_status(&self) -> ErasureStatus {
         self.erasure()
+    }
+
+    fn cluster_erasure_status(&self) -> BoxFuture<'_, ErasureStatus> {
+        Box::pin(self.cluster_erasure())
     }
 
     fn thinned_until(&self, tenant: &TenantId) -> Option<u64> {

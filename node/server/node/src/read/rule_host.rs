@@ -1,11 +1,10 @@
 //! The reader's interface for thinning and erasure: snapshots with hidden traces, budgets without limits, dry runs.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
-use lifecycle::{ErasureStatus, Hiding, Host};
+use lifecycle::{Hiding, Host};
 use model::{Clock, TenantId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
@@ -18,26 +17,12 @@ use shard::catalog_client::CatalogClient;
 
 use super::reader::Reader;
 use crate::api_error::ApiError;
-use crate::backend::querier::{Consistency, Querier as _, budget_limits};
+use crate::backend::querier::{Consistency, budget_limits};
 
 /// Few threads, so that queries keep most of their memory.
 const BACKGROUND_THREADS: usize = 2;
 
 impl Reader {
-    pub(crate) fn erasing_tenants(&self, limits: &LimitSettings) -> BTreeSet<TenantId> {
-        self.erasures.tenants(limits, || self.stored_tenants("", usize::MAX))
-    }
-
-    pub(crate) fn erasure(&self) -> ErasureStatus {
-        let (limits, now) = (self.node_context.limits.load(), self.node_context.clock.monotonic());
-        self.erasures.status(
-            &self.erasing_tenants(&limits),
-            &limits,
-            self.ring.group().is_leader(),
-            now,
-        )
-    }
-
     /// Dry-runs retention rules. Traces that are being erased are excluded, because counts by rule would reveal their
     /// values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {

@@ -30,6 +30,8 @@ use crate::node::SCALE_OUT_LEVEL;
 /// Retries of a snapshot whose tail was flushed before the local catalog named the block; a flush takes seconds.
 const STALE_RETRIES_MAX: u32 = 40;
 const STALE_PAUSE: Duration = Duration::from_millis(50);
+/// How long a query waits for a node's first search for traces to be erased.
+const ERASURE_WAIT: Duration = Duration::from_secs(5);
 
 impl Reader {
     /// Whether other nodes know live scans.
@@ -46,10 +48,31 @@ impl Reader {
         plan: Option<&RemotePlan>,
         budget: &Budget,
     ) -> Result<Arc<Snapshot>, ApiError> {
-        let hiding = self.erasures.hiding(tenant, &self.node_context.limits.load());
-        let mut snapshot = self.take_snapshot(tenant, consistency, plan, &hiding, budget).await?;
-        self.erasures.apply(hiding, &mut snapshot);
-        Ok(Arc::new(snapshot))
+        let (limits, start) = (
+            &self.node_context.limits,
+            plan.map_or(0, |plan| plan.window().start_unix_nanos),
+        );
+        let is_withheld = || self.erasures.withholds(tenant, &limits.load(), start);
+        loop {
+            // Asked first: the findings only grow.
+            let was_withheld = is_withheld();
+            let hiding = self.erasures.hiding(tenant, &limits.load());
+            let mut snapshot = self.take_snapshot(tenant, consistency, plan, &hiding, budget).await?;
+            if !was_withheld || snapshot.is_empty() {
+                self.erasures.apply(hiding, &mut snapshot);
+                return Ok(Arc::new(snapshot));
+            }
+            self.erasures.add_tenant(tenant);
+            let searching = async {
+                while is_withheld() {
+                    tokio::time::sleep(STALE_PAUSE).await;
+                }
+            };
+            tokio::time::timeout(ERASURE_WAIT, searching).await.map_err(|_| {
+                let message = "this node has just started, and is still searching this time for traces to be erased";
+                ApiError::new(Kind::Unavailable, message)
+            })?;
+        }
     }
 
     /// One snapshot for each tenant.

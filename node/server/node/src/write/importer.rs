@@ -22,6 +22,7 @@ use bytes::Bytes;
 use catalog::{BlockRecord, ByteRange, CatalogError, Command, ObjectId, ObjectRecord};
 use migrate::receipt::Receipt;
 use model::{BlockId, ShardId, SpanTable, TenantId, TimeCoverage};
+use settings::{Limits, Period};
 use shard::blocks::Blocks;
 use shard::catalog_client::CatalogClient as _;
 use shard::flush::record_of_section;
@@ -84,11 +85,16 @@ impl Importer {
             let (burst, at) = (limits.ingest_burst.bytes(), self.context.clock.monotonic());
             self.rates.take(&tenant, body.len(), rate.bytes(), burst, at)?;
         }
+        let erased = lifecycle::tombstones::erased(&self.ring.view(), &tenant, &limits.erase);
+        let thinning = thinning_notice(&limits, self.context.settings.retention.large_drop_wait);
         let limits = ingest_limits(&limits, now);
         let (oldest_unix_nanos, owner) = (limits.oldest_unix_nanos, tenant.clone());
         let (outcome, table, mut overlap) = self.context.cpu.run(move || decode(&owner, &body, &limits)).await??;
 
+        overlap.refuse_erased(&erased);
         overlap.check(&self.blocks, &self.ring.view()).await?;
+        let rejected = outcome.reasons().map(|(reason, count)| (reason.label(), count));
+        let rejected: Vec<_> = rejected.chain(overlap.refused()).collect();
         let stored = match overlap.new_spans() {
             0 => 0,
             _ => self.store_new_spans(&tenant, table, overlap).await?,
@@ -102,11 +108,12 @@ impl Importer {
         Ok(Receipt {
             tenant: tenant.to_string(),
             oldest_unix_nanos,
+            thinning,
             stored,
-            duplicates: outcome.received - outcome.rejected() - stored,
-            rejected: outcome
-                .reasons()
-                .map(|(reason, count)| (reason.label().to_owned(), count))
+            duplicates: outcome.received - rejected.iter().map(|(_, count)| count).sum::<u64>() - stored,
+            rejected: rejected
+                .into_iter()
+                .map(|(label, count)| (label.to_owned(), count))
                 .collect(),
             changed: changed.map(|(label, count)| (label.to_owned(), count)).collect(),
         })
@@ -181,6 +188,15 @@ impl Importer {
             checksum: XxHash3_64::oneshot(&block.bytes),
         })
     }
+}
+
+/// Names no query, because the role `write` may not read the settings.
+fn thinning_notice(limits: &Limits, wait: Period) -> Option<String> {
+    let (after, rules, percent) = (limits.thins_after()?, limits.keep.len(), limits.keep_percent);
+    Some(format!(
+        "traces older than {after} will be thinned (thin_after), between an hour and {wait} after the import: only those \
+         that one of the {rules} queries of keep finds will stay, and {percent} % of the others. /status gives the share"
+    ))
 }
 
 struct BuiltBlock {

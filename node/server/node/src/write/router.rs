@@ -263,6 +263,7 @@ impl Router {
                 | PeerResponse::Tail { .. }
                 | PeerResponse::Behind(_)
                 | PeerResponse::DiskUsage(_)
+                | PeerResponse::Erasure(_)
                 | PeerResponse::ScanResult(_),
             )
             | Err(_) => Err(WriteError::NotLeader(None)),

@@ -184,21 +184,28 @@ fn merge_limits_hold_at_their_boundaries() {
 }
 
 #[test]
-fn blocks_with_impossible_times_are_merged_only_with_each_other() {
-    let ahead = |id| {
-        Arc::new(BlockRecord {
-            max_unix_nanos: u64::MAX - u64::try_from(id).unwrap() * HOUR,
-            ..(*record(id, 1_000, 0)).clone()
-        })
+fn a_wrong_clock_merges_no_blocks_of_different_times_and_a_merge_does_not_renew_their_age() {
+    let with_wrong_span = |id, at| {
+        let mut record = (*record(id, 1_000, at)).clone();
+        record.max_unix_nanos = START + 8_760 * HOUR;
+        record.extent.times = [START + at, record.max_unix_nanos]
+            .map(|time| (time, time))
+            .into_iter()
+            .collect();
+        Arc::new(record)
     };
-    let blocks = [ahead(0), ahead(1), record(2, 1_000, 0), record(3, 1_000, 0)];
-    assert_eq!(rules().window_of(&blocks[1]), Window::Ahead);
-    assert_eq!(ids(choose(&blocks, &rules(), OPEN)), [0, 1]);
-    assert_eq!(
-        ids(choose(&blocks, &rules(), CLOSED)),
-        [2, 3],
-        "blocks with plausible times are merged first"
-    );
+    let blocks = [
+        with_wrong_span(0, 0),
+        with_wrong_span(1, 5 * HOUR),
+        record(2, 1_000, SECOND),
+    ];
+    assert_eq!(ids(choose(&blocks, &rules(), CLOSED)), [0, 2]);
+    let merged = BlockRecord {
+        extent: BlockExtent::merged([&*blocks[0], &*blocks[2]]),
+        created_unix_nanos: START + 9_000 * HOUR,
+        ..(*blocks[0]).clone()
+    };
+    assert_eq!(merged.ages_from_unix_nanos(), START + SECOND);
 }
 
 #[test]

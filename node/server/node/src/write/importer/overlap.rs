@@ -3,6 +3,9 @@
 //! A span is identified by trace id, span id and kind. Its content cannot serve: a copy that went through another system has
 //! lost flags, attribute order or nanoseconds. The kind separates Zipkin's client and server spans, which share an id.
 //!
+//! A thinned block no longer shows which spans it had, yet its summary counts them. So a span that starts within its times is
+//! refused, unless the block has kept the span's trace. So is a span of an erased trace.
+//!
 //! Catalog records select the blocks within an hour of the request, trace filters select their row groups, and three columns of
 //! those row groups are read. Memory is proportional to the request, not to the blocks.
 
@@ -43,8 +46,12 @@ impl SpanKey {
 pub(super) struct Overlap {
     tenant: TenantId,
     traces: SectionTraces,
-    /// Spans of the request that no checked block holds.
-    new: HashSet<SpanKey>,
+    /// Spans of the request that no checked block holds, with their starts.
+    new: HashMap<SpanKey, u64>,
+    /// Other spans of the request that a thinned block may have dropped.
+    maybe_thinned: HashSet<SpanKey>,
+    /// The number of spans of erased traces.
+    erased: u64,
     /// Traces of the request that checked blocks hold, with the times of those blocks.
     shared: HashMap<TraceId, TimeCoverage>,
     checked: HashSet<BlockId>,
@@ -62,7 +69,11 @@ impl Overlap {
         Self {
             tenant: tenant.clone(),
             traces: SectionTraces::of(tenant, &[table]),
-            new: (0..table.len()).map(|row| SpanKey::of_row(table, row)).collect(),
+            new: (0..table.len())
+                .map(|row| (SpanKey::of_row(table, row), table.start_unix_nanos()[row]))
+                .collect(),
+            maybe_thinned: HashSet::new(),
+            erased: 0,
             shared: HashMap::new(),
             checked: HashSet::new(),
         }
@@ -70,6 +81,21 @@ impl Overlap {
 
     pub(super) fn new_spans(&self) -> usize {
         self.new.len()
+    }
+
+    /// The numbers of refused spans, by reason.
+    pub(super) fn refused(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
+        let counts = [
+            ("already_thinned", self.maybe_thinned.len() as u64),
+            ("erased", self.erased),
+        ];
+        counts.into_iter().filter(|(_, count)| *count > 0)
+    }
+
+    /// Refuses the spans of these traces, which ascend.
+    pub(super) fn refuse_erased(&mut self, traces: &[TraceId]) {
+        let erased = self.new.extract_if(|span, _| traces.binary_search(&span.0).is_ok());
+        self.erased += erased.count() as u64;
     }
 
     /// Compares the request with the blocks of `view` that no earlier call has seen.
@@ -87,6 +113,17 @@ impl Overlap {
             let (found, times) = (found?, record.times());
             for span in &found.spans {
                 self.new.remove(span);
+                self.maybe_thinned.remove(span);
+            }
+            if record.extent.is_thinned {
+                let is_covered = |span: &SpanKey, start: &mut u64| {
+                    let hash = self.tenant.placement_hash(&span.0);
+                    times.overlaps(*start, *start)
+                        && record.may_hold_hashes(Some((hash, hash)))
+                        && found.traces.binary_search(&span.0).is_err()
+                };
+                self.maybe_thinned
+                    .extend(self.new.extract_if(is_covered).map(|(span, _)| span));
             }
             for trace in found.traces {
                 self.shared.entry(trace).or_default().add_all(&times);
@@ -121,7 +158,9 @@ impl Overlap {
             for trace in spans.chunk_by(|one, next| one.0 == next.0) {
                 if ids.binary_search(&trace[0].0).is_ok() {
                     found.traces.push(trace[0].0);
-                    found.spans.extend(trace.iter().filter(|span| self.new.contains(span)));
+                    found
+                        .spans
+                        .extend(trace.iter().filter(|span| self.new.contains_key(span)));
                 }
             }
         }
@@ -130,11 +169,11 @@ impl Overlap {
 
     /// The request's table without the spans that are stored already.
     pub(super) fn retain_new(&self, table: SpanTable) -> Result<SpanTable, Malformed> {
-        if self.shared.is_empty() {
+        if self.shared.is_empty() && self.refused().next().is_none() {
             return Ok(table);
         }
         let (mut kept, mut span) = (SpanTable::new(), Vec::new());
-        for row in (0..table.len()).filter(|row| self.new.contains(&SpanKey::of_row(&table, *row))) {
+        for row in (0..table.len()).filter(|row| self.new.contains_key(&SpanKey::of_row(&table, *row))) {
             let (message, schema_url) = read_owner(table.resources().get(table.resource()[row]))?;
             let resource = kept.intern_resource(message, schema_url);
             let (message, schema_url) = read_owner(table.scopes().get(table.scope()[row]))?;

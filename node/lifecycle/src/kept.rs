@@ -1,0 +1,87 @@
+//! The verdict of thinning on the traces of one block.
+//!
+//! A trace is judged once, with its first block to be thinned, while all its parts are there. Its other blocks follow
+//! that verdict: a thinned block that holds the trace has kept it, and a tombstone shows that one has dropped it.
+
+use std::sync::Arc;
+
+use anyhow::bail;
+use catalog::BlockRecord;
+use model::TraceId;
+use search::select::Target;
+use search::snapshot::Snapshot;
+use settings::retention_rules::is_pin;
+use shard::blocks::shared_traces::neighbours;
+
+use crate::jobs::{Precision, held_traces};
+use crate::{Host, rules, select, sorted, tombstones};
+
+#[derive(Debug)]
+pub(crate) struct Kept {
+    /// Ascending.
+    pub(crate) traces: Vec<TraceId>,
+    /// The dropped traces that need a tombstone, ascending.
+    pub(crate) dropped_split: Vec<TraceId>,
+    /// The position of a query that matches no trace of the block, and is not a pin.
+    pub(crate) unmatched_query: Option<usize>,
+}
+
+/// Errors: a part of a trace may be unreadable.
+pub(crate) async fn judge(
+    host: &dyn Host,
+    record: &BlockRecord,
+    keep: &[String],
+    keep_percent: f64,
+) -> anyhow::Result<Kept> {
+    let (rules, target) = (rules(keep, Some(keep_percent))?, Target::Blocks(&[record.id]));
+    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant, target, &rules).await?);
+    let selection = select(host, &snapshot, target, &rules).await;
+    if let Some(missing) = selection.missing.first() {
+        bail!("{missing}");
+    }
+    if selection.traces < record.traces {
+        bail!(
+            "only {} of its {} traces were evaluated",
+            selection.traces,
+            record.traces
+        );
+    }
+    let dropped_before = tombstones::thinned(&snapshot.view, &record.tenant);
+    let found: Vec<TraceId> = selection.found.iter().map(|(trace, _)| *trace).collect();
+    let unmatched_split = sorted::difference(&selection.split, &found);
+    let kept_before = held_by_thinned(host, &snapshot, record, &unmatched_split).await?;
+    let mut traces = sorted::difference(&sorted::union([&found[..], &kept_before]), &dropped_before);
+    // Below feature level 2 the summary needs a block with spans.
+    if traces.is_empty() && !host.catalog().is_scaled_out() {
+        traces.extend(selection.first_of_sample());
+    }
+    let all_bits = selection.found.iter().fold(0, |all, (_, bits)| all | bits);
+    Ok(Kept {
+        // A part of a trace matches a query on single spans only if the whole does.
+        dropped_split: match rules.selectors.iter().any(query::TraceSelector::needs_whole_trace) {
+            true => sorted::difference(&unmatched_split, &sorted::union([&traces[..], &dropped_before])),
+            false => Vec::new(),
+        },
+        unmatched_query: (0..keep.len()).find(|number| all_bits & 1 << number == 0 && !is_pin(&keep[*number])),
+        traces,
+    })
+}
+
+/// The `traces` that a thinned block within an hour of `record` holds.
+async fn held_by_thinned(
+    host: &dyn Host,
+    snapshot: &Snapshot,
+    record: &BlockRecord,
+    traces: &[TraceId],
+) -> anyhow::Result<Vec<TraceId>> {
+    let (mut held, traces): (Vec<TraceId>, Arc<[TraceId]>) = (Vec::new(), traces.into());
+    if traces.is_empty() {
+        return Ok(held);
+    }
+    for other in neighbours(&snapshot.view, &record.tenant, &record.times(), record.extent.hashes) {
+        if other.extent.is_thinned {
+            held.extend(held_traces(host, &snapshot.view, &other, &traces, Precision::Exact).await?);
+        }
+    }
+    Ok(sorted::union([held.as_slice()]))
+}

@@ -1,0 +1,45 @@
+//! Objects with bytes that no block holds any more.
+//!
+//! A flush puts all tenants into one object, which stays as long as any of its blocks does. The catalog does not record
+//! the tenant of a removed section, so every such object may hold spans that were erased, thinned away or expired.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use catalog::{CatalogView, ObjectId};
+use seeded_bugs::SeededBug;
+use settings::{LimitSettings, Limits};
+
+use crate::nanos;
+
+/// The longest time for which the remaining blocks of an object may wait for a merge to move them.
+const SHARED_FOR_MAX: Duration = Duration::from_secs(24 * 3_600);
+
+/// Live objects with a replaced or expired section.
+pub(crate) fn partly_used(view: &CatalogView) -> BTreeSet<ObjectId> {
+    // Per object: row groups in its blocks, and the ends of the last row group and index among them.
+    let mut named: BTreeMap<ObjectId, (usize, u32, Option<u64>)> = BTreeMap::new();
+    for record in view.blocks() {
+        let (groups, last, end) = named.entry(record.object).or_default();
+        *groups += record.row_groups.len();
+        (*last, *end) = (record.row_groups.end.max(*last), record.index.end().max(*end));
+    }
+    named.retain(|object, (groups, last, end)| {
+        let is_fully_used =
+            *groups == *last as usize && *end == view.object(*object).map(|object| object.footer.offset);
+        !is_fully_used && !seeded_bugs::is(SeededBug::EraseLeavesSharedObject)
+    });
+    named.into_keys().collect()
+}
+
+/// The partly used objects that are older than the shortest time for which any tenant keeps all its spans, or than
+/// [`SHARED_FOR_MAX`]. Their remaining blocks must be moved, so that no tenant's bytes outlive its retention in them.
+pub(crate) fn overdue(view: &CatalogView, limits: &LimitSettings, now_unix_nanos: u64) -> BTreeSet<ObjectId> {
+    let kept = |limits: &Limits| limits.thins_after().unwrap_or(limits.retention).duration();
+    let of_tenants = limits.tenants.keys().map(|tenant| kept(&limits.of(tenant)));
+    let shortest = of_tenants.fold(kept(&limits.defaults).min(SHARED_FOR_MAX), Duration::min);
+    let (objects, cutoff) = (partly_used(view), now_unix_nanos.saturating_sub(nanos(shortest)));
+    let old = view.blocks().filter(|record| record.created_unix_nanos <= cutoff);
+    let old = old.map(|record| record.object);
+    old.filter(|object| objects.contains(object)).collect()
+}

@@ -1,0 +1,142 @@
+//! Compares thinning and erasure with a naive model that judges each complete trace once.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use opentelemetry_proto::tonic::trace::v1::Span;
+use proptest::prelude::*;
+use search::select::is_sampled;
+
+use crate::fixture::SECOND;
+use crate::node::{DAY, MINUTE, Node, id, span_of};
+
+/// The flavours of a trace's spans, by span number; 0 is the root. See [`crate::fixture::span`].
+type Trace = BTreeMap<u8, u8>;
+/// A query, and its meaning.
+type Rule = (&'static str, fn(&Trace) -> bool);
+
+fn has_error(trace: &Trace) -> bool {
+    trace.values().any(|flavour| flavour % 4 == 0)
+}
+
+fn has_secret(trace: &Trace) -> bool {
+    trace.values().any(|flavour| flavour % 5 == 1)
+}
+
+fn root_is(trace: &Trace, name: u8) -> bool {
+    trace.get(&0).is_some_and(|flavour| flavour % 3 == name)
+}
+
+const KEEP: [Rule; 4] = [
+    ("{ status = error }", has_error),
+    (r#"{ status = error && rootName != "op-1" }"#, |trace| {
+        has_error(trace) && !root_is(trace, 1)
+    }),
+    ("{ } | count() < 3", |trace| trace.len() < 3),
+    ("{ } | count() > 3", |trace| trace.len() > 3),
+];
+const ERASE: [Rule; 3] = [
+    (r#"{ span.flavour = "f1" }"#, has_secret),
+    (r#"{ span.flavour = "f1" && rootName != "op-2" }"#, |trace| {
+        has_secret(trace) && !root_is(trace, 2)
+    }),
+    ("{ } | count() = 1", |trace| trace.len() == 1),
+];
+/// The time of the test's first span. History is five days older.
+const START: u64 = 5 * DAY;
+
+#[derive(Debug, Clone)]
+enum Step {
+    /// Spans by trace, number and flavour. Odd traces are history.
+    Send(Vec<(u32, u8, u8)>),
+    Flush,
+    Round,
+    Merge,
+    Restart,
+}
+
+fn step(has_spans: bool) -> impl Strategy<Value = Step> {
+    let spans = prop::collection::vec((0..8_u32, 0..5_u8, 1..13_u8), 1..6).prop_map(Step::Send);
+    let others = [
+        Step::Flush,
+        Step::Flush,
+        Step::Round,
+        Step::Round,
+        Step::Round,
+        Step::Merge,
+        Step::Restart,
+    ];
+    (spans, prop::sample::select(others.to_vec()), 0..3).prop_map(move |(spans, other, choice)| match choice {
+        0 if has_spans => spans,
+        _ => other,
+    })
+}
+
+fn list(rules: &[Rule]) -> String {
+    let queries: Vec<_> = rules.iter().map(|(query, _)| format!("'{query}'")).collect();
+    format!("[{}]", queries.join(", "))
+}
+
+async fn apply(mut node: Node, step: Step, sent: &mut BTreeMap<u32, Trace>) -> Node {
+    match step {
+        Step::Send(spans) => {
+            let mut new: Vec<Span> = Vec::new();
+            for (trace, number, flavour) in spans {
+                if let Entry::Vacant(unsent) = sent.entry(trace).or_default().entry(number) {
+                    unsent.insert(flavour);
+                    let start = if trace % 2 == 1 { 0 } else { START / SECOND };
+                    new.push(span_of(trace, number, start + u64::from(number), flavour));
+                }
+            }
+            if !new.is_empty() {
+                node.host.fixture.send(&new);
+            }
+        }
+        Step::Flush => node.host.fixture.flush().await,
+        Step::Round => _ = node.round().await,
+        Step::Merge => _ = node.host.fixture.merge().await,
+        Step::Restart => node = Node::restarted(node.host),
+    }
+    node
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// All spans arrive within an hour. The later steps fall into the times at which history and live spans are due.
+    #[test]
+    fn the_surviving_traces_are_those_of_the_naive_model(
+        keep in prop::sample::subsequence(KEEP.to_vec(), 0..3),
+        erase in prop::sample::subsequence(ERASE.to_vec(), 0..3),
+        percent in prop::sample::select(vec![0.0, 40.0]),
+        wait in prop::sample::select(vec!["0s", "1d"]),
+        arrival in prop::collection::vec(step(true), 1..45),
+        later in prop::collection::vec(step(false), 0..30),
+    ) {
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let mut node = Node::new("");
+            node.jump_to(START);
+            let rules = format!("thin_after: 3h, keep: {}, keep_percent: {percent}, erase: {}", list(&keep), list(&erase));
+            node.configure(&rules);
+            node.host.settings.retention.large_drop_wait = wait.parse().unwrap();
+            let (mut node, mut sent) = (Node::restarted(node.host), BTreeMap::new());
+            let steps = arrival.into_iter().chain([Step::Flush]).map(|step| (MINUTE, step));
+            for (pause, step) in steps.chain(later.into_iter().map(|step| (12 * MINUTE, step))) {
+                node.jump_to(node.elapsed() + pause);
+                node = apply(node, step, &mut sent).await;
+            }
+            node.run_until(START + 3 * DAY).await;
+
+            let matches = |rules: &[Rule], trace: &Trace| rules.iter().any(|(_, matches)| matches(trace));
+            let stays = |(number, trace): &(&u32, &Trace)| {
+                (matches(&keep, trace) || is_sampled(&id(**number), percent / 100.0)) && !matches(&erase, trace)
+            };
+            let expected = sent.iter().filter(stays).map(|(number, trace)| (id(*number), trace.len()));
+            let expected: BTreeMap<_, _> = expected.collect();
+            assert_eq!(node.stored().await, expected, "{sent:?}");
+            assert_eq!(node.pending(), None);
+            assert!(expected.keys().all(|trace| !node.host.fixture.hidden.contains(trace)));
+            assert_eq!(node.counted().await, sent.values().map(Trace::len).sum::<usize>());
+        });
+    }
+}
