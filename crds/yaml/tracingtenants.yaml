@@ -204,7 +204,7 @@ spec:
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   erase:
-                    description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. Default: the cluster's. Change: live."
+                    description: "TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased reports. Name the attribute, not the secret. The cluster's queries apply too. Default: none. Change: live."
                     items:
                       maxLength: 4096
                       minLength: 1
@@ -213,7 +213,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   keep:
-                    description: "TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: the cluster's. Change: live."
+                    description: "TraceQL searches; a trace that one of them finds stays whole after thinAfter. Replaces the cluster's list, but lines that name one trace always add to the other list. Default: the cluster's. Change: live."
                     items:
                       maxLength: 4096
                       minLength: 1
