@@ -152,6 +152,16 @@ impl Api {
     }
 }
 
+/// The method as a label of metrics, which has few values whatever clients send.
+fn method_label(method: &Method) -> &'static str {
+    match *method {
+        Method::GET => "GET",
+        Method::POST => "POST",
+        Method::HEAD => "HEAD",
+        _ => "other",
+    }
+}
+
 /// Serves one request of the query port.
 pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBody> {
     if let Some(system) = compat::System::of(request.uri().path(), &api.settings.query) {
@@ -165,12 +175,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         return serve_grpc(api, request).await;
     }
     let started = Instant::now();
-    let method = match *request.method() {
-        Method::GET => "GET",
-        Method::POST => "POST",
-        Method::HEAD => "HEAD",
-        _ => "other",
-    };
+    let method = method_label(request.method());
     let (mut head, body) = request.into_parts();
     if let Some(clean) = route::redirect_target(head.uri.path(), &api.settings.query.path_prefix) {
         return redirect(&head, clean);

@@ -285,11 +285,15 @@ impl Access {
             headers,
         };
         let decision = self.authorize(request, |grant| {
-            if !roles.contains(&Role::Read) {
+            if roles.iter().all(|role| matches!(role, Role::Admin | Role::Metrics)) {
                 return Ok(None);
             }
             if tenancy.named(request.headers)?.is_none() {
-                return grant.default_tenant_header();
+                // Samplers have the role `write`, and name no tenant: strategies are the same for all.
+                return match roles.contains(&Role::Read) {
+                    true => grant.default_tenant_header(),
+                    false => Ok(None),
+                };
             }
             grant.check_readable(&tenancy.of_read(request.headers)?)?;
             Ok(None)

@@ -85,7 +85,7 @@ pub(crate) fn serve<'a>(
         };
         response.headers_mut().extend(answer::partial(&missing));
         response.headers_mut().extend(consistency::mark(&head.headers));
-        let method = if head.method == Method::POST { "POST" } else { "GET" };
+        let method = super::method_label(&head.method);
         crate::net::observe_request(&api.metrics, system.prefix(), method, &response, started);
         response
     })

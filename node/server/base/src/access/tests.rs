@@ -447,6 +447,22 @@ fn matching_a_second_grant_keeps_the_permissions_of_the_first() {
 }
 
 #[test]
+fn a_sampler_may_name_only_its_own_tenant() {
+    let node = Node::new(&settings("required", ""));
+    let ask = |tenant: &str| {
+        let (caller, mut headers) = ((&[Role::Write][..], &Client::default()), headers(SHOP, tenant));
+        let authorized = now(node
+            .access
+            .authorize_request("http", &node.tenancy, caller, &mut headers));
+        authorized.map(drop).map_err(|refusal| refusal.kind)
+    };
+    assert_eq!(
+        [ask(""), ask("shop"), ask("bank")],
+        [Ok(()), Ok(()), Err(Kind::Forbidden)]
+    );
+}
+
+#[test]
 fn a_scraper_reads_metrics_from_spans_of_its_tenants() {
     let scraper = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789met";
     let all = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789all";
