@@ -29,7 +29,7 @@ install-yaml:
 
 # a node on this machine
 up *ARGS:
-    cargo vivace standalone {{ARGS}}
+    cargo vivace serve {{ARGS}}
 
 # realistic traces against it
 load *ARGS:

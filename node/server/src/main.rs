@@ -40,6 +40,7 @@ fn run(command: Command) -> anyhow::Result<()> {
     let out = &mut Output(std::io::stdout());
     match command {
         Command::Version => Ok(writeln!(out, "vivace {} ({})", server::VERSION, server::REVISION)?),
+        Command::Completions { shell } => Ok(out.write_all(&Cli::completions(shell))?),
         Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
         Command::Query(args) => runtime()?.block_on(commands::query::command(args, out)),

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use settings::node::LogFormat;
 use settings::{NodeSettings, Problem, SettingsError};
 
@@ -20,9 +20,19 @@ pub struct Cli {
     pub command: Command,
 }
 
+impl Cli {
+    /// The completion script of `shell`.
+    pub fn completions(shell: clap_complete::Shell) -> Vec<u8> {
+        let mut script = Vec::new();
+        clap_complete::generate(shell, &mut Self::command(), "vivace", &mut script);
+        script
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node, as a single-node cluster or as a member of a larger one.
+    #[command(name = "serve", visible_alias = "standalone")]
     Standalone(StandaloneArgs),
     /// Send generated traces to an OTLP receiver and measure it.
     Load(super::load::LoadArgs),
@@ -49,6 +59,8 @@ pub enum Command {
     Retention(super::retention::RetentionArgs),
     /// Generate a token, and the access settings that require it.
     Token(super::token::TokenArgs),
+    /// Print the script that completes these commands in a shell.
+    Completions { shell: clap_complete::Shell },
     /// Print the version.
     Version,
 }
@@ -248,8 +260,24 @@ mod tests {
     }
 
     #[test]
+    fn completions_know_commands_and_flags() {
+        let script = String::from_utf8(Cli::completions(clap_complete::Shell::Bash)).unwrap();
+        assert!(script.contains("serve") && script.contains("--data-dir"), "{script}");
+    }
+
+    #[test]
+    fn admin_takes_the_ca_under_both_names() {
+        for flag in ["--ca-file", "--ca"] {
+            let Command::Admin(args) = Cli::parse_from(["vivace", "admin", flag, "ca.crt", "members"]).command else {
+                panic!()
+            };
+            assert_eq!(args.ca, Some(PathBuf::from("ca.crt")));
+        }
+    }
+
+    #[test]
     fn settings_from_flags_are_validated() {
-        let words = "vivace standalone --http-listen 127.0.0.1:4317".split_whitespace();
+        let words = "vivace serve --http-listen 127.0.0.1:4317".split_whitespace();
         let Command::Standalone(args) = Cli::try_parse_from(words).unwrap().command else {
             panic!()
         };
