@@ -51,7 +51,7 @@ fn markdown_files() -> impl Iterator<Item = PathBuf> {
 /// All documentation pages. Markdown files under `src` belong to a program and are excluded.
 fn pages() -> Vec<PathBuf> {
     markdown_files()
-        .filter(|path| !path.components().any(|part| part.as_os_str() == "src"))
+        .filter(|path| !relative_path(path).contains("/src/"))
         .collect()
 }
 
