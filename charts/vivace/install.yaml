@@ -412,6 +412,8 @@ data:
         }
       ]
     }
+    
+
 ---
 # Source: vivace/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -2674,6 +2676,13 @@ spec:
                     maximum: 100
                     minimum: 0
                     type: number
+                  maxBytes:
+                    description: 'Size budget of all tenants together: beyond it the
+                      oldest blocks are deleted, but never those of the last hour.
+                      Default: none. Change: live.'
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
                   maximum:
                     description: 'Longest retention of a TracingTenant; a longer one
                       is clamped, which the tenant''s status reports. Default: no
@@ -4345,7 +4354,8 @@ spec:
                     format: date-time
                     type: string
                   usedBytes:
-                    description: Bytes under the prefix.
+                    description: 'Bytes under the prefix: those of usage, and those
+                      that wait for their deletion.'
                     format: int64
                     type: integer
                 type: object
@@ -4367,6 +4377,64 @@ spec:
                   total:
                     description: 'Number of TracingTenants. Default: 0.'
                     format: int32
+                    type: integer
+                type: object
+              usage:
+                description: The usage of all tenants together.
+                properties:
+                  budgetHoldsDays:
+                    description: Days of spans that retention.maxBytes holds at this
+                      growth.
+                    format: double
+                    type: number
+                  growthBytesPerDay:
+                    description: Stored bytes that a day's spans add, before thinning
+                      and deletion.
+                    format: int64
+                    type: integer
+                  growthPerDay:
+                    description: growthBytesPerDay with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  ingestBytesPerSecond:
+                    description: OTLP bytes per second in the last minute, all nodes
+                      together.
+                    format: int64
+                    type: integer
+                  ingestSpansPerSecond:
+                    description: Spans per second in the last minute.
+                    format: int64
+                    type: integer
+                  oldestSpan:
+                    description: Start of the earliest stored span.
+                    format: date-time
+                    type: string
+                  plateauBytes:
+                    description: The size at which retention and budget balance this
+                      growth.
+                    format: int64
+                    type: integer
+                  receivedBytes:
+                    description: Decompressed OTLP bytes that the nodes have acknowledged,
+                      each since its start.
+                    format: int64
+                    type: integer
+                  receivedSpans:
+                    description: Spans that the nodes have acknowledged, each since
+                      its start.
+                    format: int64
+                    type: integer
+                  stored:
+                    description: storedBytes with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  storedBytes:
+                    description: Bytes of blocks and indexes in the bucket.
+                    format: int64
+                    type: integer
+                  storedSpans:
+                    description: Spans in blocks.
+                    format: int64
                     type: integer
                 type: object
               version:
@@ -4429,6 +4497,12 @@ spec:
       type: string
     - jsonPath: .status.effective.retention
       name: Retention
+      type: string
+    - jsonPath: .status.usage.stored
+      name: Stored
+      type: string
+    - jsonPath: .status.usage.growthPerDay
+      name: Per Day
       type: string
     - jsonPath: .status.effective.ingestBytesPerSecond
       name: Ingest
@@ -4666,6 +4740,13 @@ spec:
                     maximum: 100
                     minimum: 0
                     type: number
+                  maxBytes:
+                    description: 'Size budget of this tenant: beyond it its oldest
+                      blocks are deleted, but never those of the last hour. Default:
+                      none. Change: live.'
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
                   thinAfter:
                     description: 'Age after which only the traces of keep and keepPercent
                       remain; rates and percentiles still count all spans. A value
@@ -4958,7 +5039,7 @@ spec:
                 type: string
               conditions:
                 description: Accepted, Synced, DatasourceReady, SpanMetricsWritten,
-                  Ready.
+                  BudgetEnforced, Ready.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -5125,12 +5206,58 @@ spec:
               usage:
                 description: The tenant's usage.
                 properties:
-                  ingestBytesPerSecond:
-                    description: OTLP bytes per second, all nodes together.
+                  budgetHoldsDays:
+                    description: Days of spans that retention.maxBytes holds at this
+                      growth.
+                    format: double
+                    type: number
+                  growthBytesPerDay:
+                    description: Stored bytes that a day's spans add, before thinning
+                      and deletion.
                     format: int64
                     type: integer
+                  growthPerDay:
+                    description: growthBytesPerDay with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  ingestBytesPerSecond:
+                    description: OTLP bytes per second in the last minute, all nodes
+                      together.
+                    format: int64
+                    type: integer
+                  ingestSpansPerSecond:
+                    description: Spans per second in the last minute.
+                    format: int64
+                    type: integer
+                  oldestSpan:
+                    description: Start of the earliest stored span.
+                    format: date-time
+                    type: string
+                  plateauBytes:
+                    description: The size at which retention and budget balance this
+                      growth.
+                    format: int64
+                    type: integer
+                  receivedBytes:
+                    description: Decompressed OTLP bytes that the nodes have acknowledged,
+                      each since its start.
+                    format: int64
+                    type: integer
+                  receivedSpans:
+                    description: Spans that the nodes have acknowledged, each since
+                      its start.
+                    format: int64
+                    type: integer
+                  stored:
+                    description: storedBytes with a unit, for display.
+                    maxLength: 1024
+                    type: string
                   storedBytes:
-                    description: Bytes in the bucket.
+                    description: Bytes of blocks and indexes in the bucket.
+                    format: int64
+                    type: integer
+                  storedSpans:
+                    description: Spans in blocks.
                     format: int64
                     type: integer
                 type: object
@@ -5150,6 +5277,7 @@ spec:
     storage: true
     subresources:
       status: {}
+
 ---
 # Source: vivace/templates/rbac.yaml
 # Read access to cluster-scoped resources.
@@ -5302,6 +5430,7 @@ rules:
   - apiGroups: [tracing.vivace.dev]
     resources: [tracingclusters, tracingclusters/scale]
     verbs: [create, update, patch, delete, deletecollection]
+
 ---
 # Source: vivace/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

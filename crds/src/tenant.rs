@@ -15,7 +15,7 @@ use crate::cluster::grafana::Correlations;
 use crate::cluster::policy::at_least_an_hour;
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::span_metrics::TenantSpanMetrics;
-use crate::cluster::status::SpanMetricsStatus;
+use crate::cluster::status::{SpanMetricsStatus, Usage};
 use crate::quantity::{Period, Size};
 use crate::rule::{FORBIDDEN, immutable, rule, rules};
 use crate::section::section;
@@ -61,6 +61,8 @@ pub struct ClusterReference {
     printcolumn(name = "Cluster", type_ = "string", json_path = ".spec.clusterRef.name"),
     printcolumn(name = "Tenant", type_ = "string", json_path = ".status.tenantId"),
     printcolumn(name = "Retention", type_ = "string", json_path = ".status.effective.retention"),
+    printcolumn(name = "Stored", type_ = "string", json_path = ".status.usage.stored"),
+    printcolumn(name = "Per Day", type_ = "string", json_path = ".status.usage.growthPerDay"),
     printcolumn(
         name = "Ingest",
         type_ = "string",
@@ -116,6 +118,9 @@ section! {
     pub struct TenantRetention {
         /// How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live.
         default: Option<Period> = None,
+        /// Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour.
+        /// Default: none. Change: live.
+        max_bytes: Option<Size> = None,
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: the cluster's. Change: live.
         thin_after: Option<Period> = None,
@@ -199,7 +204,7 @@ pub struct TracingTenantStatus {
     /// When it was accepted first.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted_at: Option<Time>,
-    /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, Ready.
+    /// Accepted, Synced, DatasourceReady, SpanMetricsWritten, BudgetEnforced, Ready.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// The effective limits, after the cluster's defaults and bounds.
@@ -210,7 +215,7 @@ pub struct TracingTenantStatus {
     pub applied_on: Option<String>,
     /// The tenant's usage.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub usage: Option<TenantUsage>,
+    pub usage: Option<Usage>,
     /// Metrics from its spans, while they are generated.
     // Serialized as null when absent, because the status is written as a merge patch.
     pub span_metrics: Option<SpanMetricsStatus>,
@@ -243,17 +248,8 @@ pub struct TenantEffective {
     pub query_concurrency: i64,
 }
 
-/// A tenant's usage.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
-pub struct TenantUsage {
-    /// OTLP bytes per second, all nodes together.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ingest_bytes_per_second: Option<i64>,
-    /// Bytes in the bucket.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub stored_bytes: Option<i64>,
-}
+/// The former name of [`Usage`].
+pub type TenantUsage = Usage;
 
 fn tenant_rules() -> Vec<Rule> {
     let same = "is fixed at creation: create a new TracingTenant";

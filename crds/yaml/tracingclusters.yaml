@@ -1929,6 +1929,11 @@ spec:
                     maximum: 100.0
                     minimum: 0.0
                     type: number
+                  maxBytes:
+                    description: "Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
                   maximum:
                     description: "Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports. Default: no bound. Change: live."
                     maxLength: 7
@@ -3338,7 +3343,7 @@ spec:
                     format: date-time
                     type: string
                   usedBytes:
-                    description: Bytes under the prefix.
+                    description: "Bytes under the prefix: those of usage, and those that wait for their deletion."
                     format: int64
                     type: integer
                 type: object
@@ -3360,6 +3365,58 @@ spec:
                   total:
                     description: "Number of TracingTenants. Default: 0."
                     format: int32
+                    type: integer
+                type: object
+              usage:
+                description: The usage of all tenants together.
+                properties:
+                  budgetHoldsDays:
+                    description: Days of spans that retention.maxBytes holds at this growth.
+                    format: double
+                    type: number
+                  growthBytesPerDay:
+                    description: Stored bytes that a day's spans add, before thinning and deletion.
+                    format: int64
+                    type: integer
+                  growthPerDay:
+                    description: growthBytesPerDay with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  ingestBytesPerSecond:
+                    description: OTLP bytes per second in the last minute, all nodes together.
+                    format: int64
+                    type: integer
+                  ingestSpansPerSecond:
+                    description: Spans per second in the last minute.
+                    format: int64
+                    type: integer
+                  oldestSpan:
+                    description: Start of the earliest stored span.
+                    format: date-time
+                    type: string
+                  plateauBytes:
+                    description: The size at which retention and budget balance this growth.
+                    format: int64
+                    type: integer
+                  receivedBytes:
+                    description: Decompressed OTLP bytes that the nodes have acknowledged, each since its start.
+                    format: int64
+                    type: integer
+                  receivedSpans:
+                    description: Spans that the nodes have acknowledged, each since its start.
+                    format: int64
+                    type: integer
+                  stored:
+                    description: storedBytes with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  storedBytes:
+                    description: Bytes of blocks and indexes in the bucket.
+                    format: int64
+                    type: integer
+                  storedSpans:
+                    description: Spans in blocks.
+                    format: int64
                     type: integer
                 type: object
               version:

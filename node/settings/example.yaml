@@ -153,6 +153,7 @@ storage:
 
 # Limits per tenant. This section is reloaded while the node runs.
 limits:
+  # retention_bytes_max: 2TiB # of all tenants together; beyond it the oldest blocks are deleted
   defaults:
     # ingest_rate: 30MB # decompressed bytes per second, shared equally by the nodes; above it 429. Absent: 30MB with multitenancy, else no limit
     ingest_burst: 64MiB
@@ -166,6 +167,7 @@ limits:
     events_max: 1000 # of one span
     links_max: 1000
     retention: 14d
+    # retention_bytes_max: 100GiB # of each tenant; beyond it its oldest blocks are deleted
     # thin_after: 48h # from then on only these traces stay:
     # keep: ['{ status = error }', '{ traceDuration > 2s }']
     # keep_percent: 1 # and this percentage of all others; absent: 0

@@ -8,6 +8,7 @@ pub mod logs;
 pub mod open;
 pub mod report;
 pub mod trial;
+pub mod usage;
 
 use std::collections::BTreeSet;
 

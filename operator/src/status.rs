@@ -17,6 +17,7 @@ mod erasure;
 mod hibernation;
 mod numbers;
 mod span_metrics;
+mod usage;
 
 use std::collections::BTreeMap;
 
@@ -120,6 +121,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status.storage = storage(observed, before.storage.as_ref());
     let mut conditions = Conditions::new(&before.conditions, Some(cluster.generation), observed.now);
     let phase = conditions_of(&mut conditions, &view, decision, applied);
+    status.usage = usage::update(&mut conditions, (cluster, observed), None, before.usage.as_ref());
     let workloads = &cluster.spec.rollouts.workloads;
     status.rollouts = rollouts::report(&mut conditions, &observed.rollouts, &cluster.uid, workloads);
     status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));

@@ -40,6 +40,9 @@ section! {
         /// Longest retention of a TracingTenant; a longer one is clamped, which the tenant's status reports.
         /// Default: no bound. Change: live.
         maximum: Option<Period> = None,
+        /// Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour.
+        /// Default: none. Change: live.
+        max_bytes: Option<Size> = None,
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
         delete_grace: Period = Period::new("6h"),

@@ -97,6 +97,8 @@ part! {
         /// The nodes.
         #[schemars(length(max = 400), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["pod"]))]
         members: Vec<MemberStatus>,
+        /// The usage of all tenants together.
+        usage: Option<Usage>,
         /// State of the autoscaler.
         autoscaling: Option<AutoscalingStatus>,
         /// The running disruptive operation; only one runs at a time.
@@ -375,11 +377,42 @@ part! {
 }
 
 part! {
+    /// The spans and bytes of a tenant, or of all together. While spans arrive, stored figures may be off by a percent
+    /// and the others by a tenth.
+    pub struct Usage {
+        /// Decompressed OTLP bytes that the nodes have acknowledged, each since its start.
+        received_bytes: Option<i64>,
+        /// Spans that the nodes have acknowledged, each since its start.
+        received_spans: Option<i64>,
+        /// OTLP bytes per second in the last minute, all nodes together.
+        ingest_bytes_per_second: Option<i64>,
+        /// Spans per second in the last minute.
+        ingest_spans_per_second: Option<i64>,
+        /// Bytes of blocks and indexes in the bucket.
+        stored_bytes: Option<i64>,
+        /// storedBytes with a unit, for display.
+        stored: Option<String>,
+        /// Spans in blocks.
+        stored_spans: Option<i64>,
+        /// Start of the earliest stored span.
+        oldest_span: Option<Time>,
+        /// Stored bytes that a day's spans add, before thinning and deletion.
+        growth_bytes_per_day: Option<i64>,
+        /// growthBytesPerDay with a unit, for display.
+        growth_per_day: Option<String>,
+        /// The size at which retention and budget balance this growth.
+        plateau_bytes: Option<i64>,
+        /// Days of spans that retention.maxBytes holds at this growth.
+        budget_holds_days: Option<f64>,
+    }
+}
+
+part! {
     /// The bucket.
     pub struct StorageStatus {
         /// When a node last checked the bucket.
         last_probe: Option<Time>,
-        /// Bytes under the prefix.
+        /// Bytes under the prefix: those of usage, and those that wait for their deletion.
         used_bytes: Option<i64>,
     }
 }

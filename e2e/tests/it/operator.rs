@@ -14,6 +14,7 @@ mod operator_killer;
 mod plugin;
 mod receivers;
 mod reconcile;
+mod usage;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

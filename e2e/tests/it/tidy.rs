@@ -15,7 +15,9 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-seeded-bugs", &[]),
     ("vivace-model", &[]),
     ("vivace-settings", &[]),
-    ("vivace-admin-protocol", &["settings"]),
+    ("vivace-admin-protocol", &["settings", "usage"]),
+    // The usage report, which the operator reads too.
+    ("vivace-usage", &[]),
     ("vivace-wire", &["model"]),
     // The WAL is independent of spans.
     ("vivace-wal", &["seeded-bugs"]),
@@ -29,7 +31,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Storage is independent of queries.
     (
         "vivace-shard",
-        &["block", "catalog", "model", "seeded-bugs", "settings", "wire"],
+        &["block", "catalog", "model", "seeded-bugs", "settings", "usage", "wire"],
     ),
     (
         "vivace-search",
@@ -70,6 +72,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "settings",
             "shard",
             "span-metrics",
+            "usage",
             "wal",
             "wire",
         ],
@@ -88,6 +91,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "settings",
             "span-metrics",
             "ui",
+            "usage",
             "wire",
         ],
     ),
@@ -108,6 +112,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "server-base",
             "settings",
             "shard",
+            "usage",
             "wal",
             "wire",
         ],
@@ -126,6 +131,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "settings",
             "shard",
             "traffic",
+            "usage",
             "wal",
             "wire",
         ],
@@ -159,7 +165,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-ui", &[]),
     ("vivace-traffic", &["model"]),
     ("vivace-crds", &[]),
-    ("vivace-operator", &["admin-protocol", "crds", "query", "settings"]),
+    (
+        "vivace-operator",
+        &["admin-protocol", "crds", "query", "settings", "usage"],
+    ),
     ("vivace-image", &[]),
     // The end-to-end tests run binaries only, some of them as containers.
     ("vivace-e2e", &["image"]),

@@ -50,13 +50,9 @@ pub struct RingView {
     pub tenants: Option<BTreeMap<String, TenantUse>>,
 }
 
-/// A tenant's usage, if the node reports it.
+/// A tenant that has spans. Its figures are in [`crate::NodeStatus::usage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct TenantUse {
-    pub ingest_bytes_per_second: u64,
-    pub stored_bytes: u64,
-}
+pub struct TenantUse {}
 
 /// One member of the ring.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -42,6 +42,9 @@ pub struct NodeStatus {
     /// Only the ring's leader reports this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionView>,
+    /// The totals of every tenant; only the ring's leader reports them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<usage::Report>,
     /// The node's view of the ring; absent on an empty disk.
     #[serde(default)]
     pub view: Option<RingView>,

@@ -9,6 +9,7 @@
 mod assemble;
 mod attribute;
 mod former;
+pub(crate) mod sizes;
 mod tail;
 
 use std::ops::Range;

@@ -51,6 +51,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Import(args) => runtime()?.block_on(commands::import_export::import(args, out)),
         Command::Export(args) => runtime()?.block_on(commands::import_export::export(args, out)),
         Command::Retention(args) => runtime()?.block_on(commands::retention::command(args, out)),
+        Command::Usage(args) => runtime()?.block_on(commands::usage::command(args, out)),
         Command::Purge(args) => runtime()?.block_on(commands::purge::command(args, out)),
         Command::Load(args) => runtime()?.block_on(commands::load::command(args, out)),
         Command::Standalone(args) => {

@@ -62,6 +62,8 @@ limits! {
         links_max: u32 = 1_000,
         /// How long spans are kept after their block ends.
         retention: Period = Period::days(14),
+        /// Size budget: bytes of blocks and indexes beyond which the tenant's oldest blocks are deleted. Absent: none.
+        retention_bytes_max: Option<ByteSize> = None => #[serde(skip_serializing_if = "is_unset")],
         /// Age after which only the traces of `keep` and `keep_percent` stay. Absent, or not below `retention`: all stay.
         thin_after: Option<Period> = None => #[serde(skip_serializing_if = "is_unset")],
         /// TraceQL searches; a trace that one of them finds stays whole after `thin_after`. A tenant's list replaces the
@@ -124,6 +126,9 @@ section! {
         defaults: Limits = Limits::default(),
         /// Overrides by tenant id; each names only the fields that differ.
         tenants: BTreeMap<String, LimitsPatch> = BTreeMap::new(),
+        /// Size budget of all tenants together; beyond it the oldest blocks are deleted, whoever owns them. Absent: none.
+        #[serde(skip_serializing_if = "is_unset")]
+        retention_bytes_max: Option<ByteSize> = None,
     }
 }
 
@@ -134,6 +139,12 @@ impl LimitSettings {
             Some(patch) => self.defaults.of_tenant(patch),
             None => self.defaults.clone(),
         }
+    }
+
+    /// Whether the cluster or any tenant has a size budget.
+    pub fn has_budget(&self) -> bool {
+        let mut own = self.tenants.values().map(|patch| patch.retention_bytes_max.flatten());
+        self.retention_bytes_max.or(self.defaults.retention_bytes_max).is_some() || own.any(|max| max.is_some())
     }
 
     /// The tenant's effective `erase`, without a copy of its other limits.
@@ -175,6 +186,9 @@ impl LimitSettings {
 
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at("limits.defaults", |problems| self.defaults.check(problems));
+        if let Some(max) = self.retention_bytes_max {
+            problems.at("limits", |problems| problems.not_zero("retention_bytes_max", max.0));
+        }
         for (tenant, patch) in &self.tenants {
             problems.at(format!("limits.tenants.{tenant}"), |problems| {
                 check_tenant_id(problems, tenant);
@@ -237,6 +251,9 @@ impl Limits {
         problems.not_zero("tag_names_max", self.tag_names_max);
         problems.not_zero("metrics_series_max", self.metrics_series_max);
         problems.at_least("retention", self.retention, RETENTION_MIN);
+        if let Some(max) = self.retention_bytes_max {
+            problems.not_zero("retention_bytes_max", max.0);
+        }
         if let Some(after) = self.thin_after {
             problems.at_least("thin_after", after, RETENTION_MIN);
         }

@@ -232,6 +232,15 @@ impl Blocks {
         self.open.get_or_insert_async(&record.id, load).await
     }
 
+    /// Opens a block for one use: one read, or none if it is open. Neither reads its filters nor caches it.
+    pub(crate) async fn open_without_filters(&self, view: &CatalogView, record: &BlockRecord) -> Result<Block> {
+        if let Some(open) = self.open.peek(&record.id) {
+            return Ok(open.block.clone());
+        }
+        let (path, reader) = (self.path_of(view, record)?, Arc::clone(&self.reader));
+        Ok(Block::open(reader, path.as_ref(), &location_of(record), &record.tenant).await?)
+    }
+
     /// Opens a tenant's section of a spooled block.
     pub async fn open_spooled(&self, spooled: &Arc<SpooledBlock>, section: usize) -> Result<Arc<OpenBlock>> {
         let section = spooled.summary().sections.get(section);

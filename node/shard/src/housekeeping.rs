@@ -29,6 +29,8 @@ pub struct HousekeepingMetrics {
     pub outstanding_blocks: AtomicU64,
     /// Blocks that left the catalog because of their age.
     pub blocks_expired: AtomicU64,
+    /// Blocks that left the catalog because of a size budget.
+    pub blocks_over_budget: AtomicU64,
     /// Gauge: expired blocks that the last run left to the next one.
     pub expired_blocks_left: AtomicU64,
     /// Runs that were held back from deleting some or all expired data.

@@ -36,5 +36,6 @@ pub mod span_counter;
 pub mod spool;
 pub mod store;
 pub mod trace_index;
+pub mod usage;
 
 pub use error::{Error, Kind, Result};

@@ -17,6 +17,7 @@
 //! Out of scope: objects that never entered the catalog ([`crate::garbage_collector`]), each tenant's retention period
 //! (`server` passes it in).
 
+pub mod budget;
 mod expiry;
 pub mod large_deletions;
 mod safeguards;

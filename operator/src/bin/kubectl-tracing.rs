@@ -67,6 +67,11 @@ enum Command {
     Ring { cluster: String },
     /// List the cluster's TracingTenants with their effective retention, ingest limit and readiness
     Tenants { cluster: String },
+    /// Show the spans and bytes of a cluster's tenants; for one tenant also by attribute, service and span name
+    Usage {
+        /// TracingTenant or TracingCluster
+        name: String,
+    },
     /// Show how long spans are kept, or set it: `retention main 30d`
     Retention {
         /// With --try a TracingTenant, or a TracingCluster with a single tenant [default: the resource in FILE]
@@ -144,7 +149,7 @@ async fn main() -> anyhow::Result<()> {
         namespace,
         output: args.output,
     };
-    print!("{}", session.run(args.command).await?);
+    print!("{}", Box::pin(session.run(args.command)).await?);
     Ok(())
 }
 
@@ -188,6 +193,10 @@ impl Session {
             Command::Tenants { cluster } => {
                 let found = tenants_of(&self.client, &cluster, &self.namespace).await?;
                 self.render(&found, || plugin::tenants(&found))?
+            }
+            Command::Usage { name } => {
+                let report = self.usage(&name).await?;
+                self.render(&report, || usage::text::report(&report, plugin::usage::ROWS))?
             }
             Command::Retention {
                 cluster,
@@ -280,6 +289,34 @@ impl Session {
     async fn get(&self, name: &str) -> anyhow::Result<TracingCluster> {
         let found = self.clusters.get_opt(name).await?;
         found.with_context(|| format!("there is no TracingCluster {name} in {}: try -n", self.namespace))
+    }
+
+    /// The usage of a TracingTenant or TracingCluster. One tenant's comes from a node, if one can be reached.
+    async fn usage(&self, name: &str) -> anyhow::Result<usage::Report> {
+        let (tenants, now) = (
+            Api::<TracingTenant>::namespaced(self.client.clone(), &self.namespace),
+            jiff::Timestamp::now(),
+        );
+        let mut report = match tenants.get_opt(name).await? {
+            Some(tenant) => plugin::usage::from_statuses(None, &[tenant], now),
+            None => {
+                let cluster = self.get(name).await?;
+                let tenants = tenants_of(&self.client, name, &self.namespace).await?;
+                let report = plugin::usage::from_statuses(Some(&cluster), &tenants, now);
+                if cluster.spec.auth.mode == AuthMode::Header {
+                    return Ok(report);
+                }
+                report
+            }
+        };
+        let (target, access) = self.target(name).await?;
+        match plugin::usage::from_node(self.client.clone(), &target, &access).await {
+            Ok(detailed) => report = detailed,
+            Err(error) => report.missing.push(format!(
+                "these are the totals of the status, because no node was reached: {error:#}"
+            )),
+        }
+        Ok(report)
     }
 
     /// Resolves a TracingTenant, or a single-tenant TracingCluster, by name.

@@ -260,6 +260,7 @@ fn wanted(
     let requested = requested.map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?;
     let mut note = None;
     patch.retention = requested;
+    patch.retention_bytes_max = budget(tenant.spec.retention.max_bytes.as_ref()).map(Some);
     let in_effect = requested.unwrap_or(defaults.retention);
     if let Some(maximum) = maximum.filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
@@ -294,6 +295,11 @@ fn limits(written: &TenantLimits) -> Result<LimitsPatch, (&'static str, String)>
         queries_concurrent_max: count(written.query_concurrency),
         ..LimitsPatch::default()
     })
+}
+
+/// A size budget. The schema admits sizes beyond 64 bits, which no bucket reaches.
+pub(crate) fn budget(size: Option<&Size>) -> Option<ByteSize> {
+    size?.bytes().ok().map(ByteSize)
 }
 
 fn read(period: &Period) -> Result<settings::Period, String> {

@@ -49,6 +49,18 @@ impl Drop for PortForward {
 pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &Path) -> anyhow::Result<String> {
     let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
     let rules = RetentionRules::read(file, tenant)?;
+    ask(client, target, access, "/api/retention/try", Some(&rules)).await
+}
+
+/// Requests `path` from a node as the target's reader, with POST if there are `rules`, and returns the body.
+pub(super) async fn ask(
+    client: Client,
+    target: &Target,
+    access: &QueryAccess,
+    path: &str,
+    rules: Option<&RetentionRules>,
+) -> anyhow::Result<String> {
+    let tenant = access.tenant_id.as_deref().unwrap_or(SINGLE_TENANT);
     let mut kubectl = Command::new("kubectl")
         .args(open::arguments(&target.namespace, &target.cluster, false))
         .stdout(Stdio::piped())
@@ -70,8 +82,12 @@ pub async fn run(client: Client, target: &Target, access: &QueryAccess, file: &P
     if let Some(pem) = &access.authority {
         http = http.tls_certs_only(reqwest::Certificate::from_pem_bundle(pem.as_bytes())?);
     }
-    let url = format!("{}://{host}:{port}/api/retention/try", target.scheme());
-    let mut request = http.build()?.post(url).header("X-Scope-OrgID", tenant).json(&rules);
+    let url = format!("{}://{host}:{port}{path}", target.scheme());
+    let request = match rules {
+        Some(rules) => http.build()?.post(url).json(rules),
+        None => http.build()?.get(url),
+    };
+    let mut request = request.header("X-Scope-OrgID", tenant);
     if !access.is_open {
         let (namespace, name) = target.secret(READ);
         let secret = Api::<Secret>::namespaced(client, namespace).get_opt(&name).await?;

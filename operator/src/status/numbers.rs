@@ -249,9 +249,10 @@ pub(super) fn storage(observed: &Observed, before: Option<&StorageStatus>) -> Op
         StorageView::Usable { used_bytes } => *used_bytes,
         _ => None,
     });
+    let former = before.and_then(|before| before.used_bytes);
     let used = used
-        .map(|bytes| saturating_i64(bytes >> 30 << 30))
-        .or(before.and_then(|before| before.used_bytes));
+        .map(|bytes| super::usage::steady_count(former, bytes, 0.01))
+        .or(former);
     used.map(|bytes| StorageStatus {
         last_probe: None,
         used_bytes: Some(bytes),

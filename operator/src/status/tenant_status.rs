@@ -3,12 +3,11 @@
 use crds::TracingTenant;
 use crds::cluster::access::AccessMode;
 use crds::cluster::security::AuthMode;
-use crds::tenant::{TenantUsage, TracingTenantStatus};
+use crds::tenant::TracingTenantStatus;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 
-use crate::admin::TenantUse;
 use crate::apply::Applied;
 use crate::cluster::adoption::accepted_at;
 use crate::cluster::tenants::{self, Rejection, Verdict};
@@ -17,8 +16,7 @@ use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
-use crate::status::numbers::saturating_i64;
-use crate::status::{Conditions, erasure, rollouts, span_metrics, synced};
+use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
 fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<(bool, &'static str, String)> {
@@ -163,17 +161,9 @@ pub fn of_tenant(
             }
         }
     }
-    let uses = observed
-        .nodes
-        .values()
-        .filter_map(|node| node.stored_tenants()?.get(&verdict.tenant_id))
-        // Most nodes list the tenant without its usage.
-        .filter(|usage| **usage != TenantUse::default());
-    let usage = uses.max_by_key(|usage| usage.stored_bytes).map(|usage| TenantUsage {
-        // Rounded, so that a quiet tenant's status does not change.
-        ingest_bytes_per_second: Some(saturating_i64(usage.ingest_bytes_per_second >> 16 << 16)),
-        stored_bytes: Some(saturating_i64(usage.stored_bytes >> 26 << 26)),
-    });
+    // A rejected resource may name another team's tenant.
+    let id = verdict.outcome.is_ok().then_some(verdict.tenant_id.as_str());
+    let usage = id.and_then(|id| usage::update(&mut conditions, (cluster, observed), Some(id), before.usage.as_ref()));
     TracingTenantStatus {
         observed_generation: generation,
         tenant_id: Some(verdict.tenant_id.clone()),

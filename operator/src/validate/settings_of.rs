@@ -89,6 +89,7 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     settings.cluster.restore_from.clone_from(&spec.storage.restore_from);
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
+    settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
     settings.span_metrics = cluster.span_metrics.settings.clone();
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(

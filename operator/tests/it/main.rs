@@ -25,4 +25,5 @@ mod rollouts;
 mod sim;
 mod span_metrics;
 mod status;
+mod usage;
 mod volumes;

@@ -30,10 +30,10 @@ use vivace_operator::status::{self, by_type, has_changed};
 use crate::kubernetes::{Kubernetes, merge};
 use crate::sim::converged;
 
-struct Operator {
-    cluster: Cluster,
+pub(crate) struct Operator {
+    pub(crate) cluster: Cluster,
     hashes: BTreeMap<String, String>,
-    observed: Observed,
+    pub(crate) observed: Observed,
     /// The resource as the API server stores it.
     resource: TracingCluster,
     /// One of the cluster's tenants, as the API server stores it.
@@ -44,7 +44,7 @@ struct Operator {
 }
 
 impl Operator {
-    async fn new() -> Self {
+    pub(crate) async fn new() -> Self {
         Box::pin(Self::converged()).await
     }
 
@@ -72,7 +72,7 @@ impl Operator {
     }
 
     /// Reconciles some seconds after the last run; returns whether the status was written, and the events.
-    async fn reconcile(&mut self) -> (bool, Vec<String>) {
+    pub(crate) async fn reconcile(&mut self) -> (bool, Vec<String>) {
         self.observed.now += SignedDuration::from_millis(61_500);
         let given = ObjectInputs {
             pods: self.observed.saved.groups.values().copied().collect(),
@@ -110,15 +110,15 @@ impl Operator {
         (is_written, reasons.collect())
     }
 
-    fn status(&self) -> &TracingClusterStatus {
+    pub(crate) fn status(&self) -> &TracingClusterStatus {
         self.resource.status.as_ref().unwrap()
     }
 
-    fn tenant_status(&self) -> &TracingTenantStatus {
+    pub(crate) fn tenant_status(&self) -> &TracingTenantStatus {
         self.tenant.status.as_ref().unwrap()
     }
 
-    fn condition(&self, kind: &str) -> Condition {
+    pub(crate) fn condition(&self, kind: &str) -> Condition {
         let conditions = &self.status().conditions;
         let found = by_type(conditions)[kind];
         Condition {

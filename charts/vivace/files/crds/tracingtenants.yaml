@@ -28,6 +28,12 @@ spec:
     - jsonPath: .status.effective.retention
       name: Retention
       type: string
+    - jsonPath: .status.usage.stored
+      name: Stored
+      type: string
+    - jsonPath: .status.usage.growthPerDay
+      name: Per Day
+      type: string
     - jsonPath: .status.effective.ingestBytesPerSecond
       name: Ingest
       type: string
@@ -227,6 +233,11 @@ spec:
                     maximum: 100.0
                     minimum: 0.0
                     type: number
+                  maxBytes:
+                    description: "Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
                     maxLength: 7
@@ -475,7 +486,7 @@ spec:
                 maxLength: 1024
                 type: string
               conditions:
-                description: Accepted, Synced, DatasourceReady, SpanMetricsWritten, Ready.
+                description: Accepted, Synced, DatasourceReady, SpanMetricsWritten, BudgetEnforced, Ready.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -637,12 +648,52 @@ spec:
               usage:
                 description: The tenant's usage.
                 properties:
-                  ingestBytesPerSecond:
-                    description: OTLP bytes per second, all nodes together.
+                  budgetHoldsDays:
+                    description: Days of spans that retention.maxBytes holds at this growth.
+                    format: double
+                    type: number
+                  growthBytesPerDay:
+                    description: Stored bytes that a day's spans add, before thinning and deletion.
                     format: int64
                     type: integer
+                  growthPerDay:
+                    description: growthBytesPerDay with a unit, for display.
+                    maxLength: 1024
+                    type: string
+                  ingestBytesPerSecond:
+                    description: OTLP bytes per second in the last minute, all nodes together.
+                    format: int64
+                    type: integer
+                  ingestSpansPerSecond:
+                    description: Spans per second in the last minute.
+                    format: int64
+                    type: integer
+                  oldestSpan:
+                    description: Start of the earliest stored span.
+                    format: date-time
+                    type: string
+                  plateauBytes:
+                    description: The size at which retention and budget balance this growth.
+                    format: int64
+                    type: integer
+                  receivedBytes:
+                    description: Decompressed OTLP bytes that the nodes have acknowledged, each since its start.
+                    format: int64
+                    type: integer
+                  receivedSpans:
+                    description: Spans that the nodes have acknowledged, each since its start.
+                    format: int64
+                    type: integer
+                  stored:
+                    description: storedBytes with a unit, for display.
+                    maxLength: 1024
+                    type: string
                   storedBytes:
-                    description: Bytes in the bucket.
+                    description: Bytes of blocks and indexes in the bucket.
+                    format: int64
+                    type: integer
+                  storedSpans:
+                    description: Spans in blocks.
                     format: int64
                     type: integer
                 type: object

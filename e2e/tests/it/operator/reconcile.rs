@@ -83,11 +83,23 @@ pub(super) async fn a_settled_cluster_is_not_written_to(harness: &Harness) {
     harness.wait("main", "TenantsSynced", "True").await;
     // Let writes that were in flight when the condition appeared finish.
     tokio::time::sleep(Duration::from_secs(3)).await;
+    // The spans that were just sent change the usage a few times, until they are flushed.
+    let compared = harness
+        .kube
+        .until(LONG_TIMEOUT, "a time with the same usage", async || {
+            Ok(assert_no_writes_but_usage(harness).await)
+        });
+    compared.await.unwrap();
+}
+
+/// Forces reconciliations; returns false, and asserts nothing, if the usage has changed meanwhile.
+async fn assert_no_writes_but_usage(harness: &Harness) -> bool {
+    let usage = harness.cluster("main").await["status"]["usage"].take();
     let mut before = (harness.versions().await, harness.counter("writes_total").await);
     let runs = harness.counter("reconcile_total").await;
     // Extra reconciliations must not change the result.
     for number in 0..3 {
-        let patch = json!({"metadata": {"annotations": {"example.com/look": number.to_string()}}});
+        let patch = json!({"metadata": {"annotations": {"example.com/look": (runs + number).to_string()}}});
         harness.kube.merge(&format!("{CLUSTERS}/main"), patch).await.unwrap();
         harness
             .kube
@@ -102,7 +114,12 @@ pub(super) async fn a_settled_cluster_is_not_written_to(harness: &Harness) {
     let ours = format!("{CLUSTERS}/main");
     after.retain(|(name, _)| *name != ours);
     before.0.retain(|(name, _)| *name != ours);
-    assert_eq!(before, (after, writes), "a settled cluster was written to");
+    let is_comparable = usage == harness.cluster("main").await["status"]["usage"];
+    assert!(
+        !is_comparable || before == (after, writes),
+        "a settled cluster was written to"
+    );
+    is_comparable
 }
 
 pub(super) async fn manual_changes_are_reverted(harness: &Harness) {

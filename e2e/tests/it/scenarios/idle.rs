@@ -135,6 +135,12 @@ pub(super) async fn assert_no_writes(context: &ScenarioContext<'_>, idle: Durati
         context.fail(&format!("{error:#}")).await;
     }
     if !idle.is_zero() {
+        // The usage changes until the last spans are flushed.
+        let at_rest = context.kube.until(LONG_TIMEOUT, "a usage at rest", async || {
+            let usage = context.cluster().await["status"]["usage"].take();
+            Ok(usage["ingestBytesPerSecond"] == 0 && usage["storedSpans"].as_u64() >= usage["receivedSpans"].as_u64())
+        });
+        at_rest.await.unwrap();
         let written = written(context, &mut round, idle).await.unwrap();
         assert!(written.is_empty(), "{written:?}");
     }

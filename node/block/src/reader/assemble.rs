@@ -118,7 +118,7 @@ impl RowGroup {
         Ok(parents)
     }
 
-    fn names(&self, rows: &Range<u32>) -> Result<(Vec<u32>, Text)> {
+    pub(super) fn names(&self, rows: &Range<u32>) -> Result<(Vec<u32>, Text)> {
         let (ids, names) = match self.decode_rows(Field::Name.ordinal(), rows)?.values {
             Plain::Ids {
                 ids,

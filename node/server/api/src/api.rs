@@ -32,6 +32,7 @@ pub(crate) mod streaming;
 mod trace_size;
 mod tracediff;
 mod ui;
+mod usage;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -283,6 +284,8 @@ impl Api {
             Route::BuildInfo => status::build_info(),
             Route::PageSettings => self.ui_settings(headers)?,
             Route::IngestStatus => self.ingest_status(headers)?,
+            Route::Usage => self.usage(headers, query).await?,
+            Route::StatusUsage => self.usage_of_all().await?,
             Route::Page => self.ui_document()?,
             Route::PageFile(revision, name) => self.ui_file(&revision, &name)?,
             Route::Ready => status::ready(&self.readiness)?,

@@ -57,6 +57,8 @@ pub enum Command {
     Purge(super::purge::PurgeArgs),
     /// Dry-run keep and erase rules before enabling them, or print the rule that keeps a trace.
     Retention(super::retention::RetentionArgs),
+    /// Show the spans and bytes that a tenant sends and stores, by attribute, service and span name.
+    Usage(super::usage::UsageArgs),
     /// Generate a token, and the access settings that require it.
     Token(super::token::TokenArgs),
     /// Print the script that completes these commands in a shell.

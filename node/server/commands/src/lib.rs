@@ -24,6 +24,7 @@ pub mod retention;
 pub mod salvage;
 mod server_verifier;
 pub mod token;
+pub mod usage;
 
 // The modules import each other as `crate::commands::…` and the shared ones as `crate::net::…`.
 use crate as commands;

@@ -181,7 +181,7 @@ impl Node {
         }
         membership.serve_shards(&storage, &write, &read, &background);
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
-        storage.maintain(&context, &platform, &membership, rules, &background)?;
+        storage.maintain(&context, &platform, &membership, rules, &read.reader.usage, &background)?;
         let counters = Arc::clone(&context.span_counters);
         let name = NodeInfo::of(&context.settings, id).name;
         let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);

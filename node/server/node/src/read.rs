@@ -14,6 +14,7 @@ mod snapshots;
 mod tags;
 mod trace_assembly;
 mod trace_lookup;
+pub(crate) mod usage;
 mod warm_up;
 
 use std::sync::Arc;

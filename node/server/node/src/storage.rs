@@ -28,6 +28,7 @@ use self::stored_blocks::StoredBlocks;
 use super::admin_api::gauges::Gauges;
 use super::membership::Membership;
 use super::platform::Platform;
+use super::read::usage::Usage;
 use super::{Background, Node, RECOVERY_TIMEOUT};
 use crate::context::NodeContext;
 
@@ -98,6 +99,7 @@ impl Storage {
         platform: &Platform,
         membership: &Membership,
         rewrites: Arc<dyn Rewrites>,
+        usage: &Arc<Usage>,
         background: &Background,
     ) -> anyhow::Result<()> {
         // A simulated node has no threads of its own.
@@ -117,7 +119,7 @@ impl Storage {
                 housekeeping: Arc::clone(&metrics),
             }));
         });
-        let worker = housekeeping::start(context, self, membership, metrics, rewrites, background)?;
+        let worker = housekeeping::start(context, self, membership, metrics, rewrites, usage, background)?;
         if let Some(peers) = &membership.peers {
             peers.service.serve_jobs(worker);
         }

@@ -8,7 +8,7 @@ use server::commands::load::template::Templates;
 use crate::cluster::{LIVE, Member, Shape, start_with, until, write};
 use crate::strict;
 
-async fn start_cluster(nodes: usize, bucket: &Path, shape: Shape) -> Vec<Member> {
+pub(crate) async fn start_cluster(nodes: usize, bucket: &Path, shape: Shape) -> Vec<Member> {
     let (mut members, mut seeds) = (Vec::new(), Vec::new());
     for _ in 0..nodes {
         let member = start_with(tempfile::tempdir().unwrap(), bucket, &seeds, "127.0.0.1:0", shape).await;
@@ -35,7 +35,7 @@ async fn metric(members: &[Member], name: &str) -> Vec<u64> {
 }
 
 /// Writes spans and waits until they are in blocks, `rounds` times.
-async fn flush_rounds(members: &[Member], rounds: u64) {
+pub(crate) async fn flush_rounds(members: &[Member], rounds: u64) {
     for round in 0..rounds {
         write(&members[0], &Arc::new(Templates::new(round)), 1).await;
         until("all spans are in blocks", async || {

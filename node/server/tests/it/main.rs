@@ -46,5 +46,6 @@ mod streaming;
 mod strict;
 mod test_server;
 mod tls;
+mod usage;
 mod xray;
 mod zipkin_jaeger;

@@ -15,6 +15,7 @@ pub(crate) enum Route {
     Echo,
     BuildInfo,
     IngestStatus,
+    Usage,
     PageSettings,
     TraceV1(String),
     TraceV2(String),
@@ -43,6 +44,7 @@ pub(crate) enum Route {
     StatusEndpoints,
     StatusOverrides(Option<String>),
     StatusAccess,
+    StatusUsage,
     StatusTenants,
     StatusErasure,
 }
@@ -54,6 +56,7 @@ static ROUTES: &[Route] = &[
     Route::Echo,
     Route::BuildInfo,
     Route::IngestStatus,
+    Route::Usage,
     Route::PageSettings,
     Route::TraceV1(String::new()),
     Route::TraceV2(String::new()),
@@ -83,6 +86,7 @@ static ROUTES: &[Route] = &[
     Route::StatusOverrides(None),
     Route::StatusOverrides(Some(String::new())),
     Route::StatusAccess,
+    Route::StatusUsage,
     Route::StatusTenants,
     Route::StatusErasure,
 ];
@@ -152,7 +156,7 @@ pub(crate) fn tempo_only_hint(path: &str) -> Option<&'static str> {
         "/memberlist" | "/distributor/ring" | "/live-store/ring" | "/partition-ring" | "/partition/ring" => {
             "membership is kept in a Raft group: run `vivace admin status` against the admin port"
         }
-        "/usage_metrics" => "there is no cost attribution; spans and bytes by tenant are in /metrics",
+        "/usage_metrics" => "bytes by service and attribute are at /api/usage, and by tenant in /metrics",
         "/live-store/prepare-downscale" | "/live-store/prepare-partition-downscale" => {
             "a node is drained by `vivace admin drain` at the admin port"
         }
@@ -188,11 +192,13 @@ impl Route {
             | Self::StatusAccess
             | Self::AdminStatus
             | Self::AdminCommand
+            | Self::StatusUsage
             | Self::StatusErasure
             | Self::StatusTenants => &[Role::Admin],
             Self::Echo
             | Self::BuildInfo
             | Self::IngestStatus
+            | Self::Usage
             | Self::PageSettings
             | Self::TraceV1(_)
             | Self::TraceV2(_)
@@ -219,6 +225,7 @@ impl Route {
             Self::Echo => "/api/echo",
             Self::BuildInfo => "/api/status/buildinfo",
             Self::IngestStatus => "/api/status/ingest",
+            Self::Usage => "/api/usage",
             Self::PageSettings => "/api/status/ui",
             Self::TraceV1(_) => "/api/traces/{traceID}",
             Self::TraceV2(_) => "/api/v2/traces/{traceID}",
@@ -248,6 +255,7 @@ impl Route {
             Self::StatusOverrides(None) => "/status/overrides",
             Self::StatusOverrides(Some(_)) => "/status/overrides/{tenant}",
             Self::StatusAccess => "/status/access",
+            Self::StatusUsage => "/status/usage",
             Self::StatusTenants => "/status/tenants",
             Self::StatusErasure => "/status/erasure",
         }

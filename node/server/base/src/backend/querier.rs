@@ -241,6 +241,16 @@ pub struct ValuesAnswer {
     pub is_cut: bool,
 }
 
+/// A query for the usage report.
+#[derive(Debug, Clone, PartialEq)]
+pub struct UsageQuery {
+    /// `None`: all tenants, and the cluster.
+    pub tenants: Option<Tenants>,
+    pub consistency: Consistency,
+    /// Whether each of `tenants` gets its history and its breakdown, which reads blocks.
+    pub has_details: bool,
+}
+
 /// Executes queries. The futures are boxed because the trait is called through `dyn`; tests substitute a scripted fake.
 ///
 /// Cancel: dropping the future stops the work soon after. The caller enforces deadlines that way.
@@ -274,6 +284,10 @@ pub trait Querier: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
     /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node.
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
+    /// The usage report. The default is that of an empty store.
+    fn usage(&self, _query: UsageQuery) -> BoxFuture<'_, usage::Report> {
+        Box::pin(async { usage::Report::default() })
+    }
     /// A dry run of `keep` and `erase`. This default, and the next two, are those of a store without blocks.
     fn try_rules(&self, _tenant: TenantId, _rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
         Box::pin(async { Ok(Trial::default()) })

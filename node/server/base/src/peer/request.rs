@@ -13,6 +13,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use catalog::GroupKey;
 use model::{ByteReader, Generation, Limit, LogIndex, NodeId, ShardId, TenantId, TraceId};
 use query::source::TimeRange;
+use usage::Received;
 use wire::ingest::TraceExcess;
 
 use crate::api_error::{ApiError, Kind};
@@ -56,6 +57,8 @@ pub enum PeerRequest {
     DiskUsage,
     /// To any member: its part of the progress of erasure. A release that does not know it refuses it.
     Erasure,
+    /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
+    Received(Vec<TenantId>),
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
     RemoteScan(Bytes),
     /// To the leader of generations: scan their tails ([`search::live_scan::LiveScanRequest`]). From feature level 2.
@@ -93,6 +96,8 @@ pub enum PeerResponse {
     /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
     DiskUsage(DiskUsage),
+    /// The spans that the callee has received, by tenant.
+    Received(Vec<(TenantId, Received)>),
     /// The callee is not the leader; `leader` and `address` are hints.
     NotLeader {
         leader: Option<NodeId>,
@@ -150,6 +155,11 @@ impl PeerRequest {
             Self::Behind => out.put_u8(7),
             Self::DiskUsage => out.put_u8(45),
             Self::Erasure => out.put_u8(55),
+            Self::Received(tenants) => {
+                out.put_u8(50);
+                out.put_u32_le(u32::try_from(tenants.len()).unwrap_or(u32::MAX));
+                tenants.iter().for_each(|tenant| put_text(&mut out, tenant.as_str()));
+            }
             Self::Trace(request) => {
                 out.put_u8(5);
                 let tenants = &request.tenants;
@@ -227,6 +237,11 @@ impl PeerRequest {
             7 => Self::Behind,
             45 => Self::DiskUsage,
             55 => Self::Erasure,
+            50 => Self::Received(
+                (0..reader.bytes.u32()?)
+                    .map(|_| reader.tenant())
+                    .collect::<Option<_>>()?,
+            ),
             8 => Self::Copy {
                 group: reader.group()?,
                 after: LogIndex(reader.bytes.u64()?),
@@ -308,6 +323,15 @@ impl PeerResponse {
                 for (node, count) in behind {
                     out.put_u64_le(node.0);
                     out.put_u32_le(*count);
+                }
+            }
+            Self::Received(tenants) => {
+                out.put_u8(50);
+                out.put_u32_le(u32::try_from(tenants.len()).unwrap_or(u32::MAX));
+                for (tenant, of) in tenants {
+                    put_text(&mut out, tenant.as_str());
+                    let counts = [of.spans, of.bytes, of.spans_per_minute, of.bytes_per_minute];
+                    counts.into_iter().for_each(|count| out.put_u64_le(count));
                 }
             }
             Self::ScanResult(response) => {
@@ -392,6 +416,11 @@ impl PeerResponse {
             }
             9 => Self::ScanResult(reader.rest()),
             55 => Self::Erasure(reader.rest()),
+            50 => Self::Received(
+                (0..reader.bytes.u32()?)
+                    .map(|_| reader.received())
+                    .collect::<Option<_>>()?,
+            ),
             8 => {
                 let count = reader.bytes.u32()?;
                 let behind = (0..count).map(|_| Some((NodeId(reader.bytes.u64()?), reader.bytes.u32()?)));
@@ -512,6 +541,21 @@ impl<'a> Reader<'a> {
         })
     }
 
+    fn tenant(&mut self) -> Option<TenantId> {
+        TenantId::new(&self.text()?).ok()
+    }
+
+    fn received(&mut self) -> Option<(TenantId, Received)> {
+        let tenant = self.tenant()?;
+        let received = Received {
+            spans: self.bytes.u64()?,
+            bytes: self.bytes.u64()?,
+            spans_per_minute: self.bytes.u64()?,
+            bytes_per_minute: self.bytes.u64()?,
+        };
+        Some((tenant, received))
+    }
+
     fn text(&mut self) -> Option<Arc<str>> {
         let length = usize::from(self.bytes.u16()?);
         std::str::from_utf8(self.bytes.take(length)?).ok().map(Arc::from)
@@ -549,6 +593,7 @@ mod tests {
             PeerRequest::Behind,
             PeerRequest::DiskUsage,
             PeerRequest::Erasure,
+            PeerRequest::Received(vec![TenantId::single()]),
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
             PeerRequest::Copy {
@@ -626,6 +671,15 @@ mod tests {
                 },
             }),
             PeerResponse::Erasure(Bytes::new()),
+            PeerResponse::Received(vec![(
+                TenantId::single(),
+                Received {
+                    spans: 1,
+                    bytes: 2,
+                    spans_per_minute: 3,
+                    bytes_per_minute: 4,
+                },
+            )]),
             PeerResponse::Tail {
                 entries: vec![TailEntry {
                     index: LogIndex(3),

@@ -7,12 +7,16 @@ use std::collections::{BTreeMap, HashMap};
 
 use model::TenantId;
 use parking_lot::Mutex;
+use usage::Received;
 
 use crate::api_error::ApiError;
 use crate::backend::ingest::IngestOutcome;
 
 /// Beyond this, the longest-idle tenant is evicted: senders can invent names.
 const TENANTS_MAX: usize = 1024;
+/// Rates are the sum of the last complete slots, which make a minute.
+const SLOT_MS: u64 = 10_000;
+const SLOTS: usize = 6;
 
 #[derive(Debug, Default)]
 pub struct IngestStats {
@@ -31,6 +35,8 @@ pub struct TenantIngest {
     /// When the last span was accepted, in Unix milliseconds; 0: never.
     pub last_unix_ms: u64,
     pub refused: BTreeMap<Reason, Refused>,
+    /// The number, spans and bytes of the latest slots, each at its number modulo the length.
+    recent: [(u64, u64, u64); SLOTS + 1],
 }
 
 /// The reason for a refusal, as a metric label, and whether it applied to single spans or to whole requests.
@@ -62,6 +68,10 @@ impl IngestStats {
         self.update(tenant, |stats| {
             stats.requests += 1;
             stats.bytes += bytes as u64;
+            let number = unix_ms / SLOT_MS;
+            let slot = &mut stats.recent[(number % (SLOTS as u64 + 1)) as usize];
+            let (_, spans, known) = if slot.0 == number { *slot } else { (number, 0, 0) };
+            *slot = (number, spans + outcome.accepted_spans, known + bytes as u64);
             if outcome.accepted_spans > 0 {
                 *stats.spans.entry(transport).or_default() += outcome.accepted_spans;
                 stats.last_unix_ms = stats.last_unix_ms.max(unix_ms);
@@ -94,6 +104,28 @@ impl IngestStats {
             }
         }
         sum
+    }
+
+    /// The accepted spans of each of `tenants` that has sent some, or of all tenants if there are none.
+    pub fn received(&self, tenants: &[TenantId], unix_ms: u64) -> Vec<(TenantId, Received)> {
+        let (known, now) = (self.tenants.lock(), unix_ms / SLOT_MS);
+        let wanted = known.iter();
+        let wanted =
+            wanted.filter(|(tenant, stats)| stats.requests > 0 && (tenants.is_empty() || tenants.contains(tenant)));
+        let received = wanted.map(|(tenant, stats)| {
+            let last_minute = || {
+                let slots = stats.recent.iter();
+                slots.filter(|(number, ..)| (now.saturating_sub(SLOTS as u64)..now).contains(number))
+            };
+            let received = Received {
+                spans: stats.spans.values().sum(),
+                bytes: stats.bytes,
+                spans_per_minute: last_minute().map(|(_, spans, _)| spans).sum(),
+                bytes_per_minute: last_minute().map(|(.., bytes)| bytes).sum(),
+            };
+            (tenant.clone(), received)
+        });
+        received.collect()
     }
 
     fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut TenantIngest)) {
@@ -178,6 +210,23 @@ mod tests {
         // Nothing of beta was accepted.
         assert_eq!(both.last_unix_ms, 5);
         assert_eq!(ingest_stats.of(&[tenant("other")]), TenantIngest::default());
+    }
+
+    #[test]
+    fn rates_are_those_of_the_last_complete_minute() {
+        let (ingest_stats, acme) = (IngestStats::default(), tenant("acme"));
+        for second in 0..205 {
+            ingest_stats.take("otlp_http", &acme, 100, &outcome(2, vec![], ""), second * 1_000);
+        }
+        let at = |second: u64| {
+            let received = ingest_stats.received(&[], second * 1_000)[0].1;
+            (received.spans, received.spans_per_minute, received.bytes_per_minute)
+        };
+        assert_eq!(
+            [at(204), at(260), at(270)],
+            [(410, 120, 6_000), (410, 10, 500), (410, 0, 0)]
+        );
+        assert_eq!(ingest_stats.received(&[tenant("other")], 0), []);
     }
 
     #[test]

@@ -7,12 +7,15 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use shard::catalog_client::CatalogClient;
 use shard::housekeeping::HousekeepingMetrics;
-use wal::Wal;
+use wal::{Wal, WalError};
 
 use crate::node::storage::scrub::DamagedLog;
 use crate::node::storage::shards::Shards;
 use crate::node::storage::stored_blocks::StoredBlocks;
 use crate::telemetry::metrics::encode_values;
+
+/// A log without room for this counts as full. A log that refuses every write may stay just below its own threshold.
+const LARGE_WRITE_BYTES: usize = 1 << 20;
 
 pub(crate) struct Gauges {
     pub(crate) shards: Arc<Shards>,
@@ -98,6 +101,15 @@ impl Collector for Gauges {
             ),
             ("wal_used_bytes", "Bytes of the log that are in use", usage.used),
             ("wal_quota_bytes", "Bytes the log may use", usage.quota),
+            (
+                "wal_full",
+                "1 while the log refuses spans, because its quota or its disk is used up",
+                matches!(
+                    self.wal.admit_with_in_flight(0, LARGE_WRITE_BYTES),
+                    Err(WalError::Full { .. })
+                )
+                .into(),
+            ),
             (
                 "wal_disk_full",
                 "1 while the disk has no room for another log segment",
@@ -202,6 +214,11 @@ impl Collector for Gauges {
                 "retention_blocks",
                 "Blocks that left the catalog because of their age",
                 load(&housekeeping.blocks_expired),
+            ),
+            (
+                "retention_blocks_over_budget",
+                "Blocks that left the catalog because of a size budget",
+                load(&housekeeping.blocks_over_budget),
             ),
             (
                 "retention_runs_held",

@@ -13,6 +13,7 @@ use admin_protocol::{
 };
 use consensus::ring::{NodeRecord, NodeState};
 use consensus::{GroupStatus, ring::RingView};
+use futures::future::OptionFuture;
 use jiff::Timestamp;
 use model::NodeId;
 use shard::catalog_client::CatalogClient as _;
@@ -39,7 +40,11 @@ impl Admin {
     /// The body of [`admin_protocol::STATUS_PATH`].
     pub(super) async fn node_status(&self, is_brief: bool) -> NodeStatus {
         let (view, group) = (self.ring.ring_view(), self.ring.group().status());
-        let ring = self.ring_view(&view, &group, is_brief).await;
+        let usage = group.leadership.is_leader.then(|| self.reader.usage.of_all());
+        let (ring, usage) = tokio::join!(self.ring_view(&view, &group, is_brief), OptionFuture::from(usage));
+        let used_bytes = usage
+            .as_ref()
+            .and_then(|usage| Some(usage.cluster.as_ref()?.bucket_bytes));
         let (context, me) = (&self.context, RaftId(self.me().0));
         let is_bootstrapped = view.state.is_bootstrapped();
         let hashes = self.peers.as_ref().and_then(PeerTransport::tls).map(|tls| tls.hashes());
@@ -55,11 +60,12 @@ impl Admin {
             ready: is_bootstrapped,
             drain: self.drain_state(&view),
             formats: FEATURE_LEVEL,
-            storage: self.storage(),
+            storage: self.storage(used_bytes),
             storage_probed_at: Timestamp::from_second(probed).ok().filter(|_| probed > 0),
             refusal: self.refusal.lock().clone(),
             refused_tenants: context.metrics.refusals.lasting_by_tenant(context.clock.monotonic()),
             retention: group.leadership.is_leader.then(|| self.retention(&view)),
+            usage,
             view: Some(ring),
             signals: Some(self.signals()),
             span_metrics: context.span_counters.is_used().then(|| self.remote_write.status()),
@@ -75,14 +81,14 @@ impl Admin {
         }
     }
 
-    fn storage(&self) -> StorageView {
+    fn storage(&self, used_bytes: Option<u64>) -> StorageView {
         match crate::object_store_client::watch::current_problem(&self.context.notices) {
             Some((problem, message)) => StorageView::Unusable { problem, message },
             None if self.reads.is_open() => StorageView::Unusable {
                 problem: StorageProblem::Unreachable,
                 message: "object store: it does not answer reads of blocks".to_owned(),
             },
-            None => StorageView::Usable { used_bytes: None },
+            None => StorageView::Usable { used_bytes },
         }
     }
 

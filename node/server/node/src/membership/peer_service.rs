@@ -141,6 +141,9 @@ impl PeerServiceParts {
                 let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());
                 PeerResponse::Behind(lag.into_iter().collect())
             }
+            (PeerRequest::Received(tenants), Some(shards)) => {
+                PeerResponse::Received(shards.reader.usage.received_here(&tenants))
+            }
             (PeerRequest::RemoteScan(remote_scan), Some(shards)) => {
                 let response = shards.reader.serve_remote_scan(&remote_scan).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)

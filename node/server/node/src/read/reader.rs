@@ -29,11 +29,12 @@ use super::answers::{MetricsWatcher, finish};
 use super::compare::VerdictCache;
 use super::live_tails::LiveTails;
 use super::scan_peers::{PeerBackoff, ScanPeers};
+use super::usage::Usage;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
 use crate::backend::querier::{
     CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
-    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
+    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
@@ -66,6 +67,7 @@ pub(crate) struct Reader {
     backoff: PeerBackoff,
     pub(super) verdicts: VerdictCache,
     day_sums: DaySums,
+    pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
 }
 
@@ -92,6 +94,7 @@ impl Reader {
             .threads
             .map_or(cores(), |threads| threads as usize);
         Self {
+            usage: Usage::new(&node_context, &tails.ring, tails.peers.clone(), &stored.blocks),
             ring: Arc::clone(&tails.ring),
             peers: tails.peers.clone(),
             tails,
@@ -327,6 +330,15 @@ impl Querier for Reader {
         on_progress: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
         Box::pin(self.read_values(query, on_progress))
+    }
+
+    fn usage(&self, query: UsageQuery) -> BoxFuture<'_, usage::Report> {
+        Box::pin(async move {
+            let unconfirmed = self.tails.confirm_ring(query.consistency).await;
+            let mut report = self.usage.report(&query, &self.erasures).await;
+            report.missing.extend(unconfirmed);
+            report
+        })
     }
 
     fn try_rules(&self, tenant: TenantId, rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {

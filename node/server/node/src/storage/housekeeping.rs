@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | planning and leasing of merges, trace-id indexes and rewrites ([`super::jobs`]) | `compaction.interval`, and at once when a plan is done | stop token |
 //! | the jobs themselves, on every node | when leased | their lease; stop token |
-//! | retention | `retention.interval` | stop token |
+//! | retention, by age and by size | `retention.interval` | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
 //! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
 //! | the machine's clock against the ring's time, on every node ([`super::clock_watch`]) | 10 seconds | stop token |
@@ -30,6 +30,7 @@ use shard::garbage_collector::{Collector, CollectorRun};
 use shard::housekeeping::HousekeepingMetrics;
 use shard::jobs::{Scheduler, Worker};
 use shard::retention::Retention;
+use shard::retention::budget::Budgets;
 use shard::retention::large_deletions::LargeDrop;
 use shard::trace_index::Indexer;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,7 @@ use super::stored_blocks::StoredBlocks;
 use crate::context::NodeContext;
 use crate::node::Background;
 use crate::node::membership::Membership;
+use crate::node::read::usage::Usage;
 use crate::process::sleep_unless_stopped;
 use crate::telemetry::notice::Notices;
 
@@ -56,6 +58,7 @@ const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
 const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 pub(crate) const RETENTION_NOTICE: &str = "retention";
+const BUDGET_NOTICE: &str = "size budget";
 
 /// Whether this node leads the ring; checked before each job.
 pub(super) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -67,6 +70,7 @@ pub(super) fn start(
     membership: &Membership,
     metrics: Arc<HousekeepingMetrics>,
     rewrites: Arc<dyn Rewrites>,
+    usage: &Arc<Usage>,
     background: &Background,
 ) -> anyhow::Result<Arc<Worker>> {
     let (settings, stored, ring) = (&context.settings, &storage.stored, &membership.ring);
@@ -81,12 +85,14 @@ pub(super) fn start(
         seen: ObservedRingTime::default(),
     };
     background.spawn(|stop| clock_watch.run(stop));
-    let limits = Arc::clone(&context.limits);
+    let (limits, accounts) = (Arc::clone(&context.limits), Arc::clone(usage));
     let compactor = Arc::new(Compactor::new(CompactorOptions {
         // A block is thinned by its latest span, as it expires by it.
         retention_of: Arc::new(move |tenant| {
             let limits = limits.load().of(tenant.as_str());
-            limits.thins_after().unwrap_or(limits.retention).duration()
+            let kept = limits.thins_after().unwrap_or(limits.retention).duration();
+            // Windows must also be short against the time that a budget holds, which drops whole blocks.
+            accounts.kept_by_budget(tenant).map_or(kept, |held| held.min(kept))
         }),
         settings: context.budgets.compaction(settings),
         scratch_dir: settings.node.data_dir.join("merge"),
@@ -171,6 +177,8 @@ pub(super) fn start(
     let deleters = Deleters {
         context: context.clone(),
         retention,
+        budgets: Budgets::new(Arc::clone(&context.clock)),
+        usage: Arc::clone(usage),
         collector,
         checkpointer,
         has_checkpoint,
@@ -189,6 +197,8 @@ async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: 
 struct Deleters {
     context: NodeContext,
     retention: Retention,
+    budgets: Budgets,
+    usage: Arc<Usage>,
     collector: Collector,
     checkpointer: CatalogCheckpointer,
     /// Whether the store has a catalog checkpoint. The last one is never deleted.
@@ -213,6 +223,10 @@ impl Deleters {
                 self.context.notices.set(STORE_NOTICE, None);
                 self.context.notices.set(CATALOG_NOTICE, None);
                 self.context.notices.set(RETENTION_NOTICE, None);
+                self.budgets.on_leadership_lost();
+                self.context.notices.set(BUDGET_NOTICE, None);
+                // The next leader reports for itself; a gauge left at 1 here would keep its alert firing.
+                self.retention.metrics.is_held.store(0, Ordering::Relaxed);
                 continue;
             }
             if until_survey == 0 {
@@ -221,6 +235,7 @@ impl Deleters {
             until_survey -= 1;
             self.checkpoint().await;
             stop.run_until_cancelled(self.expire()).await;
+            stop.run_until_cancelled(self.enforce_budgets()).await;
         }
     }
 
@@ -304,6 +319,22 @@ impl Deleters {
             tracing::error!("{notice}");
         }
         self.context.notices.set(CATALOG_NOTICE, notice);
+    }
+
+    async fn enforce_budgets(&self) {
+        match self
+            .budgets
+            .run(&self.retention, &self.context.limits.load_full())
+            .await
+        {
+            Ok(0) => {}
+            Ok(blocks) => tracing::info!(blocks, "deleted blocks beyond a size budget"),
+            Err(error) => {
+                self.retention.metrics.runs_failed.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(error = &error as &dyn std::error::Error, "retention by size failed");
+            }
+        }
+        set_notice(&self.context.notices, BUDGET_NOTICE, self.usage.budget_notice());
     }
 
     async fn expire(&self) {

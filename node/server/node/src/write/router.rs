@@ -262,6 +262,7 @@ impl Router {
                 | PeerResponse::Trace(_)
                 | PeerResponse::Tail { .. }
                 | PeerResponse::Behind(_)
+                | PeerResponse::Received(_)
                 | PeerResponse::DiskUsage(_)
                 | PeerResponse::Erasure(_)
                 | PeerResponse::ScanResult(_),
