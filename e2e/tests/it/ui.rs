@@ -262,6 +262,10 @@ async fn every_screen_works_behind_a_path_prefix() {
     for (screen, expected) in [
         ("search", "document.querySelector('.row.found')"),
         ("map", "document.body.innerText.includes('pricing')"),
+        (
+            "usage",
+            "/ of .* is \\d+.* % of /.test(document.querySelector('h1')?.innerText)",
+        ),
         ("status", "document.body.innerText.includes('OTLP over gRPC')"),
         ("home", "document.querySelector('.services tbody tr')"),
     ] {
@@ -491,6 +495,7 @@ async fn both_themes_have_enough_contrast_and_the_time_zone_is_shown() {
             ("/?q=%7B+%7D", ".row.found"),
             ("/?q=%7B+.nothing+%3D+1+%7D", ".nothing p"),
             ("/?q=%7B+%7D+%7C+rate()+by+(resource.service.name)", ".series path"),
+            ("/?usage", ".shares .stack"),
             ("/?status", ".overview table"),
         ] {
             browser.open(&format!("{}{address}", node.http_url())).await.unwrap();

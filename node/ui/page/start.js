@@ -44,6 +44,7 @@ const MODULES = {
   map: () => import('./map/map.js'),
   versions: () => import('./versions/versions.js'),
   status: () => import('./status/status.js'),
+  usage: () => import('./usage/usage.js'),
 };
 
 /** @type {Record<string, string>} */
@@ -59,9 +60,10 @@ const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
-function screenOf({ trace, with: other, map, status, q, service, versions, old, new: next, since, start, end }) {
+function screenOf({ trace, with: other, map, status, usage, q, service, versions, old, new: next, since, start, end }) {
   if (trace !== undefined) return other === undefined ? ['trace', trace] : ['compare', trace, other];
   if (status !== undefined) return ['status'];
+  if (usage !== undefined) return ['usage'];
   if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
   return map !== undefined
     ? ['map', map, since, start, end]
@@ -141,11 +143,12 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, status } = parse(link.search);
-    set(link, { href: href({ q, map, status }), 'aria-current': link.dataset.screen === name ? 'page' : null });
+    const { q, map, status, usage } = parse(link.search);
+    set(link, { href: href({ q, map, status, usage }), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
-  byId('share').hidden = trace !== undefined || name === 'status';
+  byId('share').hidden = trace !== undefined || name === 'status' || name === 'usage';
+  byId('window').hidden = name === 'usage';
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
   const fixed = start && end && `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}`;

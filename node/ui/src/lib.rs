@@ -84,6 +84,8 @@ files![
     "trace/tree.js",
     "trace/value_reader.js",
     "trace/view_state.js",
+    "usage/curves.js",
+    "usage/usage.js",
     "versions/versions.js",
 ];
 
@@ -208,7 +210,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 200_000;
+    const BYTES_MAX: usize = 225_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

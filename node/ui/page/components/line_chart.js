@@ -14,9 +14,10 @@ import { drawing, plot, trackPointer } from './plot.js';
  * @param {string} label
  * @param {(value: number) => string} format
  * @param {(fromMs: number, toMs: number, value: number | undefined) => void} click with the value of the line next to the pointer
+ * @param {(fromMs: number, toMs: number) => void} [drag] by default, shows that window
  * @returns {{ element: HTMLElement, show: (lines: Line[], ends: number[]) => void }} `ends`: Unix milliseconds at which the intervals end
  */
-export function lineChart(label, format, click) {
+export function lineChart(label, format, click, drag = (from, to) => go({ ...read(), ...between(from, to) })) {
   /** @type {Line[]} */
   let lines = [];
   /** @type {number[]} */
@@ -73,7 +74,7 @@ export function lineChart(label, format, click) {
   area.append(top);
   const pointer = trackPointer(area, {
     say: ([x]) => textOf(indexAt(x)),
-    drag: ([from], [to]) => go({ ...read(), ...between(timeAt(from), timeAt(to)) }),
+    drag: ([from], [to]) => drag(timeAt(from), timeAt(to)),
     click: ([x, y]) => choose(indexAt(x), 1 - y),
   });
 

@@ -66,6 +66,12 @@ export function short(value) {
   return value > 0 && value < 0.01 ? value.toPrecision(1) : digits(value);
 }
 
+/** Bytes in binary units, as budgets are written: `1.21 GiB`. @param {number} bytes */
+export function size(bytes) {
+  const power = Math.min(5, Math.max(0, Math.floor(Math.log2(bytes / 999.5) / 10) + 1));
+  return `${digits(bytes / 1024 ** power)} ${['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB'][power]}`;
+}
+
 /** @param {number} value */
 export const perSecond = (value) => `${short(value)} /s`;
 

@@ -4,7 +4,7 @@
  */
 
 /**
- * One optional field per URL parameter; `map` and `status` may be empty.
+ * One optional field per URL parameter; `map`, `status` and `usage` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
  * @property {string} [start] Window from, in Unix seconds; with `end`
@@ -22,6 +22,7 @@
  * @property {string} [with] The other trace of a comparison
  * @property {string} [map] Filter of the map
  * @property {string} [status]
+ * @property {string} [usage]
  * @property {string} [versions] Service whose versions are compared
  * @property {string} [old] Version, where it is not the node's default
  * @property {string} [new]
@@ -41,6 +42,7 @@ const FIELDS = [
   'q',
   'map',
   'status',
+  'usage',
   'service',
   'versions',
   'old',

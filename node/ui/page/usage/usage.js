@@ -1,0 +1,176 @@
+/** The usage screen: a tenant's stored bytes, their growth and forecast, and bars by attribute, service and span name. */
+
+/** @import { Child } from '../core/dom.js' */
+/** @import { Curve } from './curves.js' */
+import { colourOf, serviceLabel } from '../components/colour.js';
+import { attempt, partialNotice } from '../components/error_view.js';
+import { lineChart } from '../components/line_chart.js';
+import { fetchJson, pause } from '../core/api_client.js';
+import { button, el, replace, table } from '../core/dom.js';
+import { clock, count, counted, inSeconds, percent, short, size } from '../core/format.js';
+import { equals, serviceIs } from '../core/traceql.js';
+import { between, go, href } from '../core/url_state.js';
+import { cumulative, daily, forecast } from './curves.js';
+
+/** @typedef {{ name: string, service?: string, bytes: number, spans?: number, services?: Share[] }} Share */
+
+/** Poll interval while nothing is stored. */
+const WAIT_MS = 5000;
+/** Rows of a table until all are asked for. */
+const ROWS = 12;
+/** The node names in parentheses all that is no attribute, service or span name. @param {string} name */
+const isNamed = (name) => !/^\(.*\)$/.test(name);
+
+/** @type {Record<string, string>} */
+const WAITING = {
+  TooSmall: 'deletes nothing, because an hour of spans exceeds it. Raise it, or send less.',
+  Delayed: 'would delete more than a fifth at once, and waits first (a day by default). If that is a mistake, raise it.',
+};
+
+/** A period to the hour or the minute. @param {number} seconds */
+const period = (seconds) => inSeconds(seconds < 60 ? Math.round(seconds) : Math.round(seconds / 60) * 60);
+
+/** @param {string} label @param {number} bytes @param {Child} note @param {Curve} curve @param {number} [budget] */
+function card(label, bytes, note, { points, ends }, budget) {
+  /** @param {number} from @param {number} to */
+  const search = (from, to) => from < Date.now() && go({ q: '{ }', ...between(from, to) });
+  const { element, show } = lineChart(label, size, search, search);
+  const limit = budget ? [{ name: 'budget', points: points.map(() => budget), class: 'p99' }] : [];
+  show([{ name: 'stored', points, class: 'accent' }, ...limit], ends.length > 1 ? ends : []);
+  return el('section.card', el('h2', `${label} `, el('strong', size(bytes))), element, el('p.soft', note));
+}
+
+/**
+ * A table of shares with bars, which are divided by service.
+ * @param {string} title
+ * @param {Share[]} shares
+ * @param {number} total
+ * @param {(share: Share) => Child} nameOf
+ */
+function bars(title, shares, total, nameOf) {
+  const most = Math.max(...shares.map(({ bytes }) => bytes));
+  const hasSpans = shares[0]?.spans !== undefined;
+  /** @param {Share} part */
+  const segment = ({ name, service = name, bytes }) =>
+    el('span', {
+      title: `${service}: ${size(bytes)}, ${percent(bytes / total)}`,
+      style: { width: `${(100 * bytes) / most}%`, background: isNamed(service) ? colourOf(service) : 'var(--edge)' },
+    });
+  /** @param {Share} share */
+  const row = (share) => {
+    const { bytes, spans, services } = share;
+    const first = services?.[0];
+    return [
+      nameOf(share),
+      el('div.stack', (services ?? [share]).map(segment)),
+      size(bytes),
+      percent(bytes / total),
+      hasSpans ? spans && size(bytes / spans) : first && isNamed(first.name) && [serviceLabel(first.name), ` ${percent(first.bytes / total)}`],
+    ];
+  };
+  const heads = { [title]: '', Share: 'wide', Stored: 'number', '%': 'number', ...(hasSpans ? { 'Per span': 'number' } : { 'Most from': '' }) };
+  const section = el('section');
+  /** @param {number} rows @returns {HTMLElement} */
+  const draw = (rows) =>
+    replace(
+      section,
+      table('shares', heads, shares.slice(0, rows).map(row)),
+      shares.length > rows && button(`All ${shares.length}`, () => draw(Infinity), { class: 'link' }),
+    );
+  return draw(ROWS);
+}
+
+/** @param {{ isSampled: boolean, spansRead: number, attributes: Share[], services: Share[], spanNames: Share[] }} breakdown @param {number} total */
+function breakdownOf({ isSampled, spansRead, attributes, services, spanNames }, total) {
+  /** @param {Child} text @param {string | false} address */
+  const link = (text, address) => (address ? el('a.cut', { href: address }, text) : el('span.cut.soft', text));
+  /** @param {Share} share */
+  const attribute = ({ name }) => {
+    const field = /^[\w.]+$/.test(name) ? name : name.replace(/\.(.*)/s, (_, key) => `.${JSON.stringify(key)}`);
+    return link(name, isNamed(name) && href({ q: `{ ${field} != nil }` }));
+  };
+  /** @param {Share} share */
+  const spanName = ({ name, service }) =>
+    service === undefined
+      ? link(name, false)
+      : link(serviceLabel(service, name), href({ q: `{ ${isNamed(service) ? `${serviceIs(service)} && ` : ''}${equals('name', name)} }` }));
+  return [
+    el('p.soft', isSampled ? `Estimated from a sample of ${count(spansRead)} spans.` : 'Counted in all blocks.', ' Sizes are after compression.'),
+    bars('Attribute', attributes, total, attribute),
+    el(
+      'div.two',
+      bars('Service', services, total, ({ name }) => (isNamed(name) ? link(serviceLabel(name), href({ service: name })) : link(name, false))),
+      bars('Span name', spanNames, total, spanName),
+    ),
+  ];
+}
+
+/** @param {string} whose @param {{ maxBytes: number, state: string, holdsSeconds?: number }} [budget] */
+function budgetNote(whose, budget) {
+  if (!budget) return false;
+  const { maxBytes, state, holdsSeconds } = budget;
+  const text = `${whose} budget of ${size(maxBytes)} `;
+  return WAITING[state] ? el('p.partial', text, WAITING[state]) : holdsSeconds !== undefined && el('p', text, `holds ${period(holdsSeconds)}.`);
+}
+
+/** @param {string} name @param {any} usage @param {{ nowUnixMs: number, cluster?: any }} report */
+function tenantView(name, usage, { nowUnixMs, cluster }) {
+  const { storedBytes, storedSpans, received, history, breakdown, budget, keptSeconds, retentionSeconds } = usage;
+  const arrived = el(
+    'p.soft',
+    `Received since the nodes started: ${counted(received.spans, 'span')}, ${size(received.bytes)}. `,
+    `In the last minute: ${short(received.spansPerMinute / 60)} spans/s, ${size(received.bytesPerMinute / 60)}/s.`,
+    cluster?.deletingBytes > 0 && ` The bucket also holds ${size(cluster.deletingBytes)} that wait for their deletion.`,
+  );
+  if (!history) return el('section', el('h1', `${name} has stored nothing yet`), el('p', 'Spans count once they are flushed into a block.'), arrived);
+  /** @type {Share[]} */
+  const attributes = breakdown?.attributes ?? [];
+  const pairs = attributes.flatMap(({ name, services = [] }) => services.map((service) => ({ ...service, of: name })));
+  const [largest] = pairs.filter(({ name, of }) => isNamed(name) && isNamed(of)).sort((a, b) => b.bytes - a.bytes);
+  const limit = Math.min(budget?.maxBytes ?? Infinity, cluster?.budget?.maxBytes ?? Infinity);
+  return [
+    el(
+      'section',
+      el('h1', largest ? `${largest.of} of ${largest.name} is ${breakdown.isSampled ? 'about ' : ''}${percent(largest.bytes / storedBytes)} of ${size(storedBytes)}` : `${size(storedBytes)} stored`),
+      !cluster && el('p', `Tenant ${name}`),
+      arrived,
+      budgetNote('The tenant’s', budget),
+      budgetNote('The cluster’s', cluster?.budget),
+    ),
+    el(
+      'div.cards',
+      card('Stored', storedBytes, `${counted(storedSpans, 'span')} since ${clock(usage.oldestUnixMs)}`, cumulative(history)),
+      card('Growth a day', usage.growthBytesPerDay, `Measured over ${period(usage.growthMeasuredSeconds)}`, daily(history)),
+      card(
+        'Levels off at',
+        usage.plateauBytes,
+        `Spans stay ${period(keptSeconds)}, by ${keptSeconds < retentionSeconds ? 'a size budget' : 'their retention'}`,
+        forecast(usage, Math.ceil(nowUnixMs / 60_000) * 60_000),
+        // A budget far above the forecast would flatten its curve.
+        limit < 3 * Math.max(storedBytes, usage.plateauBytes) ? limit : undefined,
+      ),
+    ),
+    breakdown && breakdownOf(breakdown, storedBytes),
+  ];
+}
+
+/** @type {import('../start.js').Module['open']} */
+export function open(root, _state, context) {
+  const problems = el('div.problems');
+  const content = el('div.overview', 'Counting…');
+  replace(root, problems, content);
+  context.title('Usage');
+  attempt(problems, async () => {
+    for (;;) {
+      const report = await fetchJson('/api/usage');
+      const tenants = Object.entries(report.tenants);
+      replace(problems, partialNotice(...(report.missing ?? [])));
+      replace(
+        content,
+        tenants.map(([name, usage]) => tenantView(name, usage, report)),
+      );
+      if (tenants.some(([, usage]) => usage.history)) return;
+      await pause(WAIT_MS);
+    }
+  });
+}
