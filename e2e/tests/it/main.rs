@@ -21,6 +21,7 @@
 //! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
 //! | `collector` | OpenTelemetry Collector and telemetrygen | the binary, tools |
 //! | `prometheus` | remote write of span metrics | the binary, tools |
+//! | `alerts` | each alert, on the metrics of its fault | the binary, tools |
 //! | `formats` | blocks read by pyarrow and DuckDB | the binary, tools |
 //!
 //! A test that needs a tool or root is ignored with that reason, and fails if it is run without. `.ci/run` runs it, or
@@ -33,6 +34,7 @@
 )]
 
 mod abuse;
+mod alerts;
 mod bad_input;
 mod cluster;
 mod collector;

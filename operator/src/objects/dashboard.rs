@@ -48,6 +48,37 @@ const PANELS: &[(&str, &str, &str)] = &[
         "ops",
         "sum by (pod) (rate(vivace_objects_deleted_total{$of}[$__rate_interval]))",
     ),
+    // A former leader's series overlap with its successor's for a moment, so these take the maximum.
+    (
+        "Stored bytes, by tenant",
+        "bytes",
+        "max by (tenant) (vivace_tenant_stored_bytes{$of})",
+    ),
+    (
+        "Stored spans, by tenant",
+        "short",
+        "max by (tenant) (vivace_tenant_stored_spans{$of})",
+    ),
+    (
+        "Growth a day, by tenant",
+        "bytes",
+        "max by (tenant) (vivace_tenant_daily_growth_bytes{$of})",
+    ),
+    (
+        "Size at which a tenant levels off",
+        "bytes",
+        "max by (tenant) (vivace_tenant_plateau_bytes{$of})",
+    ),
+    (
+        "Age of the oldest span, by tenant",
+        "s",
+        "time() - max by (tenant) (vivace_tenant_oldest_span_timestamp_seconds{$of})",
+    ),
+    (
+        "The bucket, its stored part and its budget",
+        "bytes",
+        "max by (__name__) ({__name__=~\"vivace_cluster_bucket_bytes|vivace_cluster_stored_bytes|vivace_cluster_budget_bytes\",$of})",
+    ),
     (
         "CPU, by node",
         "short",

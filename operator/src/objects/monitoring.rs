@@ -118,17 +118,29 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
     let of = cluster.promql_matchers();
     let interval = cluster.settings.retention.interval.duration();
     let copy_age_max = COPY_AGE_MAX.max(interval * COPY_INTERVALS_MAX).as_secs();
+    // Span metrics are a second scrape target on each pod, and a healthy node may refuse that scrape.
+    let up = format!(
+        "up{{{of},job!=\"{}/{}\"}}",
+        cluster.namespace,
+        names::span_metrics(&cluster.name)
+    );
+    let of_operator = |gauge: &str| format!("max({gauge}{{{}}})", status_matchers(cluster));
+    let [pods, ready_pods] = ["tracing_operator_cluster_pods", "tracing_operator_cluster_ready_pods"].map(of_operator);
+    let (copied, merges_failed) = (
+        format!("vivace_catalog_copied_timestamp_seconds{{{of}}}"),
+        format!("vivace_compaction_merges_failed_total{{{of}}}"),
+    );
+    // Released nodes lack `vivace_wal_full`. They refuse spans just below 85 % of the quota.
+    let of_released = format!(
+        "vivace_wal_disk_full{{{of}}} > 0 or vivace_wal_used_bytes{{{of}}} / vivace_wal_quota_bytes{{{of}}} > 0.84"
+    );
     let mut alerts = vec![
         Alert {
             name: "VivaceNodeDown",
             severity: "critical",
             held: "5m",
-            // Span metrics are a second scrape target on each pod, and a healthy node may refuse that scrape.
-            expression: format!(
-                "up{{{of},job!=\"{}/{}\"}} == 0",
-                cluster.namespace,
-                names::span_metrics(&cluster.name)
-            ),
+            // A pod that has no address, because it waits for its volume or a machine, is no scrape target.
+            expression: format!("{up} == 0 or ({pods} > {ready_pods} and {pods} > (count({up}) or vector(0)))"),
             summary: "A tracing node does not answer.",
             action: "kubectl tracing status names the node and shows what the operator is doing about it.",
         },
@@ -136,7 +148,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceLogFull",
             severity: "critical",
             held: "1m",
-            expression: format!("vivace_wal_disk_full{{{of}}} > 0"),
+            expression: format!("vivace_wal_full{{{of}}} > 0 or (({of_released}) unless vivace_wal_full{{{of}}})"),
             summary: "A node's log is full: spans are refused.",
             action: "Usually the bucket cannot be written: see condition StorageReady of the TracingCluster.",
         },
@@ -152,7 +164,8 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceSpansRefused",
             severity: "warning",
             held: "10m",
-            expression: format!("sum by (reason) (rate(vivace_receiver_refused_requests_total{{{of}}}[5m])) > 1"),
+            // A sender that is refused every time backs off to one request in 30 seconds.
+            expression: format!("sum by (reason) (rate(vivace_receiver_refused_requests_total{{{of}}}[5m])) > 0.02"),
             summary: "Requests with spans are refused.",
             action: "The label reason says why: raise the tenant's limits, or add nodes.",
         },
@@ -165,10 +178,24 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             action: "The page /status of the node says why, and what to do.",
         },
         Alert {
+            name: "VivaceBudgetWaiting",
+            severity: "warning",
+            held: "15m",
+            expression: format!(
+                "max by (tenant) (vivace_tenant_budget_waiting{{{of}}}) > 0 or max(vivace_cluster_budget_waiting{{{of}}}) > 0"
+            ),
+            summary: "A size budget is exceeded and deletes nothing: it is below an hour of spans, or a large deletion is delayed.",
+            action: "Condition BudgetEnforced of the TracingCluster, or of the TracingTenant that label tenant names, has the remedy.",
+        },
+        Alert {
             name: "VivaceHousekeepingFails",
             severity: "warning",
             held: "30m",
-            expression: format!("rate(vivace_housekeeping_runs_failed_total{{{of}}}[15m]) > 0"),
+            // The merge of a damaged block is tried again only hourly.
+            expression: format!(
+                "rate(vivace_housekeeping_runs_failed_total{{{of}}}[15m]) > 0 or rate({merges_failed}[15m]) > 0 or \
+                 (rate({merges_failed}[70m]) > 0 and rate({merges_failed}[70m] offset 70m) > 0)"
+            ),
             summary: "Merging or deleting blocks fails.",
             action: "The node's log has the bucket's errors.",
         },
@@ -184,7 +211,11 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
             name: "VivaceCatalogCopyOld",
             severity: "warning",
             held: "10m",
-            expression: format!("time() - max(vivace_catalog_copied_timestamp_seconds{{{of}}} > 0) > {copy_age_max}"),
+            // The gauge is 0 on a node that has written no checkpoint since its start.
+            expression: format!(
+                "time() - max({copied} > 0) > {copy_age_max} or (max(max_over_time({copied}[{copy_age_max}s])) == 0 and \
+                 max(vivace_blocks{{{of}}} offset {copy_age_max}s) > 0)"
+            ),
             summary: "The catalog checkpoint in the bucket is stale: a cluster rebuilt from it would lack the later changes.",
             action: "The page /status of the leading node and its log say why the checkpoint cannot be written.",
         },
@@ -234,12 +265,17 @@ fn of_access(cluster: &Cluster) -> Vec<Alert> {
     ]
 }
 
-/// Alerts on the cluster's conditions. They need Prometheus to scrape the operator, which the chart arranges.
-fn of_status(cluster: &Cluster) -> Vec<Alert> {
-    let of = format!(
+/// The labels of this cluster among the operator's metrics.
+fn status_matchers(cluster: &Cluster) -> String {
+    format!(
         "cluster_namespace=\"{}\",cluster_name=\"{}\"",
         cluster.namespace, cluster.name
-    );
+    )
+}
+
+/// Alerts on the cluster's conditions. They need Prometheus to scrape the operator, which the chart arranges.
+fn of_status(cluster: &Cluster) -> Vec<Alert> {
+    let of = status_matchers(cluster);
     // Two operators may be scraped, and a reason may change while the condition lasts.
     let has_condition = |condition: &str| format!("max(tracing_operator_cluster_condition{{{of},{condition}}}) > 0");
     let renew_before = cluster.spec.tls.renew_before.duration().unwrap_or_default();

@@ -1,16 +1,20 @@
 //! Alerts and dashboards: every metric that they name exists, and every alert has a runbook section.
+//!
+//! The rules and the operator's metrics during its faults are recorded in `testdata/alerts`, on which the end-to-end
+//! suite runs `promtool`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crds::TracingCluster;
-use serde_json::Value;
+use serde_json::{Value, json};
 use vivace_operator::context::Counters;
 use vivace_operator::metrics;
 use vivace_operator::objects::build;
 
-use crate::golden::testdata;
+use crate::golden::{check, testdata};
 use crate::objects::{input, validated};
+use crate::status::Operator;
 
 fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
@@ -161,4 +165,70 @@ fn a_paused_or_hibernated_cluster_raises_no_alert() {
     let rule = rules.find(|rule| rule["alert"] == "VivaceClusterNotReady").unwrap();
     let expression = rule["expr"].as_str().unwrap();
     assert!(expression.contains(r#"reason!~"Hibernat.*|Paused""#), "{expression}");
+}
+
+#[tokio::test]
+async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
+    let rules = objects_of_kind("PrometheusRule")[0]["spec"]["groups"][0]["rules"].clone();
+    let brief = |rule: &Value| json!({"alert": rule["alert"], "expr": rule["expr"], "for": rule["for"]});
+    let rules: Vec<Value> = rules.as_array().unwrap().iter().map(brief).collect();
+    check("alerts/rules.json", &format!("{:#}\n", json!(rules)));
+
+    for state in [
+        "healthy",
+        "pod_pending",
+        "quorum_lost",
+        "stalled",
+        "certificate_ends",
+        "runs_fail",
+        "not_leading",
+    ] {
+        let (mut operator, counters) = (Operator::new().await, Counters::default());
+        operator.reconcile().await;
+        let observed = &mut operator.observed;
+        // promtool's clock begins at the epoch.
+        let days = if state == "certificate_ends" { 3 } else { 60 };
+        observed.certificates.leaf_not_after = jiff::Timestamp::from_second(days * 86_400).ok();
+        match state {
+            "pod_pending" => {
+                let (pod, _) = observed.nodes.pop_last().unwrap();
+                observed.pods.get_mut(&pod).unwrap().is_ready = false;
+            }
+            "quorum_lost" => {
+                let views = observed.nodes.values_mut().filter_map(|node| node.view.as_mut());
+                views.for_each(|view| (view.leader, view.has_quorum) = (None, false));
+            }
+            "runs_fail" => counters.failures.store(1, std::sync::atomic::Ordering::Relaxed),
+            _ => {}
+        }
+        operator.reconcile().await;
+        let text =
+            "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: Filesystem}}}";
+        let mut cluster: TracingCluster = serde_saphyr::from_str(text).unwrap();
+        cluster.status = Some(operator.status().clone());
+        if state == "stalled" {
+            cluster.status = Some(vivace_operator::status::refused_by_api(
+                &cluster,
+                "forbidden",
+                operator.observed.now,
+            ));
+        }
+        let page = metrics::text(&counters, state != "not_leading", [&cluster]);
+        let queried = [
+            "\"Ready\"",
+            "\"Stalled\"",
+            "\"QuorumHealthy\"",
+            "_pods{",
+            "_expiry_",
+            "_errors_total",
+            "_leader",
+        ];
+        let lines = page
+            .lines()
+            .filter(|line| !line.starts_with('#') && queried.iter().any(|word| line.contains(word)));
+        check(
+            &format!("alerts/{state}.txt"),
+            &lines.map(|line| format!("{line}\n")).collect::<String>(),
+        );
+    }
 }
