@@ -133,8 +133,35 @@ async fn assert_counts_uploads(test: &str, store: &Settings) {
     let text = vivace(&fixture, &["fsck"]).stdout;
     let text = String::from_utf8_lossy(&text).into_owned();
     assert!(text.contains("1 uploads are not finished"), "{text}");
+    let (is_absent, text) = absent(&fixture);
+    assert!(
+        !is_absent && text.contains("1.parquet (unfinished upload, begun at"),
+        "{text}"
+    );
     upload.abort().await.unwrap();
     count(0);
+    assert!(absent(&fixture).0);
+}
+
+/// Whether `fsck --absent` succeeds for the secret `hunter2`, and its output.
+fn absent(fixture: &Fixture) -> (bool, String) {
+    let secrets = fixture.scratch.path().join("secret.txt");
+    std::fs::write(&secrets, "hunter2\n").unwrap();
+    let checked = vivace(fixture, &["fsck", "--absent", secrets.to_str().unwrap()]);
+    (checked.status.success(), String::from_utf8(checked.stdout).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fsck_finds_a_secret_in_a_folders_unfinished_upload() {
+    let mut fixture = fixture("rebuild::absent", json!({}));
+    let objects = fixture.scratch.dir("objects").unwrap();
+    fixture.options.settings["storage"] = json!({"type": "Filesystem", "filesystem": {"path": objects}});
+    fixture.start().await.stop().await.unwrap();
+    std::fs::write(objects.join("1.parquet#1"), "harmless").unwrap();
+    assert!(absent(&fixture).0);
+    std::fs::write(objects.join("2.parquet#1"), "a hunter2").unwrap();
+    let (is_absent, text) = absent(&fixture);
+    assert_eq!((is_absent, text.as_str()), (false, "2.parquet#1 (unfinished upload)\n"));
 }
 
 /// After all disks were lost, the founder must not adopt the bucket without approval.

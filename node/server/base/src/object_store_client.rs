@@ -11,6 +11,7 @@ mod advice;
 mod clouds;
 mod keys;
 mod uploads;
+pub mod versions;
 pub mod watch;
 
 use std::io::ErrorKind;
@@ -69,7 +70,7 @@ pub fn open(settings: &NodeSettings) -> anyhow::Result<Arc<dyn ObjectStore>> {
 }
 
 /// The folder of a filesystem store.
-fn folder(settings: &NodeSettings) -> PathBuf {
+pub fn folder(settings: &NodeSettings) -> PathBuf {
     let filesystem = settings.storage.filesystem.as_ref();
     let named = filesystem.and_then(|filesystem| filesystem.path.clone());
     named.unwrap_or_else(|| settings.node.data_dir.join("objects"))

@@ -1,7 +1,9 @@
 //! `vivace fsck`: checks the object store against its catalog checkpoint, without a node. It writes nothing.
 
+mod absent;
+
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::bail;
 use clap::Args;
@@ -24,7 +26,7 @@ pub struct FsckArgs {
     #[arg(long)]
     deep: bool,
     /// Instead, prove that a secret is gone: read every object, decompressed, and exit with 1 if one holds a line of
-    /// this file
+    /// this file. Names the places that it cannot read
     #[arg(long, value_name = "FILE", conflicts_with_all = ["deep", "output"])]
     absent: Option<PathBuf>,
     /// Output format
@@ -69,7 +71,7 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
     let settings = settings::load(&args.config)?;
     let (store, cluster) = open_store(&settings).await?;
     if let Some(file) = &args.absent {
-        return prove_absent(&store, file, out).await;
+        return absent::prove(&settings, &store, file, out).await;
     }
     let depth = if args.deep { Depth::Bytes } else { Depth::Names };
     let findings = shard::fsck::fsck(&store, cluster, depth).await?;
@@ -104,30 +106,6 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
     match findings.problems.len() {
         0 => Ok(()),
         problems => bail!("{problems} problems in the object store"),
-    }
-}
-
-/// Checks that no object contains a line of `file`. Lines are trimmed, because a secret with an editor's trailing
-/// newline would match nothing.
-async fn prove_absent(store: &Store, file: &Path, out: &mut (dyn Write + Send)) -> anyhow::Result<()> {
-    let text = settings::read_text(file)?;
-    let secrets: Vec<&[u8]> = text
-        .lines()
-        .map(|line| line.trim().as_bytes())
-        .filter(|line| !line.is_empty())
-        .collect();
-    anyhow::ensure!(!secrets.is_empty(), "{} is empty", file.display());
-    let (objects, holding) = shard::fsck::absence::objects_holding(store, &secrets).await?;
-    for key in &holding {
-        writeln!(out, "{key}")?;
-    }
-    match holding.len() {
-        0 => Ok(writeln!(
-            out,
-            "none of {objects} objects holds a line of {}",
-            file.display()
-        )?),
-        count => bail!("{count} of {objects} objects hold a line of {}", file.display()),
     }
 }
 

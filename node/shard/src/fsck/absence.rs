@@ -4,9 +4,12 @@
 //! A node compresses only with zstd, and stores strings contiguously. So the search needs no knowledge of formats: it
 //! scans the raw bytes, and decompresses wherever a zstd frame seems to begin.
 
+use std::collections::BTreeSet;
+
 use futures::TryStreamExt as _;
 use memchr::memmem;
-use object_store::ObjectStoreExt as _;
+use object_store::GetOptions;
+use object_store::path::Path;
 use zstd::stream::raw::{Decoder, Operation as _};
 
 use crate::error::{Error, Result};
@@ -16,27 +19,55 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
 /// Reads every object below the prefix. Returns the number of objects, and the keys of those that contain any of
 /// `secrets`.
+///
+/// A merge may replace an object before it is read, under a key that the listing has passed. So the prefix is listed
+/// again, until a further listing has no new object that vanishes.
 pub async fn objects_holding(store: &Store, secrets: &[&[u8]]) -> Result<(u64, Vec<String>)> {
-    let (mut listed, mut objects, mut holding) = (store.list(""), 0, Vec::new());
-    while let Some((key, meta)) = listed.try_next().await? {
-        let read = async {
-            let mut search = SecretSearch::new(secrets);
-            let mut parts = store.inner().get(&meta.location).await?.into_stream();
-            while let Some(part) = parts.try_next().await? {
-                if search.finds_in_next(&part) {
-                    return Ok(true);
+    let (mut seen, mut objects, mut holding) = (BTreeSet::new(), 0, Vec::new());
+    let mut lists_again = true;
+    for listing in 0.. {
+        if !std::mem::replace(&mut lists_again, listing == 0) {
+            break;
+        }
+        let mut listed = store.list("");
+        while let Some((key, meta)) = listed.try_next().await? {
+            if !seen.insert(key.clone()) {
+                continue;
+            }
+            match object_holds(store, &meta.location, None, secrets).await? {
+                None => lists_again = true,
+                Some(holds) => {
+                    objects += 1;
+                    holding.extend(holds.then_some(key));
                 }
             }
-            Ok(false)
-        };
-        match read.await {
-            Ok(true) => holding.push(key),
-            Ok(false) | Err(object_store::Error::NotFound { .. }) => {}
-            Err(source) => return Err(Error::store("read", &key)(source)),
         }
-        objects += 1;
     }
     Ok((objects, holding))
+}
+
+/// Whether an object, or a former version of it, contains any of `secrets`; `None` if it does not exist.
+pub async fn object_holds(
+    store: &Store,
+    path: &Path,
+    version: Option<String>,
+    secrets: &[&[u8]],
+) -> Result<Option<bool>> {
+    let read = async {
+        let (mut search, options) = (SecretSearch::new(secrets), GetOptions::new().with_version(version));
+        let mut parts = store.inner().get_opts(path, options).await?.into_stream();
+        while let Some(part) = parts.try_next().await? {
+            if search.finds_in_next(&part) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    match read.await {
+        Ok(holds) => Ok(Some(holds)),
+        Err(object_store::Error::NotFound { .. }) => Ok(None),
+        Err(source) => Err(Error::store("read", path)(source)),
+    }
 }
 
 /// Searches one stream of bytes, piece by piece.

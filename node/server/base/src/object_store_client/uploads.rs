@@ -19,8 +19,9 @@ use object_store::path::Path as ObjectPath;
 use object_store::signer::{SignedUrlOptions, Signer as _};
 use object_store::{Error, Result};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use settings::NodeSettings;
-use settings::storage::StorageType;
+use settings::storage::{StorageSettings, StorageType};
 use shard::incomplete_uploads::{IncompleteUpload, UNFINISHED_MAX, Uploads};
 
 use super::{clouds, folder, missing};
@@ -35,19 +36,14 @@ pub fn unfinished(settings: &NodeSettings) -> anyhow::Result<Option<Arc<dyn Uplo
     let storage = &settings.storage;
     Ok(match storage.r#type {
         StorageType::Filesystem => Some(Arc::new(Folder(folder(settings)))),
-        StorageType::S3 => {
-            let section = storage.s3.as_ref().ok_or_else(|| missing("s3"))?;
-            let bucket = clouds::s3(storage, section, &clouds::environment())?;
-            let client = ReqwestConnector::default().connect(&clouds::client(storage, section.allow_http))?;
-            Some(Arc::new(Bucket { bucket, client }))
-        }
+        StorageType::S3 => Some(Arc::new(Bucket::open(storage)?)),
         StorageType::GCS | StorageType::Azure => None,
     })
 }
 
 /// An S3 bucket. [`object_store`] can sign the listing request and abort uploads, but cannot list them.
 #[derive(Debug)]
-struct Bucket {
+pub(super) struct Bucket {
     bucket: AmazonS3,
     client: HttpClient,
 }
@@ -79,13 +75,27 @@ fn failed(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error 
 }
 
 impl Bucket {
-    async fn page(&self, below: &ObjectPath, after: Option<(String, String)>) -> Result<Page> {
-        let mut query = vec![("uploads", String::new())];
+    pub(super) fn open(storage: &StorageSettings) -> anyhow::Result<Self> {
+        let section = storage.s3.as_ref().ok_or_else(|| missing("s3"))?;
+        Ok(Self {
+            bucket: clouds::s3(storage, section, &clouds::environment())?,
+            client: ReqwestConnector::default().connect(&clouds::client(storage, section.allow_http))?,
+        })
+    }
+
+    /// One page of the listing of `uploads` or `versions`. `after` has a key and the value of `marker`.
+    pub(super) async fn page<T: DeserializeOwned>(
+        &self,
+        (listing, marker): (&str, &str),
+        below: &ObjectPath,
+        after: Option<(String, String)>,
+    ) -> Result<T> {
+        let mut query = vec![(listing, String::new())];
         if !below.as_ref().is_empty() {
             query.push(("prefix", format!("{below}/")));
         }
         if let Some((key, id)) = after {
-            query.extend([("key-marker", key), ("upload-id-marker", id)]);
+            query.extend([("key-marker", key), (marker, id)]);
         }
         let options = SignedUrlOptions::new().with_query(query);
         let bucket = ObjectPath::default();
@@ -108,7 +118,7 @@ impl Uploads for Bucket {
         Box::pin(async move {
             let (mut found, mut after) = (Vec::new(), None);
             loop {
-                let page = self.page(below, after.take()).await?;
+                let page: Page = self.page(("uploads", "upload-id-marker"), below, after.take()).await?;
                 for upload in page.uploads {
                     found.push(IncompleteUpload {
                         path: ObjectPath::parse(upload.key)?,
