@@ -105,3 +105,21 @@ fn modules_import_only_the_listed_lower_layers() {
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
+
+/// Raising the feature level rules out a rollback, so no request on a client's port may cause it.
+#[test]
+fn the_paths_of_writes_and_reads_never_raise_the_feature_level() {
+    let mut paths = ["node/src/write", "node/src/read", "api/src"]
+        .map(|folder| Path::new(env!("CARGO_MANIFEST_DIR")).join(folder))
+        .to_vec();
+    while let Some(path) = paths.pop() {
+        match path.read_dir() {
+            Ok(entries) => paths.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => {
+                let text = std::fs::read_to_string(&path).unwrap();
+                let raising = ["RaiseFeatureLevel", "require_feature_level", "commands_to_raise_level"];
+                assert!(!raising.iter().any(|name| text.contains(name)), "{}", path.display());
+            }
+        }
+    }
+}

@@ -1,4 +1,5 @@
-//! Raises the cluster's feature level when a feature that needs it is first used. Older programs cannot join afterwards.
+//! The cluster's feature level. Raising it rules out a rollback, so only the admin API and the settings may cause that,
+//! never a sender's or a reader's request.
 
 use consensus::ring::{Body, NodeRecord};
 
@@ -7,6 +8,21 @@ use crate::api_error::{ApiError, Kind};
 use crate::node::FEATURE_LEVEL;
 
 impl RingClient {
+    /// Errors: [`Kind::Rejected`] below `level`, with the remedy for `feature`.
+    pub(crate) fn check_feature_level(&self, level: u32, feature: &str) -> Result<(), ApiError> {
+        let current = self.ring_view().state.feature_level;
+        if current >= level {
+            return Ok(());
+        }
+        let message = format!(
+            "{feature} needs feature level {level}, and the cluster is at {current}: an administrator has to finalize the \
+             upgrade (`vivace admin finalize {level}`), after which it cannot be rolled back"
+        );
+        Err(ApiError::new(Kind::Rejected, message))
+    }
+
+    /// Raises the level for a setting that needs it.
+    ///
     /// The ring commands that raise the feature level, in order.
     pub(crate) fn commands_to_raise_level(&self, level: u32) -> Vec<Body> {
         let view = self.ring_view();

@@ -78,6 +78,7 @@ impl Importer {
     pub(crate) async fn import(&self, tenant: TenantId, body: Bytes) -> Result<Receipt, ApiError> {
         let busy = |_| ApiError::new(Kind::Throttled, "this node is busy with another import request");
         let _running = self.running.try_acquire().map_err(busy)?;
+        self.ring.check_feature_level(ADOPT_LEVEL, "an import")?;
         self.check_backlog(&tenant)?;
         let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = self.context.limits.load().of(tenant.as_str());
@@ -134,7 +135,6 @@ impl Importer {
 
     /// Returns the number of spans in the new block.
     async fn store_new_spans(&self, tenant: &TenantId, table: SpanTable, overlap: Overlap) -> Result<u64, ApiError> {
-        self.ring.require_feature_level(ADOPT_LEVEL).await?;
         let owner = tenant.clone();
         let (block, mut overlap) = self
             .context
