@@ -154,7 +154,8 @@ fn slowest_first(text: &str) -> String {
 
 /// Sends the query and prints the result.
 ///
-/// Errors: the node's error message, or why it is unreachable.
+/// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
+/// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
     let operation = Operation::of(&args.words, args.instant)?;
     let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
@@ -167,11 +168,39 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
         "application/protobuf"
     };
     let response = node.get(&path, &parameters, accept).await?;
+    let missing = missing(&operation, &response, is_json);
     let text = match args.output {
         Output::Json => indented(&response.body),
         Output::Text => print(&operation, response, Screen::detect())?,
     };
-    Ok(out.write_all(text.as_bytes())?)
+    out.write_all(text.as_bytes())?;
+    match (missing, operation) {
+        (None, _) => {}
+        (Some(_), Operation::Tags(_) | Operation::Values(_)) if args.output == Output::Text => {}
+        (Some(missing), Operation::Tags(_) | Operation::Values(_)) => eprintln!("incomplete: {missing}"),
+        (Some(_), _) if args.output == Output::Text => anyhow::bail!("the answer is incomplete"),
+        (Some(missing), _) => anyhow::bail!("the answer is incomplete: {missing}"),
+    }
+    Ok(())
+}
+
+/// Why a response is partial. The body of a trace or of metrics has reasons that the header lacks.
+fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<String> {
+    let body = response.body.clone();
+    let message = match operation {
+        Operation::Trace(_) | Operation::Range(_) | Operation::Instant(_) if is_json => {
+            let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+            json["message"].as_str().map(str::to_owned)
+        }
+        Operation::Trace(_) => tempopb::TraceByIdResponse::decode(body).ok().map(|found| found.message),
+        Operation::Range(_) => tempopb::QueryRangeResponse::decode(body)
+            .ok()
+            .map(|found| found.message),
+        _ => None,
+    };
+    message
+        .filter(|message| !message.is_empty())
+        .or(response.missing.clone())
 }
 
 /// Pretty-prints JSON; other text is returned unchanged.

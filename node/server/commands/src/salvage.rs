@@ -31,7 +31,7 @@ use wire::frame::{Entry, EntryBody, EntryReader};
 use crate::access::tenant::TENANT_HEADER;
 use crate::commands::connect::ConnectArgs;
 use crate::context::NodeContext;
-use crate::net::rpc_status::Status;
+use crate::net::rpc_status::{ExportResponse, Status};
 use crate::node::Node;
 use crate::process::clock::SystemClock;
 
@@ -69,6 +69,8 @@ struct Found {
     spans: u64,
     /// Entries of the log that cannot be read.
     lost: u64,
+    /// Spans that the cluster did not take, and its last reason.
+    rejected: (u64, String),
 }
 
 /// Runs the command and reports on `out`.
@@ -98,7 +100,7 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
         }
     }
     wal.close();
-    let Found { spans, lost } = found;
+    let Found { spans, lost, rejected } = found;
     let label = if args.dry_run { "in no block yet" } else { "recovered" };
     writeln!(out, "spans {label}: {spans}")?;
     if lost > 0 {
@@ -106,6 +108,10 @@ pub async fn command(args: SalvageArgs, out: &mut (dyn Write + Send)) -> anyhow:
             out,
             "damaged entries of the log, whose spans are lost on this disk: {lost}"
         )?;
+    }
+    let (rejected, reason) = rejected;
+    if rejected > 0 {
+        bail!("{rejected} spans were rejected and are only on this disk: {reason}");
     }
     Ok(())
 }
@@ -135,14 +141,14 @@ async fn send_shard_log(wal: &Wal, group: GroupId, sender: &Sender, found: &mut 
             }
             let is_full = |_: &TenantId, spans: &mut TraceAssembler| spans.bytes() >= REQUEST_BYTES;
             for (tenant, spans) in tenants.extract_if(.., is_full) {
-                found.spans += sender.send(&tenant, spans).await?;
+                sender.send(&tenant, spans, found).await?;
             }
         }
         let Some(reached) = part.reached else { break };
         after = reached;
     }
     for (tenant, spans) in tenants {
-        found.spans += sender.send(&tenant, spans).await?;
+        sender.send(&tenant, spans, found).await?;
     }
     Ok(())
 }
@@ -199,12 +205,13 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends one tenant's spans, retrying until they are stored; returns their number.
-    async fn send(&self, tenant: &TenantId, spans: TraceAssembler) -> anyhow::Result<u64> {
+    /// Sends one tenant's spans, retrying until they are stored or rejected, and counts them.
+    async fn send(&self, tenant: &TenantId, spans: TraceAssembler, found: &mut Found) -> anyhow::Result<()> {
         // A `Trace` message has the same encoding as an export request.
         let request = spans.finish();
+        found.spans += request.span_count as u64;
         if self.is_dry || request.span_count == 0 {
-            return Ok(request.span_count as u64);
+            return Ok(());
         }
         let (begun, body) = (Instant::now(), Bytes::from(request.bytes));
         loop {
@@ -217,7 +224,15 @@ impl Sender {
                 posting = posting.header(AUTHORIZATION, authorization);
             }
             let problem = match posting.body(body.clone()).send().await {
-                Ok(response) if response.status().is_success() => return Ok(request.span_count as u64),
+                Ok(response) if response.status().is_success() => {
+                    let partial = ExportResponse::decode(response.bytes().await?)?.partial_success;
+                    if let Some(partial) = partial.filter(|partial| partial.rejected_spans > 0) {
+                        let rejected = partial.rejected_spans.unsigned_abs();
+                        found.spans = found.spans.saturating_sub(rejected);
+                        found.rejected = (found.rejected.0 + rejected, partial.error_message);
+                    }
+                    return Ok(());
+                }
                 Ok(response) => {
                     let status = response.status();
                     let reason = refusal_text(&response.bytes().await.unwrap_or_default());

@@ -128,4 +128,31 @@ async fn salvage_sends_unflushed_spans_to_another_cluster() {
         assert_eq!(node.span_count().await, 13.0);
     }
     node.stop().await;
+
+    // The receiver answers 200 for spans past the retention, and names them in its body.
+    let receiver = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (data, to) = (
+        old.path().to_str().unwrap(),
+        format!("http://{}", receiver.local_addr().unwrap()),
+    );
+    let rejecting = hyper::service::service_fn(async |_| {
+        let partial_success = bytes::Bytes::from_static(b"\x0a\x0b\x08\x0b\x12\x07too old");
+        Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(partial_success)))
+    });
+    tokio::spawn(async move {
+        let stream = hyper_util::rt::TokioIo::new(receiver.accept().await.unwrap().0);
+        hyper::server::conn::http1::Builder::new()
+            .serve_connection(stream, rejecting)
+            .await
+    });
+    let Command::Salvage(args) = Cli::parse_from(["vivace", "salvage", "--data-dir", data, "--to", &to]).command else {
+        panic!("the arguments parsed as another command");
+    };
+    let error = server::commands::salvage::command(args, &mut Vec::new())
+        .await
+        .unwrap_err();
+    assert_eq!(
+        error.to_string(),
+        "11 spans were rejected and are only on this disk: too old"
+    );
 }
