@@ -333,3 +333,38 @@ async fn trace_screens_have_enough_contrast_in_both_themes() {
         browser.end().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn a_dropped_file_is_shown_and_not_stored() {
+    let (node, browser, _fixture) = open_node("ui::file", json!({}), Options::default()).await;
+    browser.open(&format!("{}/?file", node.http_url())).await.unwrap();
+    browser.text("Drop a file").await.unwrap();
+    let drop_file = async |text: String| {
+        let script = "const dataTransfer = new DataTransfer();
+            dataTransfer.items.add(new File([arguments[0]], 'saved.json'));
+            document.body.dispatchEvent(new DragEvent('drop', { dataTransfer, bubbles: true, cancelable: true }));";
+        browser.run(script, &[json!(text)]).await.unwrap();
+    };
+    let saved = |trace: &str| json!({"traceId": trace, "id": "1", "name": format!("call {trace}"), "timestamp": 1e15, "duration": 9});
+    drop_file(json!([saved("a"), saved("b")]).to_string()).await;
+    browser.text("2 traces in saved.json, not stored").await.unwrap();
+    browser.click("tbody tr:last-child a").await.unwrap();
+    browser
+        .until(&format!("{SELECTED}?.textContent.includes('call b')"))
+        .await
+        .unwrap();
+    drop_file(json!([saved("c")]).to_string()).await;
+    browser
+        .until(&format!("{SELECTED}?.textContent.includes('call c')"))
+        .await
+        .unwrap();
+    assert_eq!(browser.console_errors().await.unwrap(), Vec::<String>::new());
+    drop_file("hello".to_owned()).await;
+    browser.text("this is not JSON").await.unwrap();
+    let errors = browser.console_errors().await.unwrap();
+    assert!(errors.iter().all(|error| error.contains("400")), "{errors:?}");
+    browser.open(&format!("{}/?trace=c", node.http_url())).await.unwrap();
+    browser.text("No span of this trace is here").await.unwrap();
+    browser.end().await.unwrap();
+}

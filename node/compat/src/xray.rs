@@ -9,7 +9,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-pub use self::segment::parse_trace_id;
+pub use self::segment::{from_document, parse_trace_id};
 use crate::{Converted, Error, Result};
 
 /// X-Ray itself accepts up to 64 KB.

@@ -49,6 +49,12 @@ impl Checkpoint {
         self.finished.contains(part)
     }
 
+    /// The rest of each part that an earlier run finished and that begins with `prefix`.
+    pub(crate) fn with_prefix(&self, prefix: &str) -> Vec<String> {
+        let parts = self.finished.iter().filter_map(|part| part.strip_prefix(prefix));
+        parts.map(str::to_owned).collect()
+    }
+
     pub(crate) fn add(&mut self, part: &str) -> Result<()> {
         let Some(file) = &mut self.file else { return Ok(()) };
         file.write_all(format!("{part}\n").as_bytes())

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use model::TraceId;
 use model::proto::Fields;
-use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
@@ -16,7 +16,9 @@ use crate::receipt::{self, Receipt};
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
-const MESSAGE_CHARS_MAX: usize = 500;
+const MESSAGE_CHARS_MAX: usize = 2_000;
+/// Part of a node's warning about a trace that it returns with every stored span. No retry ends that warning.
+const AT_SIZE_LIMIT: &str = "has reached the size limit of a live trace";
 
 #[derive(Debug, Clone)]
 pub struct Endpoint {
@@ -55,6 +57,14 @@ pub(crate) fn not_found(error: &anyhow::Error) -> Option<&str> {
     (*status == StatusCode::NOT_FOUND).then_some(message.as_str())
 }
 
+/// Whether a node refused a query for its size, so that a smaller one may succeed.
+pub(crate) fn exceeds_limit(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|StatusError(status, message)| {
+        *status == StatusCode::UNPROCESSABLE_ENTITY
+            || (*status == StatusCode::BAD_REQUEST && message.contains("search_range_max"))
+    })
+}
+
 impl Endpoint {
     /// The URL without credentials, for messages.
     pub fn name(&self) -> String {
@@ -66,14 +76,22 @@ impl Endpoint {
     }
 
     pub(crate) async fn json<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T> {
-        let body = self.get(path, query).await?;
-        serde_json::from_slice(&body).with_context(|| format!("unexpected response from {}{path}", self.name()))
+        Ok(self.page(path, query).await?.0)
     }
 
-    pub(crate) async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Bytes> {
+    /// A response, and the cursor of the next page if a node has more results.
+    pub(crate) async fn page<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: &[(&str, String)],
+    ) -> Result<(T, Option<String>)> {
         let mut url = self.url_of(path);
         url.query_pairs_mut().extend_pairs(query);
-        self.send(path, || self.client.get(url.clone())).await
+        let (headers, body) = self.send(path, || self.client.get(url.clone())).await?;
+        let page =
+            serde_json::from_slice(&body).with_context(|| format!("unexpected response from {}{path}", self.name()))?;
+        let cursor = headers.get("x-vivace-cursor");
+        Ok((page, cursor.map(|cursor| message(cursor.as_bytes()))))
     }
 
     pub(crate) async fn import(&self, request: Bytes) -> Result<Receipt> {
@@ -83,13 +101,13 @@ impl Endpoint {
                 .header(CONTENT_TYPE, "application/x-protobuf")
                 .body(request.clone())
         };
-        let body = self.send(receipt::PATH, post).await?;
+        let (_, body) = self.send(receipt::PATH, post).await?;
         serde_json::from_slice(&body).with_context(|| format!("{} is not the OTLP/HTTP port of a node", self.name()))
     }
 
     pub(crate) async fn trace(&self, id: TraceId) -> Result<Trace> {
         let path = format!("/api/v2/traces/{id}");
-        let body = self
+        let (_, body) = self
             .send(&path, || {
                 self.client
                     .get(self.url_of(&path))
@@ -115,11 +133,11 @@ impl Endpoint {
         url
     }
 
-    async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<Bytes> {
+    async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<(HeaderMap, Bytes)> {
         let (mut failing_since, mut backoff) = (Instant::now(), BACKOFF_MIN);
         loop {
             let (failure, error) = match self.attempt(request()).await {
-                Ok(body) => return Ok(body),
+                Ok(response) => return Ok(response),
                 Err((failure, error)) => (failure, error.context(format!("{}{path}", self.name()))),
             };
             match failure {
@@ -135,7 +153,7 @@ impl Endpoint {
         }
     }
 
-    async fn attempt(&self, mut request: RequestBuilder) -> Result<Bytes, (Failure, anyhow::Error)> {
+    async fn attempt(&self, mut request: RequestBuilder) -> Result<(HeaderMap, Bytes), (Failure, anyhow::Error)> {
         if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);
         }
@@ -144,11 +162,11 @@ impl Endpoint {
             false => (Failure::Transient, error.without_url().into()),
         };
         let mut response = request.send().await.map_err(classify)?;
-        if let Some(missing) = response.headers().get("x-vivace-partial") {
-            return Err((
-                Failure::Transient,
-                anyhow!("incomplete response: {}", message(missing.as_bytes())),
-            ));
+        let headers = std::mem::take(response.headers_mut());
+        if let Some(missing) = headers.get("x-vivace-partial").map(|value| message(value.as_bytes()))
+            && missing.split("; ").any(|reason| !reason.contains(AT_SIZE_LIMIT))
+        {
+            return Err((Failure::Transient, anyhow!("incomplete response: {missing}")));
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(classify)? {
@@ -158,7 +176,7 @@ impl Endpoint {
             body.extend_from_slice(&chunk);
         }
         let failure = match response.status() {
-            status if status.is_success() => return Ok(body.into()),
+            status if status.is_success() => return Ok((headers, body.into())),
             StatusCode::TOO_MANY_REQUESTS => Failure::Throttled,
             status if status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT => Failure::Transient,
             _ => Failure::Permanent,

@@ -1,20 +1,22 @@
 //! Exports complete traces through a node's query API into OTLP files, one per hour.
 //!
-//! Hours are searched oldest first. A search that reaches its limit is repeated for both halves of its window; every match is
-//! then fetched by id.
+//! Hours are searched oldest first. A window is halved if the node refuses its search as too large, or if more than a page
+//! of traces start in it; otherwise its pages are followed. Every match is then fetched by id.
 //!
 //! Invariants:
 //! - A trace is written once, into the first hour in which it matches. Only the ids of traces that extend into the next
 //!   window are kept for this.
 //! - A file appears under its name when it is complete. [`Progress`] is saved after it, so a repeated run redoes at most one hour.
-//! - A partial response is retried and then fails the command. A trace that the node truncates is written and reported.
+//! - Only the node's cursor tells whether a search has more results, because the node may lower the requested limit.
+//! - A partial response is retried and then fails the command. A trace at a size limit is written as far as the node
+//!   returns it, and reported; it never stops the export.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use model::{TenantId, TraceId};
 use object_store::buffered::BufWriter;
 use object_store::path::Path;
@@ -24,7 +26,7 @@ use tokio::io::AsyncWriteExt as _;
 use wire::json::{self, Dialect};
 use wire::tempopb::table;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{Endpoint, Trace, exceeds_limit};
 use crate::import::spans;
 use crate::window::{Window, timestamp};
 
@@ -32,7 +34,7 @@ use crate::window::{Window, timestamp};
 const TRACES_IN_FLIGHT: usize = 8;
 /// S3 allows 10,000 parts, so a file may have 320 GiB.
 const PART_BYTES: usize = 32 << 20;
-const PROGRESS_FILE: &str = "export.progress";
+pub(crate) const PROGRESS_FILE: &str = "export.progress";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -63,10 +65,20 @@ pub struct Export {
 struct Progress {
     query: String,
     format: Format,
+    /// For `vivace import file`.
+    tenant: Option<String>,
     start_unix_nanos: u64,
     finished_unix_nanos: u64,
     /// Written traces that a later window may find again, with the end of their last span.
     continuing: BTreeMap<String, u64>,
+    /// Traces that were reported as incomplete.
+    #[serde(default)]
+    incomplete: usize,
+}
+
+/// The tenant whose traces lie beside this progress file.
+pub(crate) fn tenant_of(progress: &[u8]) -> Option<String> {
+    serde_json::from_slice::<Progress>(progress).ok()?.tenant
 }
 
 #[derive(Deserialize)]
@@ -79,6 +91,8 @@ struct SearchResponse {
 struct Match {
     #[serde(rename = "traceID")]
     id: String,
+    #[serde(rename = "startTimeUnixNano", default)]
+    start: String,
 }
 
 #[derive(Default)]
@@ -94,6 +108,9 @@ impl Export {
         let mut progress = self.load_progress().await?;
         if progress.finished_unix_nanos != self.window.start {
             writeln!(out, "continuing from {}", timestamp(progress.finished_unix_nanos))?;
+        }
+        if progress.incomplete > 0 {
+            writeln!(out, "earlier runs reported {} incomplete traces", progress.incomplete)?;
         }
         let (mut traces, mut spans, mut truncated) = (0, 0, 0);
         let remaining = Window {
@@ -120,13 +137,17 @@ impl Export {
             traces += counts.traces;
             spans += counts.spans;
             truncated += counts.truncated.len();
+            progress.incomplete += counts.truncated.len();
             progress.finished_unix_nanos = hour.end;
             self.store
                 .put(&self.path(PROGRESS_FILE)?, serde_json::to_vec(&progress)?.into())
                 .await?;
         }
         writeln!(out, "exported {traces} traces with {spans} spans")?;
-        ensure!(truncated == 0, "{truncated} traces are incomplete");
+        ensure!(
+            truncated == 0,
+            "{truncated} traces are incomplete; all others were exported"
+        );
         Ok(())
     }
 
@@ -142,9 +163,11 @@ impl Export {
             Err(object_store::Error::NotFound { .. }) => Progress {
                 query: self.query.clone(),
                 format: self.format,
+                tenant: None,
                 start_unix_nanos: self.window.start,
                 finished_unix_nanos: self.window.start,
                 continuing: BTreeMap::new(),
+                incomplete: 0,
             },
             found => serde_json::from_slice(&found?.bytes().await?).with_context(|| format!("cannot read {path}"))?,
         };
@@ -153,61 +176,114 @@ impl Export {
             saved.query == self.query && saved.format == self.format && saved.start_unix_nanos <= self.window.start,
             "{path} belongs to an export with another query, format or start: choose another --to"
         );
-        Ok(saved)
+        let tenant = self.api.tenant.clone();
+        Ok(Progress { tenant, ..saved })
     }
 
     async fn write_hour(&self, hour: Window, progress: &mut Progress, file: &mut BufWriter) -> Result<Counts> {
-        let (mut windows, mut counts) = (vec![hour], Counts::default());
-        while let Some(window) = windows.pop() {
-            let mut matches = self.search(window).await?;
-            if matches.len() >= self.limit as usize {
-                let [older, newer] = window
-                    .halves()
-                    .with_context(|| format!("{} traces or more match from {window}: raise --limit", self.limit))?;
-                windows.extend([newer, older]);
+        // Pages are in one order whatever the window, so both halves continue from the cursor of the whole.
+        let (mut searches, mut counts) = (vec![(hour, None::<String>)], Counts::default());
+        while let Some((window, cursor)) = searches.pop() {
+            let page = self.search(window, cursor.as_deref()).await;
+            let is_too_large = match &page {
+                Ok((matches, next)) => {
+                    let oldest = matches.last().and_then(|found| found.start.parse::<u64>().ok());
+                    cursor.is_none() && next.is_some() && oldest > Some(window.start)
+                }
+                Err(error) => exceeds_limit(error),
+            };
+            if is_too_large && let Some([older, newer]) = window.halves() {
+                searches.extend([(newer, cursor.clone()), (older, cursor)]);
                 continue;
             }
+            let (mut matches, next) = page?;
             matches.retain(|found| !progress.continuing.contains_key(&found.id));
-            let fetch = |Match { id }| async move {
-                let trace = self
-                    .api
-                    .trace(TraceId::parse_hex(&id).context("invalid trace id in a search response")?)
-                    .await?;
-                anyhow::Ok((id, trace))
-            };
-            let mut traces = stream::iter(matches.into_iter().rev())
-                .map(fetch)
-                .buffered(TRACES_IN_FLIGHT);
-            while let Some((id, trace)) = traces.try_next().await? {
-                counts.truncated.extend(
-                    trace
-                        .incomplete
-                        .map(|reason| format!("trace {id} is incomplete: {reason}")),
-                );
-                let ends: Vec<u64> = spans(&trace.message)
-                    .map(|span| span.end_unix_nanos.max(span.start_unix_nanos))
-                    .collect();
-                // Retention may have deleted the trace since the search.
-                let Some(end) = ends.iter().max() else { continue };
-                progress.continuing.insert(id, *end);
-                counts.traces += 1;
-                counts.spans += ends.len();
-                file.put(self.format.encode(&trace.message)?.into()).await?;
+            self.write_traces(matches, progress, file, &mut counts).await?;
+            match next {
+                Some(_) => searches.push((window, next)),
+                None => progress.continuing.retain(|_, end| *end >= window.end),
             }
-            progress.continuing.retain(|_, end| *end >= window.end);
         }
         Ok(counts)
     }
 
-    async fn search(&self, window: Window) -> Result<Vec<Match>> {
-        let query = [
+    async fn write_traces(
+        &self,
+        matches: Vec<Match>,
+        progress: &mut Progress,
+        file: &mut BufWriter,
+        counts: &mut Counts,
+    ) -> Result<()> {
+        let fetch = |Match { id, .. }| async move {
+            let trace = self.fetch(&id).await;
+            (id, trace)
+        };
+        let mut traces = stream::iter(matches.into_iter().rev())
+            .map(fetch)
+            .buffered(TRACES_IN_FLIGHT);
+        let mut refused = Vec::new();
+        while let Some((id, trace)) = traces.next().await {
+            match trace {
+                Err(error) if exceeds_limit(&error) => refused.push(id),
+                trace => self.write_trace(id, trace?, progress, file, counts).await?,
+            }
+        }
+        // The limit may have been the memory of concurrent queries, so these are fetched again one by one.
+        for id in refused {
+            match self.fetch(&id).await {
+                Err(error) if exceeds_limit(&error) => {
+                    counts.truncated.push(format!("trace {id} is left out: {error:#}"))
+                }
+                trace => self.write_trace(id, trace?, progress, file, counts).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_trace(
+        &self,
+        id: String,
+        trace: Trace,
+        progress: &mut Progress,
+        file: &mut BufWriter,
+        counts: &mut Counts,
+    ) -> Result<()> {
+        let problem = trace
+            .incomplete
+            .map(|reason| format!("trace {id} is incomplete: {reason}"));
+        counts.truncated.extend(problem);
+        let ends: Vec<u64> = spans(&trace.message)
+            .map(|span| span.end_unix_nanos.max(span.start_unix_nanos))
+            .collect();
+        // Retention may have deleted the trace since the search.
+        let Some(end) = ends.iter().max() else { return Ok(()) };
+        progress.continuing.insert(id, *end);
+        counts.traces += 1;
+        counts.spans += ends.len();
+        Ok(file.put(self.format.encode(&trace.message)?.into()).await?)
+    }
+
+    async fn fetch(&self, id: &str) -> Result<Trace> {
+        let id = TraceId::parse_hex(id).context("invalid trace id in a search response")?;
+        self.api.trace(id).await
+    }
+
+    /// One page, newest first, and the cursor of the next.
+    async fn search(&self, window: Window, cursor: Option<&str>) -> Result<(Vec<Match>, Option<String>)> {
+        let mut query = vec![
             ("q", self.query.clone()),
             ("start", timestamp(window.start).to_string()),
             ("end", timestamp(window.end).to_string()),
             ("limit", self.limit.to_string()),
             ("spss", "1".to_owned()),
         ];
-        Ok(self.api.json::<SearchResponse>("/api/search", &query).await?.traces)
+        query.extend(cursor.map(|cursor| ("cursor", cursor.to_owned())));
+        let (SearchResponse { traces }, next) = self.api.page("/api/search", &query).await?;
+        ensure!(
+            next.is_some() || traces.len() < self.limit as usize,
+            "a full page came without the header X-Vivace-Cursor: let the proxy in front of the node pass it"
+        );
+        Ok((traces, next))
     }
 }
 

@@ -11,3 +11,19 @@ pub fn tempo_block(bytes: &[u8]) {
         assert!(model::otlp::spans(&trace).all(|span| span.is_ok()));
     }
 }
+
+/// `bytes` are a file for `vivace import file`.
+pub fn saved_file(mut bytes: &[u8]) {
+    let mut items = 0;
+    crate::saved::read(&mut bytes, 1 << 20, &mut |item| {
+        items += 1;
+        if let crate::saved::Item::Spans(mut message) = item {
+            assert!(model::otlp::spans(&message).all(|span| span.is_ok()));
+            let mut shift = crate::shift::Shift::default();
+            shift.observe(&message);
+            let _ = shift.apply(&mut message, 1 << 60, 1 << 59);
+        }
+        true
+    });
+    assert!(items > 0, "a file gives spans or a problem");
+}

@@ -1,6 +1,6 @@
 //! The destination side of an import, for any source: batches, the checkpoint, counts, and reading a sample back.
 //!
-//! A source pushes complete traces and marks the end of each part (a row group, an hour). One request is in flight
+//! A source pushes spans and marks the end of each part (a row group, an hour, some files). One request is in flight
 //! while the next is filled. A part enters the checkpoint only after the node has confirmed all of its spans.
 
 use std::collections::{BTreeMap, HashSet};
@@ -18,6 +18,9 @@ use crate::receipt::Receipt;
 
 /// A trace is never split over requests, and this is the default of `listen.request_bytes_max`.
 pub(crate) const TRACE_BYTES_MAX: usize = 64 << 20;
+/// Maximum number of trace ids that a source keeps to recognise traces, about 100 MB. A trace whose id was evicted is
+/// counted again, and deduplicated by the node.
+pub(crate) const SEEN_MAX: usize = 3_000_000;
 /// Maximum number of traces per tenant that are read back for verification.
 const SAMPLES_MAX: usize = 100;
 
@@ -93,13 +96,18 @@ impl<'a> TenantImport<'a> {
 
     /// Adds one trace, an OTLP `TracesData`. Concatenated, such messages are one export request.
     pub(crate) async fn push(&mut self, trace: &[u8]) -> Result<()> {
+        self.traces += 1;
+        self.push_spans(trace).await
+    }
+
+    /// Adds spans of any traces, which the caller counts.
+    pub(crate) async fn push_spans(&mut self, trace: &[u8]) -> Result<()> {
         if self.batch.len() + trace.len() > self.import.batch_bytes {
             self.send_batch().await?;
         }
         if self.part_sample.is_none() {
             self.part_sample = Sample::of(trace);
         }
-        self.traces += 1;
         self.spans += otlp::spans(trace).count() as u64;
         self.batch.extend_from_slice(trace);
         Ok(())
@@ -116,8 +124,25 @@ impl<'a> TenantImport<'a> {
         self.import.checkpoint.contains(&self.checkpoint_line(part))
     }
 
-    /// Waits until everything pushed is stored.
+    /// The values that earlier runs passed to [`Self::remember`].
+    pub(crate) fn remembered(&self, key: &str) -> Vec<String> {
+        let prefix = self.checkpoint_line(&format!("{key} "));
+        let values = self.import.checkpoint.with_prefix(&prefix).into_iter();
+        values.filter_map(|value| serde_json::from_str(&value).ok()).collect()
+    }
+
+    /// Records in the checkpoint what a later run cannot learn, because it skips the finished parts.
+    pub(crate) fn remember(&mut self, key: &str, value: &str) -> Result<()> {
+        let line = self.checkpoint_line(&format!("{key} {}", serde_json::to_string(value)?));
+        self.import.checkpoint.add(&line)
+    }
+
     pub(crate) async fn finish_part(&mut self, part: &str) -> Result<()> {
+        self.finish_parts(&[part.to_owned()]).await
+    }
+
+    /// Waits until everything pushed is stored, and records the parts unless some of their data was skipped.
+    pub(crate) async fn finish_parts(&mut self, parts: &[String]) -> Result<()> {
         self.send_batch().await?;
         self.await_receipt().await?;
         let sample = self.part_sample.take();
@@ -127,8 +152,11 @@ impl<'a> TenantImport<'a> {
         if self.samples.len() < SAMPLES_MAX {
             self.samples.extend(sample);
         }
-        let line = self.checkpoint_line(part);
-        self.import.checkpoint.add(&line)
+        for part in parts {
+            let line = self.checkpoint_line(part);
+            self.import.checkpoint.add(&line)?;
+        }
+        Ok(())
     }
 
     /// Prints the totals and returns the number of problems.
@@ -211,10 +239,13 @@ impl<'a> TenantImport<'a> {
 }
 
 impl Sample {
-    fn of(trace: &[u8]) -> Option<Self> {
+    /// The first trace of a message.
+    fn of(message: &[u8]) -> Option<Self> {
+        let trace = trace_id(message)?;
+        let spans = spans(message).filter(|span| span.trace_id == trace.0);
         Some(Self {
-            trace: trace_id(trace)?,
-            span_ids: spans(trace).map(|span| span.span_id.to_vec()).collect(),
+            trace,
+            span_ids: spans.map(|span| span.span_id.to_vec()).collect(),
         })
     }
 }

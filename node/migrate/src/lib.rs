@@ -2,10 +2,12 @@
 //!
 //! ```text
 //! Jaeger, Zipkin ─► query_api ─┐
+//! files ─► files ─► saved ─────┤
 //! Tempo's bucket ─► tempo ─────┴► OTLP ─► import ─► POST /v1/import ─► one block per request
 //! query API ─► export ─► OTLP files, one per hour
 //! ```
-//! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported.
+//! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported, and
+//! fails the command at its end.
 //!
 //! Out of scope: command lines, credentials and clocks (`server::commands::import_export`); building blocks and
 //! deduplication (the node).
@@ -13,11 +15,13 @@
 pub mod checkpoint;
 pub mod endpoint;
 pub mod export;
+pub mod files;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod import;
-mod jaeger_v3;
 pub mod query_api;
 pub mod receipt;
+pub mod saved;
+mod shift;
 pub mod tempo;
 pub mod window;

@@ -1,26 +1,30 @@
 //! Imports from Jaeger or Zipkin through their query APIs, which are more stable than their database schemas.
 //!
-//! Neither API has paging. Every service is searched hour by hour, newest first, one request at a time, and a window
-//! whose result reaches the limit is halved. An hour is one part of the checkpoint. Jaeger is queried through API v3 if
-//! v1 returns 404.
+//! Every service is searched hour by hour, newest first, one request at a time ([`search`]). An hour is one part of the
+//! checkpoint.
+//!
+//! On Elasticsearch both list only the services of the last days. So services that occur in the traces found are searched
+//! too, Zipkin's older hours are also searched without a service, and an import that finds nothing fails.
 
-use std::collections::HashMap;
+mod client;
+mod jaeger_v3;
+mod page;
+mod search;
+
+use std::collections::BTreeSet;
 use std::io::Write;
+use std::time::Duration;
 
-use anyhow::{Result, bail};
-use model::TraceId;
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::value::RawValue;
+use anyhow::Result;
 
-use crate::endpoint::{Endpoint, not_found};
-use crate::import::{Import, TRACE_BYTES_MAX, TenantImport, ensure_complete, trace_id};
-use crate::jaeger_v3;
-use crate::window::{MILLI, Window, timestamp};
+use self::client::Client;
+use self::search::Searcher;
+use crate::endpoint::Endpoint;
+use crate::import::{Import, TenantImport, ensure_complete};
+use crate::window::{HOUR, MILLI, Window, timestamp};
 
-/// Maximum number of trace ids kept for deduplication within an hour, about 100 MB. A trace whose id was evicted is
-/// sent again and deduplicated by the node.
-const SEEN_MAX: usize = 3_000_000;
+/// The checkpoint's key for a service that the source does not list.
+const UNLISTED: &str = "unlisted";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
@@ -28,35 +32,38 @@ pub enum Protocol {
     Zipkin,
 }
 
+impl Protocol {
+    /// The resolution of a search's window, in nanoseconds.
+    fn tick(self) -> u64 {
+        if self == Self::Zipkin { MILLI } else { 1_000 }
+    }
+}
+
 #[derive(Debug)]
 pub struct Source {
     pub protocol: Protocol,
     pub api: Endpoint,
-    /// If empty, all services that the source lists.
+    /// If empty, all services.
     pub services: Vec<String>,
     pub window: Window,
     /// Traces per search.
     pub limit: u32,
-    /// Also halve a window whenever its search found new traces. Cassandra may return fewer traces than the limit
-    /// though more exist.
-    pub is_thorough: bool,
+    pub now_unix_nanos: u64,
 }
 
-/// The traces sent in this hour, each with the number of the last service whose search found it.
-type Seen = HashMap<TraceId, usize>;
+/// One pass over the hours.
+struct Pass {
+    services: Vec<String>,
+    /// Identifies the pass in the checkpoint.
+    name: String,
+    /// Hours that begin earlier are also searched without a service.
+    unlisted_before: u64,
+}
 
 impl Source {
     /// Imports the window and reports on `out`. Fails at the end if any data was not imported.
     pub async fn import(&self, import: &mut Import, out: &mut (dyn Write + Send)) -> Result<()> {
         let mut sink = TenantImport::begin(import, None, out).await?;
-        let services: Vec<String> = match self.protocol {
-            _ if !self.services.is_empty() => self.services.clone(),
-            Protocol::Jaeger => match self.list("/api/services", &[]).await {
-                Err(error) if not_found(&error).is_some() => jaeger_v3::services(&self.api).await?,
-                services => services?,
-            },
-            Protocol::Zipkin => self.list("/api/v2/services", &[]).await?,
-        };
         let start = self.window.start.max(sink.totals.oldest_unix_nanos);
         if start > self.window.start {
             writeln!(
@@ -65,127 +72,149 @@ impl Source {
                 timestamp(start)
             )?;
         }
-        let mut is_v3 = false;
-        for hour in (Window { start, ..self.window }).hours().rev() {
-            let part = format!("{hour} {:?}", self.services);
-            if sink.is_finished(&part) {
-                writeln!(sink.out, "{hour}: finished by an earlier run")?;
-                continue;
+        let window = Window { start, ..self.window };
+        let mut searcher = Searcher {
+            client: Client::new(self.protocol, self.api.clone()),
+            protocol: self.protocol,
+            limit: self.limit,
+            seen: Default::default(),
+            services: sink.remembered(UNLISTED).into_iter().collect(),
+            sink: &mut sink,
+        };
+        let mut pass = self.first_pass(&searcher.client, window).await?;
+        let mut known: BTreeSet<String> = pass.services.iter().map(|name| self.folded(name)).collect();
+        let mut unlisted: Vec<String> = Vec::new();
+        // Until these are found no hour enters the checkpoint, so that the next run fails too.
+        let mut unfound: BTreeSet<Option<&str>> = self.services.iter().map(|name| Some(name.as_str())).collect();
+        unfound.extend(self.services.is_empty().then_some(None));
+        loop {
+            for hour in window.hours().rev() {
+                let part = format!("{hour} of {}", pass.name);
+                let is_finished = searcher.sink.is_finished(&part);
+                let before = searcher.sink.traces;
+                if is_finished {
+                    unfound.clear();
+                } else {
+                    let found = pass.import_hour(hour, &mut searcher).await?;
+                    unfound.retain(|name| !found.iter().any(|found| name.is_none() || name == found));
+                }
+                for name in std::mem::take(&mut searcher.services) {
+                    if self.services.is_empty() && known.insert(self.folded(&name)) {
+                        searcher.sink.remember(UNLISTED, &name)?;
+                        unlisted.push(name);
+                    }
+                }
+                if is_finished {
+                    writeln!(searcher.sink.out, "{hour}: finished by an earlier run")?;
+                    continue;
+                }
+                let parts = Vec::from_iter(unfound.is_empty().then_some(part));
+                searcher.sink.finish_parts(&parts).await?;
+                writeln!(searcher.sink.out, "{hour}: {} traces", searcher.sink.traces - before)?;
             }
-            let (mut seen, before) = (Seen::new(), sink.traces);
-            for (number, service) in services.iter().enumerate() {
-                self.import_service((number, service), hour, &mut is_v3, &mut seen, &mut sink)
-                    .await?;
+            if unlisted.is_empty() {
+                break;
             }
-            sink.finish_part(&part).await?;
-            writeln!(sink.out, "{hour}: {} traces", sink.traces - before)?;
+            unlisted.sort();
+            writeln!(
+                searcher.sink.out,
+                "searching services that the source does not list: {unlisted:?}"
+            )?;
+            pass = Pass {
+                name: format!("{UNLISTED} {unlisted:?}"),
+                services: std::mem::take(&mut unlisted),
+                unlisted_before: 0,
+            };
+        }
+        if window.start < window.end {
+            self.report_unfound(&unfound, known.len(), window, &mut sink)?;
         }
         ensure_complete(sink.finish().await?)
     }
 
-    async fn import_service(
+    async fn first_pass(&self, client: &Client, window: Window) -> Result<Pass> {
+        let mut pass = Pass {
+            services: self.services.clone(),
+            name: format!("{:?}", self.services),
+            unlisted_before: 0,
+        };
+        if !self.services.is_empty() {
+            return Ok(pass);
+        }
+        pass.services = client.services().await?;
+        let before = if pass.services.is_empty() {
+            u64::MAX
+        } else {
+            self.listed_since()
+        };
+        if self.protocol == Protocol::Zipkin && window.start < before {
+            // A server that only resembles Zipkin may demand a service, and fail in any way without one.
+            let api = Endpoint {
+                retry_for: self.api.retry_for.min(Duration::from_secs(5)),
+                ..self.api.clone()
+            };
+            match Client::new(self.protocol, api).search(None, window, 1).await {
+                Ok(_) => pass.unlisted_before = before,
+                Err(error) => eprintln!("cannot search without a service: {error:#}"),
+            }
+        }
+        Ok(pass)
+    }
+
+    /// By default, the source lists every service that has spans since then.
+    fn listed_since(&self) -> u64 {
+        let hours = if self.protocol == Protocol::Zipkin { 24 } else { 72 };
+        self.now_unix_nanos.saturating_sub(hours * HOUR)
+    }
+
+    fn folded(&self, service: &str) -> String {
+        match self.protocol {
+            Protocol::Jaeger => service.to_owned(),
+            Protocol::Zipkin => service.to_lowercase(),
+        }
+    }
+
+    fn report_unfound(
         &self,
-        (number, service): (usize, &str),
-        hour: Window,
-        is_v3: &mut bool,
-        seen: &mut Seen,
+        unfound: &BTreeSet<Option<&str>>,
+        listed: usize,
+        window: Window,
         sink: &mut TenantImport<'_>,
     ) -> Result<()> {
-        let mut windows = vec![hour];
-        while let Some(window) = windows.pop() {
-            if seen.len() >= SEEN_MAX {
-                seen.clear();
-            }
-            let (traces, mut has_new) = (self.search(service, window, is_v3).await?, false);
-            for trace in &traces {
-                match trace {
-                    Ok(trace) => {
-                        let found_by = seen.insert(trace_id(trace).unwrap_or_default(), number);
-                        has_new |= found_by != Some(number);
-                        if found_by.is_none() {
-                            sink.push(trace).await?;
-                        }
-                    }
-                    Err(error) => sink.report(&format!("a trace of {service:?} from {window}: {error}"))?,
-                }
-            }
-            let is_full = traces.len() >= self.limit as usize;
-            match window.halves() {
-                Some(halves) if is_full || (self.is_thorough && has_new) => windows.extend(halves),
-                // Continuing could cost one search for every millisecond of the hour.
-                None if is_full => {
-                    let rest = Window {
-                        end: window.end,
-                        ..hour
-                    };
-                    return sink.report(&format!(
-                        "{service:?} from {rest}: {} traces or more in one millisecond; raise --limit",
-                        self.limit
-                    ));
-                }
-                _ => {}
-            }
+        let setting = match self.protocol {
+            Protocol::Jaeger => "max_span_age (72h)",
+            Protocol::Zipkin => "QUERY_LOOKBACK (a day)",
+        };
+        let advice = format!(
+            "on Elasticsearch the source lists only the services that were active within its {setting}: \
+             raise that, or name the others with --service"
+        );
+        for service in unfound {
+            sink.report(&match service {
+                Some(service) => format!("no trace of {service:?} from {window}: check --service and --since"),
+                None => format!("no trace from {window} in the {listed} services that are listed; {advice}"),
+            })?;
+        }
+        let is_unknown = self.protocol == Protocol::Jaeger && window.start < self.listed_since();
+        if is_unknown && unfound.is_empty() && self.services.is_empty() {
+            writeln!(sink.out, "searched {listed} services; {advice}")?;
         }
         Ok(())
     }
+}
 
-    /// The traces found, as OTLP. Sets `is_v3` when Jaeger's API v1 is missing, so that later searches skip it.
-    async fn search(&self, service: &str, window: Window, is_v3: &mut bool) -> Result<Vec<Result<Vec<u8>>>> {
-        let convert: compat::Converter = match self.protocol {
-            Protocol::Jaeger => compat::jaeger::from_json_trace,
-            Protocol::Zipkin => compat::zipkin::from_json,
-        };
-        let to_otlp = |trace: Box<RawValue>| anyhow::Ok(convert(trace.get().as_bytes(), TRACE_BYTES_MAX)?.request);
-        if !*is_v3 {
-            match self.search_json(service, window).await {
-                Err(error) if self.protocol == Protocol::Jaeger && not_found(&error).is_some() => *is_v3 = true,
-                traces => return Ok(traces?.into_iter().map(to_otlp).collect()),
+impl Pass {
+    /// Returns the services whose searches found a trace.
+    async fn import_hour(&self, hour: Window, searcher: &mut Searcher<'_, '_>) -> Result<Vec<Option<&str>>> {
+        searcher.seen.clear();
+        let mut services: Vec<Option<&str>> = self.services.iter().map(|name| Some(name.as_str())).collect();
+        services.extend((hour.start < self.unlisted_before).then_some(None));
+        let mut found = Vec::new();
+        for service in services {
+            if searcher.import(service, hour).await? {
+                found.push(service);
             }
         }
-        jaeger_v3::search(&self.api, service, window, self.limit).await
-    }
-
-    async fn search_json(&self, service: &str, Window { start, end }: Window) -> Result<Vec<Box<RawValue>>> {
-        let limit = ("limit", self.limit.to_string());
-        match self.protocol {
-            Protocol::Jaeger => {
-                let query = [
-                    ("service", service.to_owned()),
-                    // Backends differ in whether the bounds belong to the window.
-                    ("start", (start / 1_000).saturating_sub(1).to_string()),
-                    ("end", end.div_ceil(1_000).to_string()),
-                    // Without corrections for clock skew and shared span ids, in versions that support the parameter.
-                    ("raw", "true".to_owned()),
-                    limit,
-                ];
-                self.list("/api/traces", &query).await
-            }
-            Protocol::Zipkin => {
-                let end = end.div_ceil(MILLI);
-                let query = [
-                    ("serviceName", service.to_owned()),
-                    ("endTs", end.to_string()),
-                    ("lookback", (end - start / MILLI).to_string()),
-                    limit,
-                ];
-                self.list("/api/v2/traces", &query).await
-            }
-        }
-    }
-
-    async fn list<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<Vec<T>> {
-        #[derive(Deserialize)]
-        struct Envelope<T> {
-            data: Option<Vec<T>>,
-            errors: Option<Vec<serde_json::Value>>,
-        }
-        if self.protocol == Protocol::Zipkin {
-            return self.api.json(path, query).await;
-        }
-        let response: Envelope<T> = self.api.json(path, query).await?;
-        if let Some(error) = response.errors.iter().flatten().next() {
-            bail!("{}{path} returned an incomplete response: {error}", self.api.name());
-        }
-        Ok(response.data.unwrap_or_default())
+        Ok(found)
     }
 }

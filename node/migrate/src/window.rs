@@ -5,7 +5,7 @@ use std::fmt;
 use jiff::Timestamp;
 
 pub(crate) const MILLI: u64 = 1_000_000;
-const HOUR: u64 = 3_600_000 * MILLI;
+pub(crate) const HOUR: u64 = 3_600_000 * MILLI;
 
 /// Unix nanoseconds from `start` up to `end`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -40,6 +40,7 @@ const MODULES = {
   home: () => import('./overview/overview.js'),
   search: () => import('./search/search.js'),
   trace: () => import('./trace/trace.js'),
+  file: () => import('./trace/file.js'),
   compare: () => import('./compare/compare.js'),
   map: () => import('./map/map.js'),
   versions: () => import('./versions/versions.js'),
@@ -60,7 +61,8 @@ const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
-function screenOf({ trace, with: other, map, status, usage, q, service, versions, old, new: next, since, start, end }) {
+function screenOf({ trace, file, with: other, map, status, usage, q, service, versions, old, new: next, since, start, end }) {
+  if (file !== undefined) return ['file', file];
   if (trace !== undefined) return other === undefined ? ['trace', trace] : ['compare', trace, other];
   if (status !== undefined) return ['status'];
   if (usage !== undefined) return ['usage'];
@@ -147,8 +149,8 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
     set(link, { href: href({ q, map, status, usage }), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
-  byId('share').hidden = trace !== undefined || name === 'status' || name === 'usage';
-  byId('window').hidden = name === 'usage';
+  byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
+  byId('window').hidden = name === 'usage' || name === 'file';
   byId('tenant').hidden = tenant === undefined;
   byId('tenant').value = tenant ?? '';
   const fixed = start && end && `${clock(Number(start) * 1000)} – ${clock(Number(end) * 1000)}`;
@@ -208,6 +210,7 @@ function showKeys() {
   const keys = Object.entries({ ...FRAME_KEYS, ...open.keys }).map(([key, [what]]) => [key, what]);
   const more = [
     ['Ctrl+V', 'Open the trace whose id is in the clipboard'],
+    ['Drop a file', 'Open the traces saved in it'],
     ['↑ ↓ Home End Enter', 'In lists'],
     ['Esc', 'Close'],
   ];
@@ -238,6 +241,14 @@ addEventListener('paste', (event) => {
   if (!id) return;
   event.preventDefault();
   go(id);
+});
+
+addEventListener('dragover', (event) => event.dataTransfer?.types.includes('Files') && event.preventDefault());
+addEventListener('drop', async (event) => {
+  const files = [...(event.dataTransfer?.files ?? [])];
+  if (files.length === 0) return;
+  event.preventDefault();
+  (await import('./trace/file.js')).choose(files);
 });
 
 /** Links within the page change the URL without a reload. */

@@ -73,6 +73,7 @@ files![
     "trace/critical_path.js",
     "trace/details.js",
     "trace/events.js",
+    "trace/file.js",
     "trace/find.js",
     "trace/flame.js",
     "trace/logs_link.js",

@@ -1,4 +1,6 @@
-//! Parses a trace as returned by Jaeger's HTTP API v1, for `vivace import jaeger`. No receiver accepts this format.
+//! Parses a trace as returned by Jaeger's HTTP API v1, for `vivace import`. No receiver accepts this format.
+//!
+//! Grafana saves traces in this format too, with fractions in times and with tags that lack their type.
 
 use std::collections::BTreeMap;
 
@@ -40,11 +42,22 @@ struct JsonSpan {
     operation_name: String,
     #[serde(default)]
     flags: u32,
-    start_time: u64,
-    duration: u64,
+    start_time: Micros,
+    duration: Micros,
     references: List<JsonReference>,
     tags: List<Tag>,
     logs: List<JsonLog>,
+}
+
+#[derive(Deserialize)]
+struct Micros(serde_json::Number);
+
+impl Micros {
+    /// `None` if out of range: Jaeger writes a negative duration as a huge unsigned number.
+    fn nanos(&self) -> Option<u64> {
+        let rounded = || self.0.as_f64().map(|micros| micros.round() as u64);
+        self.0.as_u64().or_else(rounded)?.checked_mul(1_000)
+    }
 }
 
 #[derive(Deserialize)]
@@ -59,7 +72,7 @@ struct JsonReference {
 
 #[derive(Deserialize)]
 struct JsonLog {
-    timestamp: u64,
+    timestamp: Micros,
     fields: List<Tag>,
 }
 
@@ -90,12 +103,24 @@ impl From<JsonTag> for Tag {
         let text: String = serde_json::from_str(tag.value.get()).unwrap_or_else(|_| tag.value.get().to_owned());
         let typed = match tag.r#type.as_str() {
             "bool" => text.parse().ok().map(Value::Bool).map(TagValue::Scalar),
-            "int64" => text.parse().ok().map(Value::Int).map(TagValue::Scalar),
+            "int64" => text
+                .trim_end_matches(".0")
+                .parse()
+                .ok()
+                .map(Value::Int)
+                .map(TagValue::Scalar),
             "float64" => text.parse().ok().map(Value::Double).map(TagValue::Scalar),
             "binary" => base64::engine::general_purpose::STANDARD
                 .decode(&text)
                 .ok()
                 .map(TagValue::Bytes),
+            "" if !tag.value.get().starts_with('"') => {
+                let flag = text.parse().ok().map(Value::Bool);
+                let int = text.parse().ok().map(Value::Int);
+                flag.or(int)
+                    .or(text.parse().ok().map(Value::Double))
+                    .map(TagValue::Scalar)
+            }
             _ => None,
         };
         Self {
@@ -126,7 +151,7 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
             follows_from: reference.ref_type == "FOLLOWS_FROM",
         });
         let logs = span.logs.iter().flatten().map(|log| Log {
-            unix_nanos: log.timestamp.saturating_mul(1_000),
+            unix_nanos: log.timestamp.nanos().unwrap_or(u64::MAX),
             fields: attributes(&log.fields),
         });
         let span = Span {
@@ -135,9 +160,8 @@ pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
             operation_name: span.operation_name.as_bytes(),
             references: references.collect(),
             flags: span.flags,
-            start_unix_nanos: span.start_time.saturating_mul(1_000),
-            // Jaeger writes a negative duration as a huge unsigned number.
-            duration_nanos: span.duration.checked_mul(1_000).unwrap_or(0),
+            start_unix_nanos: span.start_time.nanos().unwrap_or(u64::MAX),
+            duration_nanos: span.duration.nanos().unwrap_or(0),
             tags: attributes(&span.tags),
             logs: logs.collect(),
             ..Span::default()

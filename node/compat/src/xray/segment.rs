@@ -104,6 +104,11 @@ pub(super) fn convert(text: &str, bytes_max: usize) -> Result<Converted> {
             "the document is larger than {DOCUMENT_BYTES_MAX} bytes"
         )));
     }
+    from_document(text, bytes_max)
+}
+
+/// Converts a document of any size, as X-Ray's query API returns it: merged with the subsegments that were sent alone.
+pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
     let mut segment: Segment<'_> = serde_json::from_str(text)?;
     let mut builder = RequestBuilder::new(bytes_max);
     let mut document = Document {

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
+mod fake_sources;
 mod parquet_writer;
+mod query_apis;
 #[path = "../../../fuzz/replay.rs"]
 mod replay;
+mod saved_files;
 mod tempo_blocks;
 mod windows;

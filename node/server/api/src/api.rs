@@ -29,6 +29,7 @@ mod scrape;
 mod span_metrics;
 mod status;
 pub(crate) mod streaming;
+mod trace_file;
 mod trace_size;
 mod tracediff;
 mod ui;
@@ -117,6 +118,8 @@ pub struct Api {
     span_counters: Arc<SpanCounters>,
     /// `None` without a node behind the port, as in tests.
     pub(crate) admin: Option<Arc<dyn AdminService>>,
+    /// Held while a posted file is read and converted.
+    file_turn: Arc<tokio::sync::Semaphore>,
 }
 
 impl std::fmt::Debug for Api {
@@ -149,6 +152,7 @@ impl Api {
             ),
             admin: None,
             span_counters: Arc::clone(&context.span_counters),
+            file_turn: Arc::new(tokio::sync::Semaphore::new(1)),
         }
     }
 }
@@ -318,7 +322,7 @@ impl Api {
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, format).await?,
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
-            Route::TraceDiff | Route::Mcp | Route::RetentionTrial => {
+            Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             Route::Tags => {
@@ -342,6 +346,9 @@ impl Api {
     ) -> Result<EncodedAnswer, ApiError> {
         if route == Route::Mcp {
             self.check_mcp_origin(&head.uri, &head.headers)?;
+        }
+        if route == Route::TraceFile {
+            return self.trace_file(body).await;
         }
         let body = read_posted(body).await?;
         match route {

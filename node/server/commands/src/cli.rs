@@ -48,7 +48,7 @@ pub enum Command {
     Fsck(super::fsck::FsckArgs),
     /// Recover the unflushed spans of a data directory into a running cluster.
     Salvage(super::salvage::SalvageArgs),
-    /// Copy the history of another tracing system into a running cluster.
+    /// Copy the history of another tracing system, or saved traces, into a running cluster.
     #[command(subcommand)]
     Import(super::import_export::ImportCommand),
     /// Write the traces of a time range to files in OTLP format.

@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -11,6 +12,7 @@ use http::header::AUTHORIZATION;
 use migrate::checkpoint::Checkpoint;
 use migrate::endpoint::Endpoint;
 use migrate::export::{Export, Format};
+use migrate::files::{Location, Progress};
 use migrate::import::Import;
 use migrate::query_api::Protocol;
 use migrate::window::{Window, unix_nanos};
@@ -22,6 +24,7 @@ use settings::storage::StorageType;
 use settings::{ByteSize, NodeSettings, Period};
 
 use crate::commands::connect::ConnectArgs;
+use crate::commands::progress::ProgressBar;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -33,6 +36,20 @@ pub enum ImportCommand {
     Jaeger(QueryApiArgs),
     /// From the query API of Zipkin.
     Zipkin(QueryApiArgs),
+    /// From files: an export, OTLP, or traces saved from Grafana, Tempo, Jaeger, Zipkin or X-Ray; compressed or not.
+    File(FileArgs),
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct FileArgs {
+    /// A file, a folder, - for standard input, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://ACCOUNT/CONTAINER/PREFIX
+    #[arg(long, value_name = "LOCATION")]
+    from: String,
+    /// Move the spans in time so that the newest ends now: for traces that are older than the retention
+    #[arg(long, conflicts_with = "checkpoint")]
+    shift_to_now: bool,
+    #[command(flatten)]
+    destination: DestinationArgs,
 }
 
 #[derive(Debug, Clone, Args)]
@@ -79,8 +96,8 @@ pub struct QueryApiArgs {
     /// Traces per search; a range with more is divided
     #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(2..))]
     limit: u32,
-    /// Subdivide ranges until they yield no new traces. For Cassandra, which may return fewer traces than exist
-    #[arg(long)]
+    /// Has no effect: every import finds the traces that Cassandra leaves out of a search
+    #[arg(long, hide = true)]
     thorough: bool,
     #[command(flatten)]
     destination: DestinationArgs,
@@ -152,7 +169,34 @@ pub async fn import(command: ImportCommand, out: &mut (dyn Write + Send)) -> Res
         ImportCommand::Tempo(args) => import_tempo(args, out).await,
         ImportCommand::Jaeger(args) => import_by_query(Protocol::Jaeger, args, out).await,
         ImportCommand::Zipkin(args) => import_by_query(Protocol::Zipkin, args, out).await,
+        ImportCommand::File(args) => import_files(args, out).await,
     }
+}
+
+async fn import_files(args: FileArgs, out: &mut (dyn Write + Send)) -> Result<()> {
+    let location = match args.from.as_str() {
+        "-" => Location::Local("/dev/stdin".into()),
+        url if url.contains("://") => open_location(url).map(|(store, path)| Location::Bucket(store, path))?,
+        path => Location::Local(path.into()),
+    };
+    let progress = Arc::new(Progress::default());
+    let source = migrate::files::Source {
+        location,
+        shift_to: args.shift_to_now.then(|| parse_time("now")).transpose()?,
+        progress: Arc::clone(&progress),
+    };
+    let mut import = args.destination.open(&args.from)?;
+    let mut out = ProgressBar::show(out, move |elapsed| {
+        let [bytes, read, spans] =
+            [&progress.bytes, &progress.bytes_read, &progress.spans].map(|count| count.load(Relaxed));
+        let rate = spans as f64 / elapsed.as_secs_f64().max(0.001);
+        let share = if bytes == 0 { 0.0 } else { read as f64 / bytes as f64 };
+        (
+            share,
+            format!("{:.1} MB  {spans} spans  {rate:.0}/s", read as f64 / 1e6),
+        )
+    });
+    Box::pin(source.import(&mut import, &mut out)).await
 }
 
 async fn import_tempo(args: TempoArgs, out: &mut (dyn Write + Send)) -> Result<()> {
@@ -178,7 +222,7 @@ async fn import_by_query(protocol: Protocol, args: QueryApiArgs, out: &mut (dyn 
         services: args.service,
         window: window(args.since, args.until.min(parse_time("now")?))?,
         limit: args.limit,
-        is_thorough: args.thorough,
+        now_unix_nanos: parse_time("now")?,
     };
     Box::pin(source.import(&mut args.destination.open(&source.api.name())?, out)).await
 }

@@ -17,6 +17,7 @@ pub mod fsck;
 pub mod import_export;
 pub mod load;
 pub mod output;
+mod progress;
 pub mod purge;
 pub mod query;
 pub mod rebuild;

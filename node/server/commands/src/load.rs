@@ -10,7 +10,7 @@ pub mod report;
 mod rollout;
 mod send;
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::IsTerminal as _;
 use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,6 +21,7 @@ use settings::Period;
 pub use traffic::template;
 
 use crate::commands::connect::{ConnectArgs, Encryption};
+use crate::commands::progress::ProgressBar;
 pub use report::Report;
 use report::Tally;
 use template::{Layout, Templates};
@@ -247,15 +248,9 @@ async fn run_copies(args: &LoadArgs, mut plans: Vec<Plan>, tally: &Arc<Tally>) -
     if let LoadEnd::Spans(spans) = &mut plan.until {
         *spans = layout.copies * templates.spans();
     }
-    let progress = std::io::stderr()
-        .is_terminal()
-        .then(|| tokio::spawn(show_progress(plan.until, Arc::clone(tally))));
-    let report = run_at_each(&plans, templates, tally).await;
-    if let Some(progress) = progress {
-        progress.abort();
-        eprint!("\r\x1b[K");
-    }
-    report
+    let (until, shown) = (plan.until, Arc::clone(tally));
+    let _bar = ProgressBar::show((), move |elapsed| progress(until, &shown, elapsed));
+    run_at_each(&plans, templates, tally).await
 }
 
 /// Executes the plan and returns the report. `tally` can be read meanwhile, to show progress.
@@ -314,28 +309,16 @@ async fn report_first_retry(plans: Vec<Plan>, tally: Arc<Tally>) {
     eprintln!("{clear}{endpoint}: {why}; every request is sent again for up to {retry_for:?}");
 }
 
-async fn show_progress(until: LoadEnd, tally: Arc<Tally>) {
-    const WIDTH: usize = 30;
-    let begun = Instant::now();
-    let mut tick = tokio::time::interval(Duration::from_millis(250));
-    loop {
-        tick.tick().await;
-        let elapsed = begun.elapsed();
-        let acknowledged = tally.acknowledged();
-        let share = match until {
-            LoadEnd::Spans(spans) => acknowledged as f64 / spans.max(1) as f64,
-            LoadEnd::Elapsed(all) => elapsed.as_secs_f64() / all.as_secs_f64(),
-        };
-        let filled = (share.clamp(0.0, 1.0) * WIDTH as f64) as usize;
-        let rate = acknowledged as f64 / elapsed.as_secs_f64().max(0.001);
-        eprint!(
-            "\r\x1b[K[{}{}] {:3.0} %  {acknowledged} spans  {rate:.0}/s  p99 {:.1?}  retries {}",
-            "#".repeat(filled),
-            "-".repeat(WIDTH - filled),
-            share.clamp(0.0, 1.0) * 100.0,
-            tally.quantile(0.99),
-            tally.retries(),
-        );
-        let _ = std::io::stderr().flush();
-    }
+fn progress(until: LoadEnd, tally: &Tally, elapsed: Duration) -> (f64, String) {
+    let acknowledged = tally.acknowledged();
+    let share = match until {
+        LoadEnd::Spans(spans) => acknowledged as f64 / spans.max(1) as f64,
+        LoadEnd::Elapsed(all) => elapsed.as_secs_f64() / all.as_secs_f64(),
+    };
+    let rate = acknowledged as f64 / elapsed.as_secs_f64().max(0.001);
+    let (p99, retries) = (tally.quantile(0.99), tally.retries());
+    (
+        share,
+        format!("{acknowledged} spans  {rate:.0}/s  p99 {p99:.1?}  retries {retries}"),
+    )
 }

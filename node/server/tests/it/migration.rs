@@ -252,8 +252,174 @@ async fn an_export_has_every_trace_once_and_complete_across_searches_hours_and_r
         &(21..26).map(|trace| span(trace, 1, start)).collect::<Vec<_>>(),
     )
     .await;
-    assert_contains(&vivace(&format!("{line}/crowded")).await.unwrap_err(), "raise --limit");
-    assert!(exported(&folder.path().join("crowded"), "jsonl").is_empty());
+    assert_contains(&vivace(&format!("{line}/crowded")).await.unwrap(), "exported 25 traces");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_export_passes_the_limits_of_the_nodes_searches_and_traces() {
+    let folder = tempfile::tempdir().unwrap();
+    let limits = "limits: {defaults: {search_limit_max: 20, search_range_max: 20m, trace_spans_max: 3}}";
+    let node = start_with(&folder.path().join("data"), limits).await;
+    let start = (now_unix_nanos() / HOUR - 3) * HOUR;
+    let mut spans: Vec<_> = (1..=150)
+        .map(|n| span(n, 1, start + n % 3 * HOUR / 2 + n % 2 * n * SECOND))
+        .collect();
+    spans.extend((1..=3).map(|id| span(999, id, start)));
+    post(&node, "/v1/import", &spans).await;
+    let line = format!(
+        "export --url http://{} --start 5h --retry-for 1s --to {}/out",
+        node.http,
+        folder.path().display()
+    );
+
+    let out = vivace(&line).await.unwrap_err();
+    assert_contains(&out, "3e7 is incomplete");
+    assert_contains(&out, "exported 151 traces with 153 spans");
+    assert_contains(&vivace(&line).await.unwrap(), "earlier runs reported 1 incomplete");
+    for output in ["text", "json"] {
+        let url = format!("http://{}", node.http);
+        let Command::Query(args) = Cli::parse_from(["vivace", "query", "3e7", "--url", &url, "-o", output]).command
+        else {
+            panic!("the arguments parsed as another command");
+        };
+        let mut out = Vec::new();
+        let error = server::commands::query::command(args, &mut out).await.unwrap_err();
+        assert_contains(
+            &format!("{}{error}", String::from_utf8(out).unwrap()),
+            "trace_spans_max",
+        );
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_export_is_imported_into_the_tenants_that_it_came_from() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = folder.path().display();
+    let settings = format!("{LONG_RETENTION}\ntenancy: {{multitenancy_enabled: true}}");
+    let old = start_with(&folder.path().join("old"), &settings).await;
+    for (tenant, format) in [("bank", "json"), ("shop", "proto")] {
+        tempo_bucket(&folder.path().join("tempo"), tenant);
+        vivace(&format!(
+            "import tempo --from {dir}/tempo --to http://{}",
+            old.otlp_http
+        ))
+        .await
+        .unwrap();
+        let range = "--start 1699999000 --end 1700001000";
+        let line = format!(
+            "export --url http://{} {range} --tenant {tenant} --format {format} --to {dir}/out",
+            old.http
+        );
+        vivace(&line).await.unwrap();
+    }
+    old.stop().await;
+
+    let node = start_with(&folder.path().join("new"), &settings).await;
+    let line = format!(
+        "import file --from {dir}/out --to http://{} --read-back http://{} --checkpoint {dir}/checkpoint",
+        node.otlp_http, node.http
+    );
+    let out = vivace(&line).await.unwrap();
+    assert_contains(&out, "tenant bank: read 4 traces with 4 spans; stored 4");
+    assert_contains(&out, "tenant shop: read 4 traces with 4 spans; stored 4");
+    assert_contains(&out, "tenant shop: read back 1 of 1");
+    assert_contains(&vivace(&line).await.unwrap(), "tenant shop: read 0 traces");
+    node.stop().await;
+}
+
+/// A Zipkin span of a millisecond with an annotation at its start.
+fn saved_span(trace: u32, id: u32, micros: u64) -> Value {
+    json!({"traceId": format!("{trace:x}"), "id": format!("{id:x}"), "timestamp": micros, "duration": 1000,
+        "annotations": [{"timestamp": micros, "value": "begun"}]})
+}
+
+#[tokio::test]
+async fn saved_traces_past_the_retention_fail_unless_they_are_shifted() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(&folder.path().join("data"), "").await;
+    let (then, minute) = (1_700_000_000_000_000, 60_000_000);
+    let spans = [(1, 1, then), (1, 2, then - 5), (2, 1, then - minute), (3, 1, then / 2)];
+    let file = folder.path().join("saved");
+    std::fs::write(
+        &file,
+        json!(spans.map(|(trace, id, at)| saved_span(trace, id, at))).to_string(),
+    )
+    .unwrap();
+    let line = format!("import file --from {} --to http://{}", file.display(), node.otlp_http);
+
+    assert_contains(&vivace(&line).await.unwrap_err(), "add --shift-to-now");
+    assert_contains(
+        &vivace(&format!("{line} --shift-to-now")).await.unwrap(),
+        "read 3 traces with 4 spans; stored 4",
+    );
+    let mut starts = Vec::new();
+    for trace in 1..=3 {
+        let found = node.json(&format!("/api/traces/{trace}")).await;
+        for span in found["batches"][0]["scopeSpans"][0]["spans"].as_array().unwrap() {
+            assert_eq!(span["events"][0]["timeUnixNano"], span["startTimeUnixNano"]);
+            starts.push(span["startTimeUnixNano"].as_str().unwrap().parse::<u128>().unwrap());
+        }
+    }
+    let newest = *starts.iter().max().unwrap();
+    starts[..2].sort();
+    assert_eq!(starts, [newest - 5_000, newest, newest - 60 * SECOND, newest]);
+    assert!(now_unix_nanos() - newest < HOUR);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_batch_that_the_node_refuses_fails_the_import_with_the_reason() {
+    let folder = tempfile::tempdir().unwrap();
+    let settings = "tenancy: {multitenancy_enabled: true}\nlimits: {defaults: {ingest_rate: 1KiB, ingest_burst: 1KiB}}";
+    let node = start_with(&folder.path().join("data"), settings).await;
+    let spans: Vec<_> = (1..100)
+        .map(|id| saved_span(1, id, (now_unix_nanos() / 1_000) as u64))
+        .collect();
+    let file = folder.path().join("saved");
+    std::fs::write(&file, json!(spans).to_string()).unwrap();
+    let line = format!(
+        "import file --from {} --to-tenant a --to http://{}",
+        file.display(),
+        node.otlp_http
+    );
+    assert_contains(&vivace(&line).await.unwrap_err(), "ingest_burst");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_posted_file_is_converted_and_not_stored() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "").await;
+    let convert = async |file: Vec<u8>| {
+        let post = reqwest::Client::new().post(format!("http://{}/api/file", node.http));
+        let response = post.body(file).send().await.unwrap();
+        (response.status().as_u16(), response.text().await.unwrap())
+    };
+    let file = |traces: u32| {
+        let spans: Vec<_> = (0..2 * traces)
+            .map(|n| saved_span(n % traces + 1, n + 1, (now_unix_nanos() / 1_000) as u64))
+            .collect();
+        json!(spans).to_string().into_bytes()
+    };
+    for (traces, shown, status) in [(2, 2, "COMPLETE"), (1_001, 1_000, "PARTIAL")] {
+        let answer: Value = serde_json::from_str(&convert(file(traces)).await.1).unwrap();
+        assert_eq!(
+            (answer["traces"].as_array().unwrap().len(), answer["status"].as_str()),
+            (shown, Some(status))
+        );
+        assert_eq!(
+            answer["traces"][1]["resourceSpans"][0]["scopeSpans"][0]["spans"]
+                .as_array()
+                .unwrap()
+                .len(),
+            2
+        );
+    }
+    let (status, text) = convert(zstd::encode_all(&vec![b' '; 65 << 20][..], 1).unwrap()).await;
+    assert!(status == 400 && text.contains("too large when decompressed"), "{text}");
+    assert_eq!(node.span_count().await, 0.0);
     node.stop().await;
 }
 

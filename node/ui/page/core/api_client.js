@@ -47,7 +47,7 @@ export class ApiError extends Error {
  * Fetches JSON from the node. `lack` is added as the reason for a partial answer, and `cursor` for the next page.
  * @param {string} path as in `/api/search`
  * @param {Record<string, string | number | undefined>} [params]
- * @param {unknown} [body] sent as JSON, with POST
+ * @param {unknown} [body] sent with POST: a file as it is, anything else as JSON
  * @returns {Promise<any>}
  */
 export async function fetchJson(path, params = {}, body) {
@@ -56,11 +56,12 @@ export async function fetchJson(path, params = {}, body) {
   const given = JSON.parse(JSON.stringify(params));
   const { tenant } = read();
   const token = sessionToken();
+  const isFile = body instanceof Blob;
   /** @type {any} */
   const headers = {
     // Without this header, a 401 opens the browser's password prompt instead of the UI's token form.
     'X-Requested-With': 'fetch',
-    ...(body ? { 'Content-Type': 'application/json' } : {}),
+    ...(body ? { 'Content-Type': isFile ? 'application/octet-stream' : 'application/json' } : {}),
     ...(tenant && { 'X-Scope-OrgID': tenant }),
     ...(token && { Authorization: `Bearer ${token}` }),
   };
@@ -70,7 +71,7 @@ export async function fetchJson(path, params = {}, body) {
     signal,
     redirect: 'manual',
     cache: 'no-store',
-    ...(body ? { method: 'POST', body: JSON.stringify(body) } : {}),
+    ...(body ? { method: 'POST', body: isFile ? body : JSON.stringify(body) } : {}),
   };
   /** @param {unknown} error @returns {never} */
   const unanswered = (error) => {

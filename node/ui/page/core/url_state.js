@@ -13,6 +13,7 @@
  * @property {string} [service] Home: only this service
  * @property {string} [q] Search; in a trace, the filter that marks spans
  * @property {string} [trace] Trace id
+ * @property {string} [file] The dropped file; a trace id selects one of its traces
  * @property {string} [span] Selected span
  * @property {string} [find] Text to find in the trace
  * @property {string} [view] `flame`, `events` or `statistics`
@@ -37,6 +38,7 @@
 /** @type {(keyof State)[]} */
 const FIELDS = [
   'trace',
+  'file',
   'with',
   'span',
   'q',

@@ -107,8 +107,9 @@ async function openAsSpanId(span) {
  * @param {Context} context
  * @param {Trace} trace
  * @param {string} lack Why spans are missing, in the node's words.
+ * @param {HTMLElement} [origin] For a trace that is not stored: its source, shown instead of the actions that need the store.
  */
-function shownTrace(root, { announce, keys, title }, trace, lack) {
+export function shownTrace(root, { announce, keys, title }, trace, lack, origin) {
   const rows = toRows(trace.spans);
   const length = Math.max(1, trace.end);
   const spans = rows.filter(({ kind }) => kind === SPAN);
@@ -344,9 +345,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
       pathButton,
       errors > 0 && button('Next error', () => step(view.failed, 1)),
       el('span.choice', { role: 'group', 'aria-label': 'View' }, viewButtons),
-      compareButton,
-      button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))),
-      copies,
+      origin ?? [compareButton, button('Keep', () => showKeepRule(idOf(top.span.sent.traceId))), copies],
     ),
     problems,
     body,
@@ -366,7 +365,7 @@ function shownTrace(root, { announce, keys, title }, trace, lack) {
   show(drawn.span ? view.selected : (firstFailure(view.failed) ?? top));
   focusView();
   announce(`${counted(spans.length, 'span')}, ${counted(errors, 'error')}`);
-  if (begin) attempt(problems, addUsual);
+  if (begin && !origin) attempt(problems, addUsual);
   const { q } = read();
   if (q && onlyFilter(q)) attempt(problems, () => addMatches(q));
   return {

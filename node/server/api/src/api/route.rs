@@ -28,6 +28,7 @@ pub(crate) enum Route {
     MetricsInstant,
     Compare,
     TraceDiff,
+    TraceFile,
     Mcp,
     RetentionTrial,
     AdminStatus,
@@ -69,6 +70,7 @@ static ROUTES: &[Route] = &[
     Route::MetricsInstant,
     Route::Compare,
     Route::TraceDiff,
+    Route::TraceFile,
     Route::Mcp,
     Route::RetentionTrial,
     Route::AdminStatus,
@@ -171,7 +173,7 @@ impl Route {
     pub(crate) fn is_posted(&self) -> bool {
         matches!(
             self,
-            Self::TraceDiff | Self::Mcp | Self::RetentionTrial | Self::AdminCommand
+            Self::TraceDiff | Self::TraceFile | Self::Mcp | Self::RetentionTrial | Self::AdminCommand
         )
     }
 
@@ -213,6 +215,7 @@ impl Route {
             | Self::QueryScrape
             | Self::RetentionTrial
             | Self::TraceDiff
+            | Self::TraceFile
             | Self::Mcp => &[Role::Read],
         }
     }
@@ -238,6 +241,7 @@ impl Route {
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
             Self::TraceDiff => "/api/v2/traces/diff",
+            Self::TraceFile => "/api/file",
             Self::Mcp => "/api/mcp",
             Self::RetentionTrial => "/api/retention/try",
             Self::AdminStatus => admin_protocol::STATUS_PATH,

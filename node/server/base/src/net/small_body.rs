@@ -23,11 +23,20 @@ where
     B: Body<Data = Bytes> + Send,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let reading = Limited::new(body, POSTED_BYTES_MAX).collect();
-    match tokio::time::timeout(POSTED_TIME_MAX, reading).await {
+    read_bounded(body, POSTED_BYTES_MAX, POSTED_TIME_MAX).await
+}
+
+/// Reads a body within other limits. The caller bounds how many it reads at once.
+pub async fn read_bounded<B>(body: B, bytes_max: usize, time_max: Duration) -> Result<Bytes, ApiError>
+where
+    B: Body<Data = Bytes> + Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    let reading = Limited::new(body, bytes_max).collect();
+    match tokio::time::timeout(time_max, reading).await {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => {
-            let message = format!("request body is larger than {POSTED_BYTES_MAX} bytes");
+            let message = format!("request body is larger than {bytes_max} bytes");
             Err(ApiError::new(Kind::TooLarge, message))
         }
         Ok(Err(_)) => Err(ApiError::new(Kind::Rejected, "request body is cut short")),

@@ -16,7 +16,7 @@ use crate::window::{Window, timestamp};
 /// Field numbers from `TracesData` down to a span: `resource_spans`, `scope_spans`, `spans`.
 const SPAN_PATH: [u32; 3] = [1, 2, 2];
 
-pub(crate) async fn services(api: &Endpoint) -> Result<Vec<String>> {
+pub(super) async fn services(api: &Endpoint) -> Result<Vec<String>> {
     #[derive(Deserialize)]
     struct Response {
         #[serde(default)]
@@ -26,7 +26,7 @@ pub(crate) async fn services(api: &Endpoint) -> Result<Vec<String>> {
 }
 
 /// One `TracesData` per trace, and an error for each resource or trace that cannot be imported.
-pub(crate) async fn search(api: &Endpoint, service: &str, window: Window, limit: u32) -> Result<Vec<Result<Vec<u8>>>> {
+pub(super) async fn search(api: &Endpoint, service: &str, window: Window, limit: u32) -> Result<Vec<Result<Vec<u8>>>> {
     #[derive(Deserialize)]
     struct Response {
         result: Resources,

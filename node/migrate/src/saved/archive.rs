@@ -1,0 +1,98 @@
+//! Reads zip and tar archives from front to back, so that a pipe, an upload or an object needs no temporary file.
+
+use std::io::{self, BufRead, Read};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use flate2::CrcReader;
+use flate2::bufread::DeflateDecoder;
+
+use super::{Inflating, Reader, array, is_auxiliary, message};
+
+const ZIP_MEMBER: [u8; 4] = *b"PK\x03\x04";
+const ZIP_DESCRIPTOR: [u8; 4] = *b"PK\x07\x08";
+const ZIP_DIRECTORY: [u8; 4] = *b"PK\x01\x02";
+const TAR_BLOCK_BYTES: u64 = 512;
+
+impl Reader<'_> {
+    /// Follows the local headers (APPNOTE 4.3.7).
+    pub(super) fn zip(&mut self, input: &mut dyn BufRead, depth: u32) -> Result<()> {
+        let mut signature = array(input)?;
+        while signature == ZIP_MEMBER {
+            let header: [u8; 26] = array(input)?;
+            let number = |at: usize, bytes: usize| little_endian(&header[at..at + bytes]);
+            let (flags, method, mut checksum) = (number(2, 2), number(4, 2), number(10, 4));
+            let name = String::from_utf8_lossy(&message(input, number(22, 2))?).into_owned();
+            message(input, number(24, 2))?;
+            let (is_encrypted, has_descriptor) = (flags & 1 != 0, flags & 8 != 0);
+            ensure!(!is_encrypted, "the zip archive is encrypted: unpack it first");
+            let is_sized = number(14, 4) != u64::from(u32::MAX) && (!has_descriptor || number(14, 4) > 0);
+            let member: Box<dyn Read + '_> = match method {
+                0 if is_sized || name.ends_with('/') => Box::new((&mut *input).take(number(14, 4))),
+                8 => Box::new(DeflateDecoder::new(&mut *input)),
+                _ => bail!("this kind of zip archive is not supported: unpack it first"),
+            };
+            let (mut member, left) = (CrcReader::new(member), self.inflatable);
+            let decoder = &mut member;
+            self.member(&name, &mut Inflating { decoder, left }, depth)?;
+            let found = u64::from(member.crc().sum());
+            drop(member);
+            if has_descriptor {
+                let first: [u8; 4] = array(input)?;
+                checksum = little_endian(&if first == ZIP_DESCRIPTOR { array(input)? } else { first });
+                array::<8>(input)?;
+            }
+            ensure!(
+                found == checksum,
+                "the checksum of {name:?} in the zip archive is wrong"
+            );
+            signature = array(input)?;
+            // With ZIP64 the descriptor's two sizes are twice as long.
+            if has_descriptor && signature != ZIP_MEMBER && signature != ZIP_DIRECTORY {
+                array::<4>(input)?;
+                signature = array(input)?;
+            }
+        }
+        ensure!(signature == ZIP_DIRECTORY, "the zip archive is damaged");
+        Ok(())
+    }
+
+    /// Follows ustar headers. Extended headers are skipped: they only lengthen names.
+    pub(super) fn tar(&mut self, input: &mut dyn BufRead, depth: u32) -> Result<()> {
+        loop {
+            let header: [u8; TAR_BLOCK_BYTES as usize] = array(input)?;
+            if header.iter().all(|byte| *byte == 0) {
+                // A decompressor verifies its checksum at the end.
+                io::copy(input, &mut io::sink())?;
+                return Ok(());
+            }
+            let text = |field: &[u8]| String::from_utf8_lossy(field).trim_matches(['\0', ' ']).to_owned();
+            let size = u64::from_str_radix(&text(&header[124..136]), 8);
+            let size = size
+                .ok()
+                .context("the tar archive is damaged, or has a file of 8 GiB: unpack it first")?;
+            let mut member = (&mut *input).take(size);
+            if matches!(header[156], 0 | b'0') {
+                self.member(&text(&header[..100]), &mut member, depth)?;
+            }
+            io::copy(&mut member, &mut io::sink())?;
+            message(input, size.next_multiple_of(TAR_BLOCK_BYTES) - size)?;
+        }
+    }
+
+    /// Reads a member to its end. A problem in its contents costs that member alone.
+    fn member(&mut self, name: &str, contents: &mut dyn Read, depth: u32) -> Result<()> {
+        if !is_auxiliary(name) {
+            let outer = std::mem::replace(&mut self.member, format!("{}: ", name.escape_debug()));
+            if let Err(error) = self.layer(contents, depth + 1) {
+                self.problem(&format!("{error:#}"))?;
+            }
+            self.member = outer;
+        }
+        io::copy(contents, &mut io::sink())?;
+        Ok(())
+    }
+}
+
+fn little_endian(bytes: &[u8]) -> u64 {
+    bytes.iter().rfold(0, |number, byte| number << 8 | u64::from(*byte))
+}

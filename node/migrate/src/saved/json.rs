@@ -1,0 +1,165 @@
+//! Recognises the JSON formats by their keys, in any order and in any number of documents.
+//!
+//! | saved from | shape |
+//! |---|---|
+//! | OTLP, the Collector, Jaeger's API v3 | `{"resourceSpans":[…]}`, also within `result` |
+//! | Tempo, Vivace, Grafana | `{"batches":[…]}`, `{"trace":{"resourceSpans":[…]}}` |
+//! | Jaeger | `{"data":[{"spans":[…],"processes":{…}}]}`, or one trace |
+//! | Zipkin, v1 and v2 | spans with `traceId` and `id`, in lists of any depth |
+//! | X-Ray | `{"Traces":[{"Segments":[{"Document":"…"}]}]}`, or segments |
+
+use std::io::BufRead;
+
+use anyhow::Result;
+use compat::Converted;
+use serde_json::Value;
+
+use super::scanner::{Scanner, Syntax};
+use super::{FORMATS, Reader, otlp_json};
+use crate::import::TRACE_BYTES_MAX;
+
+const DEPTH_MAX: u32 = 16;
+/// Larger notes about missing data are not parsed.
+const NOTE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) fn read(input: &mut dyn BufRead, reader: &mut Reader<'_>) -> Result<()> {
+    let mut scanner = Scanner::new(input);
+    while let Some(first) = scanner.peek()? {
+        let read = match first {
+            b'{' | b'[' => value(&mut scanner, reader, 0),
+            _ => Err(scanner.error("this is not JSON")),
+        };
+        match read {
+            Err(error) if error.is::<Syntax>() => {
+                reader.problem(&format!("{error}; expected {FORMATS}"))?;
+                scanner.resynchronize()?;
+            }
+            read => read?,
+        }
+    }
+    Ok(())
+}
+
+fn value(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Result<()> {
+    if depth > DEPTH_MAX {
+        return Err(scanner.error("the JSON is nested too deeply"));
+    }
+    if scanner.enter(b'[')? {
+        while scanner.next_element()? {
+            value(scanner, reader, depth + 1)?;
+        }
+        return Ok(());
+    }
+    if scanner.enter(b'{')? {
+        return object(scanner, reader, depth);
+    }
+    let (line, text) = (scanner.line, scanner.value()?);
+    if text == b"null" {
+        return Ok(());
+    }
+    match serde_json::from_slice::<String>(&text) {
+        Ok(document) if document.trim_start().starts_with('{') => {
+            pass_on(compat::xray::from_document(&document, TRACE_BYTES_MAX), line, reader)
+        }
+        _ => reader.problem(&format!("line {line}: no trace or span; expected {FORMATS}")),
+    }
+}
+
+/// The keys of an object that tell its format.
+#[derive(Default)]
+struct Keys {
+    is_envelope: bool,
+    has_processes: bool,
+    has_zipkin_trace_id: bool,
+    has_xray_trace_id: bool,
+    has_id: bool,
+    is_partial: bool,
+    message: String,
+}
+
+/// Descends into the members of an envelope, and converts any other object whole.
+fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Result<()> {
+    let (line, mut key, mut text, mut keys) = (scanner.line, Vec::new(), b"[{".to_vec(), Keys::default());
+    while scanner.next_key(&mut key)? {
+        let name = &key[1..key.len() - 1];
+        match name {
+            b"resourceSpans" | b"resource_spans" | b"batches" => otlp_json::resources(scanner, reader)?,
+            b"trace"
+            | b"traces"
+            | b"result"
+            | b"data"
+            | b"Traces"
+            | b"Segments"
+            | b"Document"
+            | b"TraceSegmentDocuments" => value(scanner, reader, depth + 1)?,
+            // The Collector's file exporter writes all signals into one file.
+            b"resourceMetrics" | b"resourceLogs" | b"resourceProfiles" => drop(scanner.value()?),
+            _ => {
+                text.extend_from_slice(&key);
+                text.push(b':');
+                let start = text.len();
+                scanner.copy(&mut text)?;
+                if let Some(note) = keys.note(name, &text[start..]) {
+                    reader.problem(&format!("line {}: the file was saved incomplete: {note}", scanner.line))?;
+                }
+                text.push(b',');
+                continue;
+            }
+        }
+        keys.is_envelope = true;
+    }
+    if keys.is_partial {
+        reader.problem(&format!("line {line}: the file was saved incomplete: {}", keys.message))?;
+    }
+    if keys.is_envelope || text.pop() != Some(b',') {
+        return Ok(());
+    }
+    text.extend_from_slice(b"}]");
+    let list = otlp_json::as_utf8(&text, line, reader)?;
+    let object = &list[1..list.len() - 1];
+    let converted = if keys.has_processes {
+        compat::jaeger::from_json_trace(object.as_bytes(), TRACE_BYTES_MAX)
+    } else if keys.has_id && keys.has_zipkin_trace_id {
+        compat::zipkin::from_json(list.as_bytes(), TRACE_BYTES_MAX)
+            .or_else(|error| compat::zipkin::from_json_v1(list.as_bytes(), TRACE_BYTES_MAX).map_err(|_| error))
+    } else if keys.has_id && keys.has_xray_trace_id {
+        compat::xray::from_document(object, TRACE_BYTES_MAX)
+    } else {
+        return reader.problem(&format!("line {line}: an object without spans; expected {FORMATS}"));
+    };
+    pass_on(converted, line, reader)
+}
+
+impl Keys {
+    /// Records a member. Returns its text if it says that the source left data out.
+    fn note(&mut self, key: &[u8], value: &[u8]) -> Option<String> {
+        let parsed = || serde_json::from_slice::<Value>(value.get(..NOTE_BYTES_MAX).unwrap_or(value));
+        match key {
+            b"processes" => self.has_processes = true,
+            b"traceId" => self.has_zipkin_trace_id = true,
+            b"trace_id" => self.has_xray_trace_id = true,
+            b"id" => self.has_id = true,
+            b"status" => self.is_partial = value == b"\"PARTIAL\"",
+            b"message" => self.message = parsed().ok()?.as_str()?.to_owned(),
+            b"errors" | b"UnprocessedTraceIds" | b"NextToken" | b"LimitExceeded" => {
+                let note = parsed().map_or("…".to_owned(), |value| value.to_string());
+                let is_empty = ["null", "false", "[]", "\"\""].contains(&note.as_str());
+                return (!is_empty).then(|| format!("{} {note}", key.escape_ascii()));
+            }
+            _ => {}
+        }
+        None
+    }
+}
+
+fn pass_on(converted: compat::Result<Converted>, line: u64, reader: &mut Reader<'_>) -> Result<()> {
+    match converted {
+        Ok(converted) => {
+            for (reason, count) in converted.skipped {
+                reader.problem(&format!("line {line}: {count} spans are left out ({reason})"))?;
+            }
+            reader.spans(converted.request)
+        }
+        Err(error) => reader.problem(&format!("line {line}: {error}")),
+    }
+}
