@@ -75,7 +75,10 @@ impl Recorder<'_> {
         body: impl FnOnce(&mut Self) -> Outcome,
     ) {
         let pod = self.pod_of(to);
-        let name = format!("{method} {route}");
+        let (name, route) = match self.shop.has_generic_roots {
+            true => ("/*".to_owned(), "/*"),
+            false => (format!("{method} {route}"), route),
+        };
         self.span_in(pod, Library::HttpServer, Kind::Server, name, |run| {
             run.http_server(to, (method, route, path));
             run.text("url.scheme", "https");
@@ -174,6 +177,9 @@ impl Recorder<'_> {
 
     /// Calls another service over gRPC.
     pub(crate) fn grpc(&mut self, to: Service, method: &str, body: impl FnOnce(&mut Self) -> Outcome) -> Outcome {
+        if self.fault() == Some(Fault::Skip(to.name())) {
+            return Ok(());
+        }
         let pod = self.pod_of(to);
         self.span(Library::Grpc, Kind::Client, method, |run| {
             run.text("rpc.system.name", "grpc");
@@ -183,6 +189,11 @@ impl Recorder<'_> {
             run.int("server.port", 50051);
             run.peer(&run.shop.pods[pod].ip, 50051);
             run.network();
+            if run.fault_of(to) == Some(Fault::Down) {
+                run.text("rpc.status_code", "UNAVAILABLE");
+                run.fail("UNAVAILABLE", "connection refused");
+                return Err(Failure::Internal);
+            }
             let outcome = run.span_in(pod, Library::Grpc, Kind::Server, method, |run| {
                 run.text("rpc.system.name", "grpc");
                 run.text("rpc.method", method);

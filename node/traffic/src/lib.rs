@@ -5,6 +5,7 @@
 mod assortment;
 mod calls;
 mod exceptions;
+pub mod incidents;
 mod piece;
 mod recorder;
 mod requests;

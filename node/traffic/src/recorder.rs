@@ -6,7 +6,7 @@
 //!
 //! Times are relative to the start of the trace; [`crate::template`] assigns each trace its start.
 
-use crate::piece::Piece;
+use crate::piece::{Piece, mix};
 use crate::rollout::Visit;
 use crate::scenarios::Fault;
 use crate::seeded_rng::SeededRng;
@@ -141,6 +141,18 @@ impl<'a> Recorder<'a> {
         self.current_visit()?.fault
     }
 
+    /// The fault injected into this service, if any.
+    pub(crate) fn fault_of(&self, service: Service) -> Option<Fault> {
+        self.rollout.filter(|(faulty, _)| *faulty == service)?.1.fault
+    }
+
+    /// The time for which a throttled process stands still, with a chance of `per_mille`.
+    fn stall(&mut self, per_mille: u64) {
+        if self.rng.happens(per_mille) {
+            self.now += 20 * MILLIS + self.rng.below(70 * MILLIS);
+        }
+    }
+
     /// Applies the rollout to the span that has just been opened.
     fn apply_rollout(&mut self) {
         let (Some(visit), Some(open)) = (self.current_visit(), self.open.last_mut()) else {
@@ -153,6 +165,9 @@ impl<'a> Recorder<'a> {
         match visit.fault {
             Some(Fault::Slower(name, percent)) if open.name.ends_with(name) => self.slowness *= percent as f64 / 100.0,
             Some(Fault::Wait(name, nanos)) if open.name == name => self.now += nanos,
+            Some(Fault::Busy(nanos)) if is_request => self.now += nanos,
+            Some(Fault::Delay(nanos)) if matches!(open.kind, Kind::Client | Kind::Producer) => self.now += nanos,
+            Some(Fault::Throttled) => self.stall(300),
             Some(Fault::Renamed) if open.name == "SELECT orders" => open.name = "orders.select".to_owned(),
             Some(Fault::Fail(message)) if is_request => self.fail("InternalError", message),
             _ => {}
@@ -191,6 +206,12 @@ impl<'a> Recorder<'a> {
         body: impl FnOnce(&mut Self) -> T,
     ) -> T {
         self.number += 1;
+        let of_callee = self
+            .fault_of(self.shop.pods[pod].service)
+            .filter(|_| kind == Kind::Server);
+        if of_callee == Some(Fault::Throttled) {
+            self.stall(600);
+        }
         let caller = self.open.last().filter(|open| open.pod == pod);
         let thread = match caller {
             Some(caller) => caller.thread,
@@ -216,6 +237,9 @@ impl<'a> Recorder<'a> {
         let result = body(self);
         self.slowness = outer_slowness;
         self.end();
+        if let Some(Fault::Delay(nanos)) = of_callee {
+            self.now += nanos;
+        }
         result
     }
 
@@ -234,8 +258,13 @@ impl<'a> Recorder<'a> {
         }
         span.text(5, &open.name);
         span.varint(6, open.kind as u64);
-        span.time(7, open.start);
-        span.time(8, self.now);
+        let ahead = match self.fault_of(self.shop.pods[open.pod].service) {
+            Some(Fault::Clock(nanos)) => nanos,
+            _ if self.shop.has_clock_skew => mix(open.pod as u64) % (5 * MILLIS),
+            _ => 0,
+        };
+        span.time(7, open.start + ahead);
+        span.time(8, self.now + ahead);
         span.append(&open.fields);
         if let Some(message) = &open.error {
             let mut status = Piece::default();

@@ -1,4 +1,5 @@
-//! Simulates a rollout: the traffic of one service while new pods start beside the old ones.
+//! Simulates a rollout: the traffic of one service while new pods start beside the old ones. An incident is a
+//! scenario without new pods.
 //!
 //! Two steps: [`Rollout::visits`] draws when each request arrives, at which pod and with which fault; [`Rollout::record`] turns
 //! visits into spans. Every trace is drawn independently, because copies of a template would invalidate any statistical
@@ -107,6 +108,9 @@ impl Rollout {
             match *effect {
                 Effect::Known(only, share, known) if is_hit(only, share) => fault = Some(known),
                 Effect::Outage(share, shared) if age >= 0.0 && chance < share => fault = Some(shared),
+                Effect::OnePod(own) if age >= 0.0 && pod == 0 => fault = Some(own),
+                Effect::Blip(brief) if (30.0..35.0).contains(&age) => fault = Some(brief),
+                Effect::Rush if age >= 0.0 && chance < 0.7 => entry = rng.pick(&[Entry::PlaceOrder, Entry::Search]),
                 Effect::PinnedCaller if matches!(entry, Entry::AddToCart | Entry::ViewCart | Entry::PlaceOrder) => {
                     (pod, slowness) = (if age < 0.0 { 0 } else { OLD_PODS }, 5.0);
                 }

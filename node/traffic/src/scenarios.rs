@@ -1,4 +1,5 @@
 //! The ground truth of `vivace compare`: rollouts with a planted regression, and harmless ones that look like one.
+//! [`crate::incidents`] has the scenarios without new pods.
 
 use crate::recorder::{MILLIS, SECONDS};
 use crate::requests::Entry;
@@ -29,6 +30,18 @@ pub enum Fault {
     Wait(&'static str, u64),
     /// Spans whose name has this suffix take the given percentage of their usual time.
     Slower(&'static str, u64),
+    /// The request works for this many more nanoseconds.
+    Busy(u64),
+    /// Every packet that the pod sends, of calls and of responses, is delayed by these nanoseconds.
+    Delay(u64),
+    /// The pod exceeds its CPU quota: it stands still at random, also before it accepts a request.
+    Throttled,
+    /// gRPC connections to the service are refused.
+    Down,
+    /// The request does not call this gRPC service, and succeeds.
+    Skip(&'static str),
+    /// The pod's clock is ahead by these nanoseconds.
+    Clock(u64),
 }
 
 /// How traffic changes during a rollout.
@@ -38,6 +51,12 @@ pub(crate) enum Effect {
     New(Option<Entry>, f64, Fault),
     /// A share of all pods' requests has the fault once the new pods have started.
     Outage(f64, Fault),
+    /// As `Outage`, for all requests of one old pod.
+    OnePod(Fault),
+    /// As `Outage`, for all requests of five seconds.
+    Blip(Fault),
+    /// Most users turn to the slow operations once the baseline is over.
+    Rush,
     /// A share of all pods' requests has the fault both before and after the new pods start.
     Known(Option<Entry>, f64, Fault),
     /// The durations of new pods are multiplied by this factor.
@@ -71,9 +90,11 @@ pub struct Scenario {
     pub(crate) new_share: f64,
     /// Standard deviation of the logarithm of the pods' speeds.
     pub(crate) pod_spread: f64,
+    /// Whether every root is named `/*`, as behind a gateway.
+    pub(crate) has_generic_roots: bool,
 }
 
-const fn of(service: Service, change: &'static str, effects: &'static [Effect]) -> Scenario {
+pub(crate) const fn of(service: Service, change: &'static str, effects: &'static [Effect]) -> Scenario {
     Scenario {
         change,
         requests_per_second: 50.0,
@@ -82,6 +103,7 @@ const fn of(service: Service, change: &'static str, effects: &'static [Effect]) 
         new_pods: 1,
         new_share: 0.25,
         pod_spread: 0.1,
+        has_generic_roots: false,
     }
 }
 
@@ -146,9 +168,29 @@ impl Scenario {
         self.service.name()
     }
 
+    /// The scenario of this name; the error lists all names.
+    pub(crate) fn find(name: &str, noun: &str, planted: &[Self], harmless: &[Self]) -> Result<Self, String> {
+        let list = |all: &[Self]| all.iter().map(Self::to_string).collect::<Vec<_>>().join(", ");
+        let found = planted.iter().chain(harmless).find(|one| one.to_string() == name);
+        let choices = || {
+            format!(
+                "no such {noun}\nregressions: {}\nharmless: {}",
+                list(planted),
+                list(harmless)
+            )
+        };
+        found.copied().ok_or_else(choices)
+    }
+
+    /// Whether nothing is deployed. The traffic is then that of the whole shop, on hosts whose clocks differ.
+    pub(crate) fn is_incident(&self) -> bool {
+        self.new_pods == 0
+    }
+
     /// Whether traces of this entry point can reach the service.
     pub(crate) fn is_reached_from(&self, entry: Entry) -> bool {
         match self.service {
+            _ if self.is_incident() => true,
             Storefront => entry != Entry::Webhook,
             Catalog => !matches!(entry, Entry::History | Entry::Webhook),
             Checkout => matches!(entry, Entry::PlaceOrder | Entry::History | Entry::Webhook),
@@ -168,16 +210,6 @@ impl std::str::FromStr for Scenario {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let unchanged = [Catalog, Checkout, Fulfilment].map(|service| of(service, "none", &[]));
-        let harmless = [&unchanged[..], &HARMLESS].concat();
-        let list = |all: &[Self]| all.iter().map(Self::to_string).collect::<Vec<_>>().join(", ");
-        let found = PLANTED.iter().chain(&harmless).find(|one| one.to_string() == text);
-        let choices = || {
-            format!(
-                "no such rollout\nregressions: {}\nharmless: {}",
-                list(&PLANTED),
-                list(&harmless)
-            )
-        };
-        found.copied().ok_or_else(choices)
+        Self::find(text, "rollout", &PLANTED, &[&unchanged[..], &HARMLESS].concat())
     }
 }

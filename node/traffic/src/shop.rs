@@ -123,6 +123,9 @@ pub(crate) struct Pod {
 #[derive(Debug)]
 pub(crate) struct Shop {
     pub(crate) pods: Vec<Pod>,
+    /// Whether the pods' clocks differ by some milliseconds.
+    pub(crate) has_clock_skew: bool,
+    pub(crate) has_generic_roots: bool,
 }
 
 impl Shop {
@@ -136,7 +139,11 @@ impl Shop {
                 pods.push(pod(rng, service, replica, is_canary, &hashes));
             }
         }
-        Self { pods }
+        Self {
+            pods,
+            has_clock_skew: false,
+            has_generic_roots: false,
+        }
     }
 
     /// A shop in which only the service of the scenario has new pods. They lack the faults of canaries.
@@ -156,7 +163,11 @@ impl Shop {
                 });
             }
         }
-        Self { pods }
+        Self {
+            pods,
+            has_clock_skew: scenario.is_incident(),
+            has_generic_roots: scenario.has_generic_roots,
+        }
     }
 
     pub(crate) fn first_pod_of(&self, service: Service) -> usize {

@@ -214,12 +214,13 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         plans.len() <= args.connections as usize,
         "--connections must be at least the number of endpoints"
     );
+    let scenario = args.rollout.rollout.or(args.rollout.incident);
     anyhow::ensure!(
-        args.rollout.rollout.is_none() || (plans.len() == 1 && args.sender.is_none()),
-        "--rollout takes one endpoint, and no --sender"
+        scenario.is_none() || (plans.len() == 1 && args.sender.is_none()),
+        "--rollout and --incident take one endpoint, and no --sender"
     );
     let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
-    let report = match args.rollout.rollout {
+    let report = match scenario {
         Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
         None => run_copies(&args, plans, &tally).await,
     };

@@ -1,4 +1,5 @@
-//! `vivace load --rollout`: sends the history of a rollout at once, and with `--duration` continues in real time.
+//! `vivace load --rollout` and `--incident`: send the history of a scenario at once, and with `--duration` continue in
+//! real time.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,13 +20,17 @@ const SLICE_NANOS: u64 = 5_000_000_000;
 #[derive(Debug, Clone, Args)]
 pub struct RolloutArgs {
     /// Send ten minutes of a service's old pods and then a rollout, such as catalog=query-per-product; `help` lists them
-    #[arg(long, value_name = "SERVICE=CHANGE", conflicts_with_all = ["rate", "spans", "dry_run"])]
+    #[arg(long, group = "scenario", value_name = "SERVICE=CHANGE", conflicts_with_all = ["rate", "spans", "dry_run"])]
     pub rollout: Option<Scenario>,
-    /// Traces per second that reach the service of --rollout [default: 50]
-    #[arg(long, requires = "rollout", value_parser = clap::value_parser!(u32).range(1..=5_000))]
+    /// Send ten minutes of the healthy shop and then an incident, such as payment=slow-pod; `help` lists them
+    #[arg(long, group = "scenario", value_name = "SERVICE=FAULT", value_parser = traffic::incidents::named)]
+    #[arg(conflicts_with_all = ["rate", "spans", "dry_run"])]
+    pub incident: Option<Scenario>,
+    /// Traces per second that reach the service of --rollout [default: 50], or the shop of --incident [default: 10]
+    #[arg(long, requires = "scenario", value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub requests: Option<u32>,
-    /// How long ago the new pods started; --duration continues from now, in real time
-    #[arg(long, requires = "rollout", default_value = "330s")]
+    /// How long ago the new pods started, or the incident; --duration continues from now, in real time
+    #[arg(long, requires = "scenario", default_value = "330s")]
     pub elapsed: Period,
     /// Pod-template hashes in the names of the old and the new pods
     #[arg(long, requires = "rollout", num_args = 2, value_names = ["OLD", "NEW"])]
