@@ -26,7 +26,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-query", &["model"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
-    ("vivace-span-metrics", &["model", "settings"]),
+    ("vivace-conventions", &[]),
+    ("vivace-span-metrics", &["conventions", "model", "settings"]),
     ("vivace-catalog", &["model", "seeded-bugs"]),
     // Storage is independent of queries.
     (
@@ -39,7 +40,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["compat", "model", "wire"]),
-    ("vivace-comparison", &["model", "query"]),
+    ("vivace-comparison", &["conventions", "model", "query"]),
     (
         "vivace-lifecycle",
         &[

@@ -104,6 +104,8 @@ pub(crate) struct EndpointRules {
     filter: Filter,
     dimensions: Vec<Attribute>,
     peers: Vec<Attribute>,
+    /// Name the peer of a call that has none of `peers`; empty if `peers` were configured.
+    conventional_peers: Vec<Attribute>,
     databases: Vec<Attribute>,
     /// Attributes that take precedence over `databases` as the name of a database.
     database_hosts: [Attribute; 2],
@@ -116,7 +118,13 @@ pub(crate) struct EndpointRules {
 impl EndpointRules {
     pub(crate) fn new(processor: &ServiceGraphsProcessor) -> Self {
         let mut sources = Sources::default();
+        let is_default = processor.peer_attributes == ServiceGraphsProcessor::default().peer_attributes;
+        let conventional = conventions::PEER.iter().chain(&conventions::RPC_SERVICE);
         Self {
+            conventional_peers: conventional
+                .filter(|_| is_default)
+                .map(|key| sources.attribute(key))
+                .collect(),
             filter: Filter::new(&processor.filter_policies, &mut sources),
             dimensions: sources.attributes(&processor.dimensions),
             peers: sources.attributes(&processor.peer_attributes),
@@ -155,7 +163,10 @@ impl EndpointRules {
             Role::Neither => false,
         };
         // Only span attributes count: a resource describes itself, not its peer.
-        let peer = || self.peers.iter().find_map(|attribute| attribute.of_span(span_values));
+        let peer = || {
+            let configured = self.peers.iter().find_map(|attribute| attribute.of_span(span_values));
+            configured.or_else(|| self.conventional_peer(span_values))
+        };
         Some(EdgeEndpoint {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             service,
@@ -172,6 +183,12 @@ impl EndpointRules {
                 .map(|attribute| attribute.of(span_values))
                 .collect(),
         })
+    }
+
+    /// Only for client spans: on others these attributes name the server itself, or a broker.
+    fn conventional_peer(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {
+        let name = |attribute: &Attribute| conventions::peer_name(&attribute.of_span(span_values)?).map(Arc::from);
+        (span_values.kind == CLIENT).then(|| self.conventional_peers.iter().find_map(name))?
     }
 
     fn peer(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {

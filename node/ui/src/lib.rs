@@ -43,6 +43,7 @@ files![
     "components/virtual_list.js",
     "core/api_client.js",
     "core/comparison.js",
+    "core/conventions.js",
     "core/dom.js",
     "core/format.js",
     "core/metrics.js",

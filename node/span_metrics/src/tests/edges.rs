@@ -220,6 +220,33 @@ fn a_database_is_named_by_its_service_if_it_sends_spans() {
 }
 
 #[test]
+fn a_peer_is_named_by_current_and_former_conventions_unless_attributes_are_configured() {
+    let call = |id, key, value| Span {
+        attributes: vec![(key, text(value))],
+        ..span(id, 9, "shop", "GET", CLIENT, 0, 3)
+    };
+    let spans = [
+        call(1, "net.peer.name", "cart"),
+        call(2, "server.address", "cart:7070"),
+        call(3, "server.address", "10.0.0.7"),
+    ];
+    let configured = settings_of("processors: [service-graphs], service_graphs: {peer_attributes: [peer.service]}");
+    for (options, expected) in [
+        (edge_options(), &[("shop | cart | virtual_node", 2.0)][..]),
+        (configured, &[]),
+    ] {
+        let mut fixture = Fixture::new(options);
+        fixture.send(&spans, at(1));
+        fixture.counters.collect(at(12));
+        let found = fixture.counters(REQUESTS, &EDGE, at(27));
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|(edge, count)| (&**edge, *count))),
+            expected
+        );
+    }
+}
+
+#[test]
 fn peer_attributes_are_read_from_the_span_and_not_the_resource() {
     let mut fixture = Fixture::new(settings_of(
         "processors: [service-graphs], service_graphs: {peer_attributes: [service.name]}",

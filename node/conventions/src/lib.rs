@@ -1,0 +1,90 @@
+//! OpenTelemetry's semantic conventions, current and former: the span attributes that name a peer, an error or a route.
+//!
+//! The service graph and comparisons read these lists. The web UI has a copy in `core/conventions.js`, which a test
+//! compares with them. In each list the first attribute that is present counts.
+
+use std::net::IpAddr;
+
+/// The other end of a call, by its service name or host.
+pub const PEER: [&str; 6] = [
+    "service.peer.name",
+    "peer.service",
+    "server.address",
+    "net.peer.name",
+    "peer.hostname",
+    "http.host",
+];
+/// The interface that an RPC calls; it names the peer if no attribute of [`PEER`] does.
+pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
+pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
+pub const DATABASE: [&str; 2] = ["db.system.name", "db.system"];
+pub const ERROR_TYPE: [&str; 2] = ["error.type", "exception.type"];
+/// The reason of an error whose span has no status message.
+pub const ERROR_MESSAGE: [&str; 3] = ["error.message", "exception.message", "grpc.error_message"];
+/// The endpoint of an HTTP request: its template, else its path.
+pub const ROUTE: [&str; 3] = ["http.route", "url.path", "http.target"];
+
+/// A peer's name without its port. `None` for an IP address, which names only the pod that the caller happens to be
+/// connected to.
+pub fn peer_name(value: &str) -> Option<&str> {
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+    let with_port = value.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let name = with_port.map_or(value, |(name, _)| name);
+    let is_address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    (!name.is_empty() && !is_address(value) && !is_address(name)).then_some(name)
+}
+
+/// Whether a span's name stands for many endpoints. HTTP spans without a route are named by their method alone, and
+/// catch-all routes by a wildcard.
+pub fn is_generic_name(name: &str) -> bool {
+    const METHODS: [&str; 10] = [
+        "GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH", "HTTP",
+    ];
+    let is_wildcard = |word: &str| word.ends_with("/*") || word.ends_with("/**") || word == "*";
+    let mut words = name.split_whitespace().filter(|word| !METHODS.contains(word));
+    words.all(is_wildcard)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peers_are_named_without_ports_and_never_by_an_ip_address() {
+        for (value, name) in [
+            ("cart", Some("cart")),
+            ("cart.shop.svc:7070", Some("cart.shop.svc")),
+            ("arn:queue", Some("arn:queue")),
+            ("10.0.0.7", None),
+            ("10.0.0.7:80", None),
+            ("fe80::1", None),
+            ("[fe80::1]:80", None),
+            ("", None),
+        ] {
+            assert_eq!(peer_name(value), name, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_web_ui_has_the_same_lists() {
+        let script = include_str!("../../ui/page/core/conventions.js");
+        for (name, keys) in [
+            ("PEER", &PEER[..]),
+            ("RPC_SERVICE", &RPC_SERVICE),
+            ("QUEUE", &QUEUE),
+            ("DATABASE", &DATABASE),
+            ("ERROR_MESSAGE", &ERROR_MESSAGE),
+        ] {
+            let line = format!("export const {name} = {keys:?};").replace('"', "'");
+            assert!(script.contains(&line), "{line}");
+        }
+    }
+
+    #[test]
+    fn methods_and_wildcards_are_generic() {
+        let generic = ["GET", "HTTP POST", "/*", "GET /**", "POST /api/*", "*"];
+        assert_eq!(generic.map(is_generic_name), [true; 6]);
+        let specific = ["GET /", "GET /cart", "SELECT *", "Get", "shop.Cart/Get"];
+        assert_eq!(specific.map(is_generic_name), [false; 5]);
+    }
+}
