@@ -65,19 +65,21 @@ pub struct Outcome {
     pub message: String,
 }
 
-/// A rollout passes or fails; a selection is different or the same.
+/// A rollout passes or fails; a selection is different or the same; a window has changed or is the same.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     Pass,
     Fail,
     Different,
+    Changed,
     Same,
     #[default]
     Inconclusive,
 }
 
 impl Verdict {
+    /// The verdicts of `/api/compare`.
     pub const ALL: [Self; 5] = [Self::Pass, Self::Fail, Self::Different, Self::Same, Self::Inconclusive];
 
     /// The verdict's name in JSON.
@@ -86,6 +88,7 @@ impl Verdict {
             Self::Pass => "pass",
             Self::Fail => "fail",
             Self::Different => "different",
+            Self::Changed => "changed",
             Self::Same => "same",
             Self::Inconclusive => "inconclusive",
         }
@@ -156,6 +159,9 @@ pub struct Finding {
     pub requests: Sides<[usize; 2]>,
     /// A typical old trace, and a typical one of the new traces that reach the limit.
     pub traces: Sides<String>,
+    /// In a selection: the service's other slow spans, also under other roots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

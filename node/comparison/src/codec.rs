@@ -9,12 +9,12 @@ use query::impl_codec;
 
 use crate::facts::{Dictionary, Fact, Measure, Operation, Request, Requests};
 use crate::pods::{Activity, Inventory, Pod};
-use crate::scan::{Levels, PodSet, ROOTS_MAX, STRATA, Sample, Sampling, Scan, Side, Unit};
+use crate::scan::{Levels, PodSet, ROOTS_MAX, STRATA, Sample, Sampling, Scan, Side, Stride, Unit};
 
 /// A stratum at this level keeps no trace.
 const LEVEL_MAX: u32 = u64::BITS + 1;
 /// A measure is encoded as its position here.
-const MEASURES: [Measure; 8] = [
+const MEASURES: [Measure; Measure::COUNT] = [
     Measure::Failed,
     Measure::Error,
     Measure::Calls,
@@ -23,6 +23,12 @@ const MEASURES: [Measure; 8] = [
     Measure::Duration,
     Measure::Time,
     Measure::Attribute,
+    Measure::Transit,
+    Measure::Own,
+    Measure::Missing,
+    Measure::Route,
+    Measure::Place,
+    Measure::Weight,
 ];
 
 impl_codec! {
@@ -32,7 +38,8 @@ impl_codec! {
     Operation { service, name, caller }
     Fact { measure, service, name, detail }
     Side { pods, filter }
-    Scan { window, unit, service }
+    Stride { steps, from_unix_nanos }
+    Scan { window, stride, unit, service }
     Sampling { requests_max, levels }
 }
 
@@ -85,6 +92,11 @@ impl Codec for Unit {
                 selected.write(out);
                 roots.write(out);
             }
+            Self::Services { search, stratum } => {
+                out.push(2);
+                search.write(out);
+                stratum.write(out);
+            }
         }
     }
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
@@ -95,6 +107,12 @@ impl Codec for Unit {
                 selected: Codec::read(from)?,
                 roots: Some(Vec::read(from)?)
                     .filter(|roots| roots.len() <= ROOTS_MAX)
+                    .ok_or(Malformed)?,
+            }),
+            2 => Ok(Self::Services {
+                search: Codec::read(from)?,
+                stratum: Some(u8::read(from)?)
+                    .filter(|stratum| usize::from(*stratum) < STRATA)
                     .ok_or(Malformed)?,
             }),
             _ => Err(Malformed),
@@ -188,6 +206,6 @@ mod tests {
 
     #[test]
     fn measures_are_listed_in_the_order_of_their_codes() {
-        assert_eq!(MEASURES.map(|measure| measure as u8), [0, 1, 2, 3, 4, 5, 6, 7]);
+        assert_eq!(MEASURES.map(|measure| measure as usize), std::array::from_fn(|at| at));
     }
 }

@@ -1,23 +1,52 @@
-//! Each span's self time on the critical path, by the rule that the UI uses for a single trace.
+//! Each span's self time on the critical path.
 //!
 //! The path is traced backwards from a span's end: the span waited for the child that ended last, before that for the
-//! child that ended last before this child's start, and so on. Time that no such child covers is the span's own. Own
+//! child that ran latest before this child's start, and so on. Time that no such child covers is the span's own. Own
 //! times add up to the duration of the root.
+//!
+//! Durations are trusted across hosts and timestamps are not: a span of another host is moved into its parent, with its
+//! descendants.
 
 use std::cmp::Reverse;
 
 use query::trace_reader::NONE;
 
-/// To allow for clock skew, a child that ends late by up to the root's duration divided by this still counts as
-/// awaited.
-const TOLERANCE: u64 = 1000;
+/// A child that outlasts its parent by up to its duration divided by this still counts as awaited. Asynchronous code
+/// ends spans in any order.
+const TOLERANCE: u64 = 10;
 
-/// A span in a list in which parents precede their children. Every span without a parent begins a path.
+/// A span in a list in which parents precede their children and siblings are ordered by start. Every span without a
+/// parent begins a path.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Interval {
     pub(crate) parent: u32,
     pub(crate) start: u64,
     pub(crate) end: u64,
+    /// Whether another clock than its parent's timed it.
+    pub(crate) is_remote: bool,
+    /// Whether it is a client or producer span.
+    pub(crate) is_call: bool,
+}
+
+impl Interval {
+    fn length(&self) -> u64 {
+        self.end - self.start
+    }
+
+    fn ends_by(&self, end: u64) -> bool {
+        self.end <= end.saturating_add(self.length() / TOLERANCE)
+    }
+}
+
+/// A span's nanoseconds on the path.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct OnPath {
+    pub(crate) own: u64,
+    /// With its descendants.
+    pub(crate) whole: u64,
+    start: u64,
+    /// The end of the part that no child has been assigned yet.
+    open_end: u64,
 }
 
 /// Buffers that are reused from request to request.
@@ -25,31 +54,35 @@ pub(crate) struct Interval {
 pub(crate) struct CriticalPath {
     pub(crate) spans: Vec<Interval>,
     order: Vec<u32>,
-    /// By span: the part of its time on the path that no child has been assigned yet.
-    open: Vec<(u64, u64)>,
-    own: Vec<u64>,
+    /// By span: the nanoseconds by which it was moved, modulo 2^64.
+    shifts: Vec<u64>,
+    is_leaf: Vec<bool>,
+    /// By span: the leaf that ends last among its children so far.
+    wrappers: Vec<u32>,
+    times: Vec<OnPath>,
 }
 
 impl CriticalPath {
-    /// The own time of each of `spans`, in nanoseconds.
-    pub(crate) fn own_times(&mut self) -> &[u64] {
+    /// The times of each of `spans`, which are changed.
+    pub(crate) fn times(&mut self) -> &[OnPath] {
+        self.correct_clock_skew();
+        self.nest_in_wrappers();
         let Self {
-            spans,
-            order,
-            open,
-            own,
+            spans, order, times, ..
         } = self;
-        let tolerance = spans.first().map_or(0, |root| (root.end - root.start) / TOLERANCE);
+        let between = |start: u64, end: u64| OnPath {
+            own: end - start,
+            whole: end - start,
+            start,
+            open_end: end,
+        };
         order.clear();
-        open.clear();
-        own.clear();
+        times.clear();
         for (at, span) in (0..).zip(&*spans) {
             if span.parent == NONE {
-                open.push((span.start, span.end));
-                own.push(span.end - span.start);
+                times.push(between(span.start, span.end));
             } else {
-                open.push((0, 0));
-                own.push(0);
+                times.push(OnPath::default());
                 order.push(at);
             }
         }
@@ -57,15 +90,69 @@ impl CriticalPath {
         order.sort_unstable_by_key(|at| (spans[*at as usize].parent, Reverse(spans[*at as usize].end), *at));
         for at in order.iter().map(|at| *at as usize) {
             let (child, parent) = (spans[at], spans[at].parent as usize);
-            let (from, moment) = open[parent];
-            let (start, end) = (child.start.max(from), child.end.min(moment));
-            if start < end && child.end <= moment.saturating_add(tolerance) {
-                (open[at], own[at]) = ((start, end), end - start);
-                own[parent] -= end - start;
-                open[parent].1 = start;
+            let (start, end) = (
+                child.start.max(times[parent].start),
+                child.end.min(times[parent].open_end),
+            );
+            // A callee that outlasts a call was awaited until the caller gave up.
+            let is_awaited = child.ends_by(spans[parent].end) || (child.is_remote && spans[parent].is_call);
+            if start < end && is_awaited {
+                times[at] = between(start, end);
+                times[parent].own -= end - start;
+                times[parent].open_end = start;
             }
         }
-        own
+        times
+    }
+
+    fn correct_clock_skew(&mut self) {
+        self.shifts.clear();
+        for at in 0..self.spans.len() {
+            let span = self.spans[at];
+            let mut start = span.start;
+            if let Some(parent) = self.spans.get(span.parent as usize) {
+                start = start.wrapping_add(self.shifts[span.parent as usize]);
+                if span.is_remote {
+                    start = start.min(parent.end.saturating_sub(span.length())).max(parent.start);
+                }
+            }
+            self.shifts.push(start.wrapping_sub(span.start));
+            (self.spans[at].start, self.spans[at].end) = (start, start.saturating_add(span.length()));
+        }
+    }
+
+    /// Reactive frameworks record a handler beside the call that it waits for, and not above it. A span that encloses a
+    /// sibling of at least half its length, and has no children, therefore becomes that sibling's parent.
+    fn nest_in_wrappers(&mut self) {
+        let Self {
+            spans,
+            is_leaf,
+            wrappers,
+            ..
+        } = self;
+        is_leaf.clear();
+        is_leaf.extend(spans.iter().map(|span| !span.is_call && !span.is_remote));
+        for span in spans.iter().filter(|span| span.parent != NONE) {
+            is_leaf[span.parent as usize] = false;
+        }
+        wrappers.clear();
+        wrappers.resize(spans.len(), NONE);
+        for at in 0..spans.len() {
+            let span = spans[at];
+            let Some(latest) = wrappers.get_mut(span.parent as usize) else {
+                continue;
+            };
+            let wrapper = spans.get(*latest as usize);
+            if is_leaf[at] {
+                if span.ends_by(spans[span.parent as usize].end) && wrapper.is_none_or(|known| known.end < span.end) {
+                    *latest = at as u32;
+                }
+            } else if wrapper.is_some_and(|wrapper| {
+                wrapper.start <= span.start && span.end <= wrapper.end && span.length() >= wrapper.length() / 2
+            }) {
+                spans[at].parent = *latest;
+            }
+        }
     }
 }
 
@@ -73,34 +160,69 @@ impl CriticalPath {
 mod tests {
     use super::*;
 
-    fn own(spans: &[(u32, u64, u64)]) -> Vec<u64> {
+    /// Kinds: `c` is a call, `r` is remote.
+    fn own(spans: &[(u32, u64, u64, char)]) -> Vec<u64> {
         let mut path = CriticalPath::default();
-        path.spans.extend(
-            spans
-                .iter()
-                .map(|&(parent, start, end)| Interval { parent, start, end }),
-        );
-        path.own_times().to_vec()
+        path.spans
+            .extend(spans.iter().map(|&(parent, start, end, kind)| Interval {
+                parent,
+                start,
+                end,
+                is_remote: kind == 'r',
+                is_call: kind == 'c',
+            }));
+        path.times().iter().map(|time| time.own).collect()
     }
 
     #[test]
     fn concurrent_and_detached_children_are_off_the_path() {
         let spans = [
-            (NONE, 0, 100),
-            (0, 10, 30),
-            (0, 10, 50),
-            (2, 20, 45),
-            (0, 60, 90),
-            (0, 95, 300),
+            (NONE, 0, 100, ' '),
+            (0, 10, 30, 'c'),
+            (0, 10, 50, ' '),
+            (2, 20, 45, ' '),
+            (0, 60, 90, ' '),
+            (0, 95, 300, ' '),
         ];
         assert_eq!(own(&spans), [30, 0, 15, 25, 30, 0]);
     }
 
+    #[test]
+    fn overlapping_calls_leave_their_parent_no_time() {
+        assert_eq!(
+            own(&[(NONE, 0, 90, ' '), (0, 0, 60, 'c'), (0, 30, 90, 'c')]),
+            [0, 30, 60]
+        );
+    }
+
+    #[test]
+    fn another_hosts_clock_does_not_matter() {
+        for start in [0, 1_005, 1_020, 9_000] {
+            let callee = [(1, start, start + 500, 'r'), (2, start + 100, start + 400, ' ')];
+            let spans = [[(NONE, 1_000, 1_510, ' '), (0, 1_001, 1_509, 'c')], callee].concat();
+            assert_eq!(own(&spans), [2, 8, 200, 300], "{start}");
+        }
+    }
+
+    #[test]
+    fn a_call_that_times_out_waited_for_its_callee() {
+        assert_eq!(own(&[(NONE, 0, 100, 'c'), (0, 5, 900, 'r')]), [0, 100]);
+    }
+
+    #[test]
+    fn a_handler_beside_its_call_does_not_hide_it() {
+        assert_eq!(
+            own(&[(NONE, 0, 100, ' '), (0, 1, 99, ' '), (0, 3, 98, 'c')]),
+            [2, 3, 95]
+        );
+    }
+
     proptest::proptest! {
         #[test]
-        fn own_times_add_up_to_the_duration(children in proptest::collection::vec((0..99_u32, 0..6000_u64, 0..3000_u64), 0..30)) {
-            let mut spans = vec![(NONE, 500, 5500)];
-            spans.extend((1..).zip(children).map(|(at, (parent, start, length))| (parent % at, start, start + length)));
+        fn own_times_add_up_to_the_duration(children in proptest::collection::vec((0..99_u32, 0..6000_u64, 0..3000_u64, 0..3_usize), 0..30)) {
+            let mut spans = vec![(NONE, 500, 5500, ' ')];
+            let child = |(at, (parent, start, length, kind)): (u32, (u32, u64, u64, usize))| (parent % at, start, start + length, [' ', 'c', 'r'][kind]);
+            spans.extend((1..).zip(children).map(child));
             proptest::prop_assert_eq!(own(&spans).iter().sum::<u64>(), 5000);
         }
     }

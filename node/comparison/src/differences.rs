@@ -2,13 +2,14 @@
 //!
 //! Each fact gets a limit from the old requests, and Fisher's exact test compares how many requests of each side reach
 //! it. If the old pods have drifted too, only their requests since minute 0 count. The Benjamini-Hochberg procedure
-//! corrects for multiple testing.
+//! corrects for multiple testing. A difference that a changed mix of endpoints explains is none ([`crate::shapes`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use crate::SECOND;
 use crate::facts::Measure;
+use crate::shapes::{EXCEPTIONS, is_changed_mix};
 use crate::statistics::{Count, fisher, nth, quantile, rank};
 use crate::table::{Column, Period, Table};
 
@@ -25,6 +26,9 @@ const MORE_TIME: f32 = 2.0;
 /// The share of an attribute's value has to double, with the required increase clamped to this range. Traces of one
 /// user or batch share values, so small differences would pass a test that assumes independence.
 const MORE_OFTEN: (f64, f64) = (0.25, 0.4);
+/// Whether a request makes an optional call depends on its data, which runs of requests share. So this many count as
+/// one, unless a call that was always made is now mostly missing.
+const RUN: usize = 10;
 /// The old pods have drifted if a value has grown by this factor since minute 0.
 const DRIFT: f32 = 1.2;
 /// Significance level of the tests that involve only the old pods' requests since minute 0.
@@ -54,16 +58,43 @@ impl Default for Thresholds {
     }
 }
 
+/// The two sides of a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Subject {
+    /// Old and new pods, so that differences between machines, moments and names have to be discounted.
+    Rollout,
+    /// Selected traces and others.
+    Selection,
+    /// A window and the time before it. An incident lasts for several slices of this length.
+    Window { slice_nanos: u64 },
+}
+
+impl Subject {
+    /// The fewest old and new requests that are compared. A window allows fewer, because it also weighs by how much
+    /// they exceed the old ones.
+    pub(crate) fn requests_min(self) -> (usize, usize) {
+        match self {
+            Self::Rollout | Self::Selection => (OLD_MIN, NEW_MIN),
+            Self::Window { .. } => (OLD_MIN / 2, SLICES_MIN),
+        }
+    }
+}
+
 pub(crate) struct Rules<'a> {
     pub(crate) thresholds: &'a Thresholds,
     /// The significance level.
     pub(crate) level: f64,
-    /// Whether pods are compared, so that differences between machines, moments and names have to be discounted.
-    pub(crate) is_rollout: bool,
+    pub(crate) subject: Subject,
     /// Whether old pods still receive requests.
     pub(crate) together: bool,
     /// The minimum number of new requests for comparing times.
     pub(crate) timed_min: usize,
+}
+
+impl Rules<'_> {
+    pub(crate) fn is_rollout(&self) -> bool {
+        self.subject == Subject::Rollout
+    }
 }
 
 pub(crate) struct Difference<'a> {
@@ -83,9 +114,10 @@ pub(crate) struct Difference<'a> {
 }
 
 /// The significant differences.
-pub(crate) fn differences<'a>(tables: &'a [Table<'a>], rules: &Rules<'_>) -> Vec<Difference<'a>> {
+pub(crate) fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules: &Rules<'_>) -> Vec<Difference<'a>> {
     let (mut found, mut tests) = (Vec::new(), 0);
-    for table in tables.iter().filter(|table| table.old_rows().len() >= OLD_MIN) {
+    let (old_min, _) = rules.subject.requests_min();
+    for table in tables.filter(|table| table.old_rows().len() >= old_min) {
         for test in table
             .columns
             .iter()
@@ -127,7 +159,7 @@ struct Test<'a, 'r> {
 impl<'a, 'r> Test<'a, 'r> {
     /// `None` if the fact cannot be tested.
     fn new(table: &'a Table<'a>, column: &'a Column<'a>, rules: &'r Rules<'r>) -> Option<Self> {
-        let measure = column.fact.measure;
+        let measure = column.measure;
         // Calls and times are compared only in the second half of the period, when caches are warm.
         let (concurrent, new) = match measure.is_binary() {
             true => (table.rows(Period::OldEarly, Period::OldLate), table.new_rows()),
@@ -136,9 +168,9 @@ impl<'a, 'r> Test<'a, 'r> {
                 table.rows(Period::NewLate, Period::NewLate),
             ),
         };
-        let is_new_name = rules.is_rollout && column.old == 0;
+        let is_new_name = rules.is_rollout() && column.old == 0;
         let is_untimed = measure.is_time() && (is_new_name || new.len() < rules.timed_min);
-        if measure == Measure::Retries || new.len() < NEW_MIN || is_untimed {
+        if measure.is_descriptive() || new.len() < rules.subject.requests_min().1 || is_untimed {
             return None;
         }
         // A call or an error may only have been renamed, so it is counted together with the facts that it may have
@@ -201,18 +233,35 @@ impl<'a, 'r> Test<'a, 'r> {
                     old.share() + errors / 2.0,
                 )
             }
+            // Only calls that have largely vanished get a table.
+            Measure::Missing => (true, (old.share() + new.share()) / 2.0),
             _ => (new.hits >= self.hits_min(quantile), (1.0 - quantile) / 2.0),
         };
-        let is_spread = || {
-            if self.rules.is_rollout {
-                self.is_spread(limit, pod_share)
-            } else {
-                new.hits >= NEW_MIN
-            }
-        };
-        if !is_large || !is_spread() {
+        if !is_large {
             return None;
         }
+        let (is_spread, excess) = match self.rules.subject {
+            Subject::Rollout => (self.is_spread(limit, pod_share), None),
+            Subject::Selection => (new.hits >= NEW_MIN, None),
+            Subject::Window { slice_nanos } => {
+                let lasting = self.lasting_value(limit, slice_nanos);
+                // Where the old times have two modes, a small shift between them moves the median a long way.
+                let is_shift = new.share() < (2.0 * old.share()).min(0.9);
+                (
+                    lasting.is_some() && !(is_shift && self.measure.is_time()),
+                    lasting.filter(|_| self.measure.is_time()),
+                )
+            }
+        };
+        // An error changes a request's shape, so shapes cannot explain it.
+        let has_shape = !matches!(self.measure, Measure::Failed | Measure::Error | Measure::Missing);
+        let sides = [old_rows.clone(), self.new.clone()];
+        if !is_spread || (has_shape && is_changed_mix(&self.table.shapes, |at| self.values[at] >= limit, sides)) {
+            return None;
+        }
+        let chance_of_excess = excess
+            .filter(|_| quantile == MEDIAN)
+            .map_or(1.0, |value| self.chance_of_excess(value, limit));
         // Old pods that no longer run will send no more requests, so in that case the earlier baseline has to suffice.
         let differs_now = concurrent.of == 0 || !self.rules.together || fisher(concurrent, new) <= CONCURRENT_LEVEL;
         Some(Difference {
@@ -224,10 +273,42 @@ impl<'a, 'r> Test<'a, 'r> {
             new_rows: self.new.clone(),
             old,
             new,
-            p: fisher(old, new),
+            p: self.chance(old, new) * chance_of_excess,
             confidence: 0.0,
             is_confirmed: differs_now && (is_concurrent_enough || !has_drifted),
         })
+    }
+
+    fn chance(&self, old: Count, new: Count) -> f64 {
+        let is_clear = old.share() <= EXCEPTIONS && new.share() >= 0.5;
+        if self.measure != Measure::Missing || is_clear {
+            return fisher(old, new);
+        }
+        let [old, new] = [old, new].map(|Count { hits, of }| Count {
+            hits: hits.div_ceil(RUN),
+            of: of.div_ceil(RUN),
+        });
+        fisher(old, new)
+    }
+
+    /// The largest value that new requests reach in [`SLICES_MIN`] time slices; `None` if it is below the limit.
+    fn lasting_value(&self, limit: f32, slice_nanos: u64) -> Option<f32> {
+        let mut slices = BTreeMap::new();
+        for at in self.new.clone().filter(|at| self.values[*at] >= limit) {
+            let slice = slices.entry(self.table.requests[at].start_unix_nanos / slice_nanos);
+            let largest = slice.or_insert(limit);
+            *largest = self.values[at].max(*largest);
+        }
+        let largest: Vec<f32> = slices.into_values().collect();
+        Some(nth(&largest, largest.len().checked_sub(SLICES_MIN)?))
+    }
+
+    /// Fisher's test only counts, so a handful of requests is never significant, however slow. But even in a tail so
+    /// heavy that it has no mean (Pareto, index 1), a time beyond all old ones is k times as long with probability 1/k.
+    /// That is not used for a slow tail, which may be a rare second mode that the old requests happen to lack.
+    fn chance_of_excess(&self, lasting: f32, limit: f32) -> f64 {
+        let largest = self.values[self.table.old_rows()].iter().copied().fold(limit, f32::max);
+        f64::from(largest / lasting).min(1.0).powi(SLICES_MIN as i32)
     }
 
     /// Rules out most facts with one count of the old requests, before any quantile of them is computed.
@@ -259,7 +340,7 @@ impl<'a, 'r> Test<'a, 'r> {
             return 1.0;
         }
         let mut usual = quantile(&self.values[old_rows.clone()], at);
-        if self.measure.is_time() && self.rules.is_rollout {
+        if self.measure.is_time() && self.rules.is_rollout() {
             // Machines differ, so new pods are compared with the slowest old pod.
             let pods = self.by_pod(old_rows, OLD_MIN);
             usual = pods.iter().map(|values| quantile(values, at)).fold(usual, f32::max);

@@ -3,9 +3,11 @@
 //! A request begins with a root, or with a server or consumer span whose parent is in another pod. It consists of that
 //! span and its descendants in the same pod, so a trace may pass through both versions. Only the earliest request of
 //! each operation in a trace counts, because retries and calls in a loop are not independent. For a selection, the
-//! whole trace is the request.
+//! whole trace is the request. For "what changed?", [`services`] finds the requests to all services.
 
+mod labels;
 mod measure;
+mod services;
 
 use std::ops::Range;
 
@@ -33,6 +35,17 @@ pub(crate) struct Extracted {
     pub(crate) skipped_keys: Vec<String>,
 }
 
+/// The extent of a request, which decides its facts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Grain {
+    /// One pod's spans. A call's time includes the callee's.
+    Rollout,
+    /// One pod's spans. Callees are requests too, so time and errors count only where they arise.
+    Service,
+    /// All spans. Facts name their service, attributes are facts, and each consumer begins its own critical path.
+    Trace,
+}
+
 /// The columns of one chunk, and the requests found in it so far.
 struct Extraction<'a> {
     chunk: &'a dyn Chunk,
@@ -46,10 +59,12 @@ struct Extraction<'a> {
     pods: Vec<(u64, Pod)>,
     starts: Vec<u64>,
     kinds: Vec<u64>,
-    /// The spans of all requests. A parent is a position within its request.
+    /// The spans of all requests, with the first spans of their callees. A parent is a position within its request.
     spans: Vec<TreeNode>,
     /// By request: its part of `spans`.
     extents: Vec<Range<usize>>,
+    /// By request: the row of the client span that called it.
+    calls: Vec<Option<u32>>,
     found: Extracted,
 }
 
@@ -88,12 +103,13 @@ pub(crate) fn extract(
         reader,
         spans: Vec::new(),
         extents: Vec::new(),
+        calls: Vec::new(),
         found: Extracted::default(),
     };
     match &scan.unit {
         Unit::Requests(sides) => {
             extraction.find_requests(sides)?;
-            extraction.measure(false)?;
+            extraction.measure(Grain::Rollout)?;
         }
         Unit::Traces {
             search,
@@ -102,8 +118,13 @@ pub(crate) fn extract(
         } => {
             extraction.find_traces(search, *selected, roots)?;
             if !roots.is_empty() {
-                extraction.measure(true)?;
+                extraction.measure(Grain::Trace)?;
             }
+        }
+        Unit::Services { search, stratum } => {
+            extraction.find_services(search.as_deref(), *stratum)?;
+            extraction.measure(Grain::Service)?;
+            extraction.merge_repeats();
         }
     }
     extraction.found.pods = extraction.pods.into_iter().map(|(_, pod)| pod).collect();
@@ -190,9 +211,9 @@ impl Extraction<'_> {
             firsts.sort_unstable();
             firsts.dedup_by_key(|(operation, ..)| *operation);
             firsts.retain(|(.., stratum)| levels.keeps(*stratum, &self.traces.ids[ordinal as usize]));
-            members.assign(&tree, firsts.iter().map(|(_, _, at, _)| *at), |row| self.pod(row).0);
-            for ((operation, _, _, stratum), spans) in firsts.iter().zip(&members.spans) {
-                self.add(spans, *operation, *stratum);
+            members.assign(&tree, firsts.iter().map(|(_, _, at, _)| *at), self);
+            for ((operation, _, at, stratum), spans) in firsts.iter().zip(&members.spans) {
+                self.add(spans, tree.get(tree[*at].parent as usize), *operation, *stratum);
             }
         }
         Ok(())
@@ -257,14 +278,18 @@ impl Extraction<'_> {
                     .levels
                     .keeps(first_stratum + class, &self.traces.ids[ordinal as usize])
             {
-                self.add(&tree, operation, first_stratum + class);
+                self.add(&tree, None, operation, first_stratum + class);
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, spans: &[TreeNode], operation: u32, stratum: u8) {
+    /// `parent` is that of the first span.
+    fn add(&mut self, spans: &[TreeNode], parent: Option<&TreeNode>, operation: u32, stratum: u8) {
         let row = spans[0].row;
+        let is_call = |call: &u32| measure::is_call(self.kinds[*call as usize]) && !self.is_detached(row, *call);
+        let call = parent.map(|parent| parent.row).filter(is_call);
+        self.calls.push(call);
         self.extents.push(self.spans.len()..self.spans.len() + spans.len());
         self.spans.extend_from_slice(spans);
         let request = Request {
@@ -292,8 +317,9 @@ struct Members {
 }
 
 impl Members {
-    /// One pass: a span belongs to the request of its parent, unless the pod changes.
-    fn assign(&mut self, tree: &[TreeNode], firsts: impl Iterator<Item = usize>, pod: impl Fn(u32) -> u64) {
+    /// One pass: a span belongs to the request of its parent. Where the pod changes, only that span does, and only if
+    /// it is awaited.
+    fn assign(&mut self, tree: &[TreeNode], firsts: impl Iterator<Item = usize>, extraction: &Extraction<'_>) {
         self.places.clear();
         self.places.resize(tree.len(), None);
         for (request, at) in firsts.enumerate() {
@@ -308,12 +334,19 @@ impl Members {
             self.places[at] = Some((request, 0));
         }
         for (at, node) in tree.iter().enumerate() {
-            if let Some(&Some((request, parent))) = self.places.get(node.parent as usize)
-                && pod(node.row) == pod(tree[node.parent as usize].row)
-            {
+            let Some(&Some((request, parent))) = self.places.get(node.parent as usize) else {
+                continue;
+            };
+            let parent_row = tree[node.parent as usize].row;
+            if !extraction.is_remote(node.row, parent_row) {
+                if self.places[at].is_some() {
+                    continue;
+                }
                 self.places[at] = Some((request, self.spans[request].len() as u32));
-                self.spans[request].push(TreeNode { parent, ..*node });
+            } else if extraction.is_detached(node.row, parent_row) {
+                continue;
             }
+            self.spans[request].push(TreeNode { parent, ..*node });
         }
     }
 }

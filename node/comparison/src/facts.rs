@@ -40,16 +40,42 @@ pub enum Measure {
     Time,
     /// 1 if a span has this value.
     Attribute,
+    /// Milliseconds that calls take beyond the spans of their callees: in networks, proxies and queues of connections.
+    /// `service` is the callee, `name` the call and `detail` the caller. All are empty for the call to the request itself.
+    Transit,
+    /// Milliseconds on the critical path that are not spent on calls to other traced pods.
+    Own,
+    /// 1 if a request lacks a call that it usually makes. Derived from `Calls` by [`crate::shapes`].
+    Missing,
+    /// 1 if a request with a generic name is for this path, or reaches this operation. Tells endpoints apart.
+    Route,
+    /// 1 if the request ran in this one of [`PLACES`].
+    Place,
+    /// How many such requests the trace waited for; less than 1 for one beside the critical path.
+    Weight,
 }
 
+/// The names of `Place` facts, narrowest first.
+pub(crate) const PLACES: [&str; 4] = ["pod", "node", "zone", "version"];
+
 impl Measure {
+    pub(crate) const COUNT: usize = Self::Weight as usize + 1;
+
     /// Whether values are 0 or 1.
     pub(crate) fn is_binary(self) -> bool {
-        matches!(self, Self::Failed | Self::Error | Self::Attribute)
+        matches!(
+            self,
+            Self::Failed | Self::Error | Self::Attribute | Self::Missing | Self::Route | Self::Place
+        )
+    }
+
+    /// Whether the measure only describes a request, so that its changes are no findings.
+    pub(crate) fn is_descriptive(self) -> bool {
+        matches!(self, Self::Retries | Self::Route | Self::Place | Self::Weight)
     }
 
     pub fn is_time(self) -> bool {
-        matches!(self, Self::Duration | Self::Time)
+        matches!(self, Self::Duration | Self::Time | Self::Transit | Self::Own)
     }
 }
 
@@ -57,7 +83,7 @@ impl Measure {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Fact {
     pub measure: Measure,
-    /// Empty in a rollout.
+    /// The span's service if the request is a whole trace. Otherwise empty, or the callee that the fact is about.
     pub service: String,
     /// A span's name or an attribute's key.
     pub name: String,
@@ -66,6 +92,15 @@ pub struct Fact {
 }
 
 impl Fact {
+    pub(crate) fn new(measure: Measure, service: &str, name: &str, detail: &str) -> Self {
+        Self {
+            measure,
+            service: service.to_owned(),
+            name: name.to_owned(),
+            detail: detail.to_owned(),
+        }
+    }
+
     pub(crate) const fn of_request(measure: Measure) -> Self {
         Self {
             measure,
@@ -111,6 +146,13 @@ impl Requests {
     #[inline]
     pub fn values_of(&self, request: &Request) -> &[(u32, f32)] {
         &self.values[request.values.clone()]
+    }
+
+    /// The value of the request's first fact of this measure.
+    pub(crate) fn value_of(&self, request: &Request, measure: Measure) -> Option<f32> {
+        let mut values = self.values_of(request).iter();
+        let found = values.find(|(fact, _)| self.facts[*fact].measure == measure);
+        found.map(|(_, value)| *value)
     }
 
     /// Adds the requests of `other` that `keep` accepts, with only the names that they use.
@@ -176,6 +218,10 @@ impl<T: Clone + Eq + Hash> Dictionary<T> {
             self.numbers.insert(value.clone(), number);
             number
         })
+    }
+
+    pub(crate) fn number_of(&self, value: &T) -> Option<u32> {
+        self.numbers.get(value).copied()
     }
 }
 

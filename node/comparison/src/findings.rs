@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use conventions::is_generic_name;
 use query::value::Static;
 
 use crate::answer::{Finding, Kind, Sides, rounded};
-use crate::differences::{Difference, MEDIAN, Rules};
+use crate::differences::{Difference, MEDIAN, Rules, Subject};
 use crate::facts::{Fact, Measure};
 use crate::statistics::{Count, quantile};
 
@@ -15,44 +16,57 @@ const ATTRIBUTES_MAX: usize = 10;
 const PART_MIN: f64 = 0.05;
 
 /// A difference with its typical values.
-struct Effect<'a> {
-    difference: Difference<'a>,
-    fact: &'a Fact,
-    old: f64,
-    new: f64,
-    traces: Sides<String>,
+pub(crate) struct Effect<'a> {
+    pub(crate) difference: Difference<'a>,
+    pub(crate) fact: &'a Fact,
+    pub(crate) measure: Measure,
+    pub(crate) old: f64,
+    pub(crate) new: f64,
+    /// The positions of the new requests that reach the limit.
+    pub(crate) hits: Vec<usize>,
+    /// The median duration of the old requests, and of the hits.
+    pub(crate) durations: [f64; 2],
+    pub(crate) traces: Sides<String>,
     is_retry: bool,
     /// Whether it is a reason to stop a rollout.
-    is_harmful: bool,
+    pub(crate) is_harmful: bool,
+}
+
+/// One effect for each fact, ordered by operation. Where both quantiles differ, the median is reported.
+pub(crate) fn effects<'a>(mut differences: Vec<Difference<'a>>, rules: &Rules<'_>) -> Vec<Effect<'a>> {
+    let key = |one: &Difference<'a>| (one.table.operation, one.column.fact, one.column.measure);
+    differences.sort_by_key(|one| (key(one), one.quantile != MEDIAN));
+    differences.dedup_by_key(|one| key(one));
+    differences.into_iter().map(|one| Effect::of(one, rules)).collect()
 }
 
 /// `service` is the service of a rollout, whose facts do not include one.
-pub(crate) fn findings(mut differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
-    // Where both quantiles differ, the median is reported.
-    differences.sort_by_key(|one| (one.table.operation, one.column.fact, one.quantile != MEDIAN));
-    differences.dedup_by_key(|one| (one.table.operation, one.column.fact));
-    let effects: Vec<Effect<'_>> = differences.into_iter().map(|one| Effect::of(one, rules)).collect();
+pub(crate) fn findings(differences: Vec<Difference<'_>>, rules: &Rules<'_>, service: &str) -> Vec<Finding> {
+    let effects = effects(differences, rules);
     let mut ranked = Vec::new();
     for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
-        let of = |measure| effects.iter().filter(move |effect| effect.fact.measure == measure);
-        let largest = of(Measure::Time).map(Effect::growth).fold(f64::MIN_POSITIVE, f64::max);
+        let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
+        let parts = of(Measure::Time).chain(of(Measure::Transit));
+        let largest = parts.map(Effect::growth).fold(f64::MIN_POSITIVE, f64::max);
         for effect in effects {
             let same_span = |measure| of(measure).find(|other| *other.fact == effect.fact.with(measure));
             let is_explained_by = |measure| of(measure).map(Effect::growth).sum::<f64>() >= effect.growth() / 2.0;
-            let time = match effect.fact.measure {
-                Measure::Duration if is_explained_by(Measure::Time) => continue,
+            let has_more_calls = of(Measure::Calls).next().is_some();
+            let is_part = matches!(effect.measure, Measure::Time | Measure::Transit);
+            // In a rollout, the time of a call includes its transit.
+            let has_transit = rules.is_rollout() && !effect.fact.detail.is_empty() && !has_more_calls;
+            let time = match effect.measure {
+                Measure::Duration if is_explained_by(Measure::Time) || is_explained_by(Measure::Transit) => continue,
                 Measure::Failed if is_explained_by(Measure::Error) => continue,
-                Measure::Awaited if of(Measure::Calls).next().is_some() => continue,
+                Measure::Awaited if has_more_calls => continue,
+                Measure::Transit if has_more_calls && rules.is_rollout() => continue,
                 Measure::Time if same_span(Measure::Calls).is_some() => continue,
-                Measure::Time if !rules.is_rollout && effect.growth() < largest * PART_MIN => continue,
+                Measure::Time if has_transit && is_explained_by(Measure::Transit) => continue,
+                _ if is_part && !rules.is_rollout() && effect.growth() < largest * PART_MIN => continue,
                 Measure::Calls => same_span(Measure::Time),
                 _ => None,
             };
-            let part = if effect.fact.measure == Measure::Time {
-                effect.growth() / largest
-            } else {
-                1.0
-            };
+            let part = if is_part { effect.growth() / largest } else { 1.0 };
             let weight = effect.difference.table.share * effect.affected() * part;
             ranked.push((weight, effect.finding(time, rules, service)));
         }
@@ -60,8 +74,16 @@ pub(crate) fn findings(mut differences: Vec<Difference<'_>>, rules: &Rules<'_>, 
     let class = |finding: &Finding| (!finding.fails, finding.kind == Kind::Attribute);
     ranked.sort_by(|a, b| class(&a.1).cmp(&class(&b.1)).then(b.0.total_cmp(&a.0)));
     let (mut others, mut keys) = (0..FINDINGS_MAX, BTreeSet::new());
-    let findings = ranked.into_iter().map(|(_, finding)| finding);
-    let findings = findings.filter(|finding| match finding.kind {
+    let mut findings: Vec<Finding> = Vec::new();
+    for (_, finding) in ranked {
+        // A slow service shows in several of its spans, and under every root that reaches it.
+        let is_same = |known: &&mut Finding| known.kind == Kind::Time && known.service == finding.service;
+        match findings.iter_mut().find(is_same) {
+            Some(known) if finding.kind == Kind::Time && !rules.is_rollout() => known.effects.push(finding.message),
+            _ => findings.push(finding),
+        }
+    }
+    let findings = findings.into_iter().filter(|finding| match finding.kind {
         Kind::Attribute => keys.len() < ATTRIBUTES_MAX && keys.insert(finding.what.clone()),
         _ => others.next().is_some(),
     });
@@ -73,23 +95,21 @@ impl<'a> Effect<'a> {
         let Difference {
             table, column, limit, ..
         } = difference;
-        let fact = column.fact;
-        let (values, durations) = (
-            table.sum(|other| std::ptr::eq(other, column)),
-            table.total(Measure::Duration),
-        );
+        let (fact, measure) = (column.fact, column.measure);
+        let (values, durations) = (table.sum(|other| std::ptr::eq(other, column)), &table.durations);
         let hits: Vec<usize> = difference.new_rows.clone().filter(|at| values[*at] >= limit).collect();
         let usual: Vec<usize> = difference.old_rows.clone().filter(|at| values[*at] < limit).collect();
         let of_hits = |values: &[f32]| hits.iter().map(|at| values[*at]).collect::<Vec<_>>();
         let medians = |values: &[f32]| {
             [&values[difference.old_rows.clone()], &of_hits(values)].map(|side| f64::from(quantile(side, MEDIAN)))
         };
-        let [old, new] = if fact.measure.is_binary() {
+        let [old, new] = if measure.is_binary() {
             [difference.old.share(), difference.new.share()]
         } else {
             medians(&values)
         };
-        let is_harmful = match fact.measure {
+        let [before, after] = medians(durations);
+        let is_harmful = match measure {
             // A new call that is made once is usually a feature. If its target is not called more often, the call was
             // only renamed.
             Measure::Calls if column.old == 0 => {
@@ -99,10 +119,10 @@ impl<'a> Effect<'a> {
                 new > 1.0 && after - before >= new / 2.0
             }
             // Time also moves between spans, when a concurrent call gets faster or a span is no longer recorded.
-            Measure::Time => {
-                let [before, after] = medians(&durations);
-                rules.together && after - before >= (new - old) / 4.0
-            }
+            Measure::Transit if fact.service.is_empty() => rules.together && new - old >= before / 2.0,
+            Measure::Time | Measure::Own | Measure::Transit => rules.together && after - before >= (new - old) / 4.0,
+            // A call without a target that took no time with it may only have lost its instrumentation.
+            Measure::Missing => !fact.detail.is_empty() || after < before * 0.9,
             Measure::Duration => rules.together,
             _ => true,
         };
@@ -111,7 +131,7 @@ impl<'a> Effect<'a> {
             true => old,
             false => quantile(&values[difference.old_rows.clone()], difference.quantile).into(),
         };
-        let is_retry = fact.measure == Measure::Calls && {
+        let is_retry = measure == Measure::Calls && {
             let retries = fact.with(Measure::Retries);
             Count::reaching(&of_hits(&table.sum(|other| *other.fact == retries)), 1.0).share() >= 0.5
         };
@@ -127,13 +147,16 @@ impl<'a> Effect<'a> {
         };
         let traces = Sides {
             old: example(usual),
-            new: example(hits),
+            new: example(hits.clone()),
         };
         Self {
             difference,
             fact,
+            measure,
             old,
             new,
+            hits,
+            durations: [before, after],
             traces,
             is_retry,
             is_harmful,
@@ -141,20 +164,20 @@ impl<'a> Effect<'a> {
     }
 
     /// The additional share of requests that reach the limit.
-    fn affected(&self) -> f64 {
+    pub(crate) fn affected(&self) -> f64 {
         self.difference.new.share() - self.difference.old.share()
     }
 
     /// The increase in the mean of all requests, roughly.
-    fn growth(&self) -> f64 {
-        match self.fact.measure.is_binary() {
+    pub(crate) fn growth(&self) -> f64 {
+        match self.measure.is_binary() {
             true => self.new - self.old,
             false => (self.new - self.old) * self.difference.new.share(),
         }
     }
 
     /// `time` is the effect on the time of the same calls, if there is one.
-    fn finding(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> Finding {
+    pub(crate) fn finding(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> Finding {
         let Difference {
             table,
             old,
@@ -163,17 +186,16 @@ impl<'a> Effect<'a> {
             ..
         } = self.difference;
         let (fact, operation) = (self.fact, table.operation);
-        let message = self.message(time, rules);
+        let message = format!("{}: {}", short(&operation.name), self.words(time, rules, service));
         let texts = [&message, &operation.name, &fact.name, &fact.detail];
         let is_ignored = rules
             .thresholds
             .ignore
             .iter()
             .any(|part| texts.iter().any(|text| text.contains(part)));
-        let service = [&*fact.service, &operation.service]
-            .into_iter()
-            .find(|name| !name.is_empty())
-            .unwrap_or(service);
+        let [caller, _] = self.link(service);
+        let is_of_peer = self.measure == Measure::Error && matches!(rules.subject, Subject::Window { .. });
+        let service = first_name([if is_of_peer { "" } else { &fact.service }, &operation.service, service]);
         let name = if fact.name.is_empty() {
             &operation.name
         } else {
@@ -184,24 +206,43 @@ impl<'a> Effect<'a> {
             Static::str(service),
             Static::str(name)
         );
-        let (kind, filter) = match fact.measure {
+        let (kind, filter) = match self.measure {
             Measure::Failed | Measure::Error => (Kind::Errors, format!("{spans} && status = error")),
-            Measure::Calls | Measure::Retries | Measure::Awaited => (Kind::Calls, spans),
-            Measure::Duration | Measure::Time => (Kind::Time, spans),
-            Measure::Attribute => (Kind::Attribute, format!("{} = {}", fact.name, fact.detail)),
+            Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing => (Kind::Calls, spans),
+            Measure::Duration | Measure::Time | Measure::Own | Measure::Weight => (Kind::Time, spans),
+            Measure::Transit => {
+                let [caller, callee] = [caller, service].map(Static::str);
+                let link = format!("resource.service.name = {callee} && parent.resource.service.name = {caller}");
+                (Kind::Time, link)
+            }
+            Measure::Attribute | Measure::Route | Measure::Place => {
+                (Kind::Attribute, format!("{} = {}", fact.name, fact.detail))
+            }
         };
+        let (what, detail) = match self.measure {
+            Measure::Transit => (format!("from {caller}"), String::new()),
+            _ => (fact.name.clone(), fact.detail.clone()),
+        };
+        // A vanished call is stated as the share of the requests that make it.
+        let values = [self.old, self.new].map(|value| {
+            if self.measure == Measure::Missing {
+                1.0 - value
+            } else {
+                value
+            }
+        });
         Finding {
             kind,
-            fails: rules.is_rollout && self.is_harmful && !is_ignored,
+            fails: rules.is_rollout() && self.is_harmful && !is_ignored,
             message,
             operation: operation.name.clone(),
             caller: operation.caller.clone(),
             service: service.to_owned(),
-            what: fact.name.clone(),
-            detail: fact.detail.clone(),
-            old: rounded(self.old),
-            new: rounded(self.new),
-            times: (self.old > 0.0).then(|| rounded(self.new / self.old)),
+            what,
+            detail,
+            old: rounded(values[0]),
+            new: rounded(values[1]),
+            times: (values[0] > 0.0).then(|| rounded(values[1] / values[0])),
             confidence: rounded(confidence),
             filter,
             requests: Sides {
@@ -209,19 +250,42 @@ impl<'a> Effect<'a> {
                 new: [new.hits, new.of],
             },
             traces: self.traces.clone(),
+            effects: Vec::new(),
         }
     }
 
-    fn message(&self, time: Option<&Self>, rules: &Rules<'_>) -> String {
+    /// The caller and the callee of a `Transit` fact. `service` is the service of a rollout.
+    pub(crate) fn link<'s>(&'s self, service: &'s str) -> [&'s str; 2] {
+        let (fact, operation) = (self.fact, self.difference.table.operation);
+        let own = first_name([&operation.service, service]);
+        match fact.service.is_empty() {
+            true => [&operation.caller, own],
+            false => [first_name([&fact.detail, own]), &fact.service],
+        }
+    }
+
+    /// The span's name, with its target if the name says too little.
+    pub(crate) fn span(&self) -> String {
+        let Fact { name, detail, .. } = self.fact;
+        let is_vague = is_generic_name(name) || self.measure == Measure::Missing;
+        match is_vague && self.measure != Measure::Error && !detail.is_empty() {
+            true => format!("{} to {detail}", short(name)),
+            false => short(name).to_owned(),
+        }
+    }
+
+    /// The difference in words, without its operation.
+    pub(crate) fn words(&self, time: Option<&Self>, rules: &Rules<'_>, service: &str) -> String {
         let (Self { fact, old, new, .. }, operation) = (self, self.difference.table.operation);
-        let is_own = fact.name == operation.name && fact.service == operation.service;
-        let span = match fact.service == operation.service {
-            true => short(&fact.name).to_owned(),
-            false => format!("{} ({})", short(&fact.name), fact.service),
-        };
+        let is_local = rules.subject != Subject::Selection || fact.service == operation.service;
+        let is_own = fact.name == operation.name && is_local;
+        let mut span = self.span();
+        if !is_local {
+            span += &format!(" ({})", fact.service);
+        }
         // A selection may have few traces of one root, where "100 %" would mislead.
         let (others, affected) = (self.difference.old, self.difference.new);
-        let (share, usual) = match rules.is_rollout {
+        let (share, usual) = match rules.subject != Subject::Selection {
             true => (
                 format!("in {} % of requests", number(affected.share() * 100.0)),
                 format!("instead of {} %", number(others.share() * 100.0)),
@@ -239,25 +303,40 @@ impl<'a> Effect<'a> {
         };
         let calls = if *new == 1.0 { "call" } else { "calls" };
         let (old, new) = (number(*old), number(*new));
-        let mut words = match fact.measure {
+        let mut words = match self.measure {
             Measure::Error if !is_own => format!("{span} fails {shares}{detail}"),
             Measure::Failed | Measure::Error => format!("fails {shares}{detail}"),
-            Measure::Attribute => format!("{} = {} {shares}", fact.name, fact.detail),
+            Measure::Missing => format!("no longer calls {span}: it is missing {shares}"),
+            Measure::Transit => {
+                let [caller, callee] = self.link(service);
+                let call = if fact.name.is_empty() {
+                    String::new()
+                } else {
+                    format!(" for {}", short(&fact.name))
+                };
+                format!("{new} ms between {caller} and {callee}{call} instead of {old}")
+            }
+            Measure::Attribute | Measure::Route | Measure::Place => format!("{} = {} {shares}", fact.name, fact.detail),
             Measure::Calls if self.is_retry => format!("retries {span}, {new} calls instead of {old}"),
             Measure::Calls | Measure::Retries => format!("{new} {calls} of {span} instead of {old}"),
             Measure::Awaited => format!("waits for {new} calls one after the other instead of {old}"),
-            Measure::Duration => format!("takes {new} ms instead of {old}"),
+            Measure::Own => format!("{new} ms outside other services instead of {old}"),
+            Measure::Duration | Measure::Weight => format!("takes {new} ms instead of {old}"),
             Measure::Time if is_own && detail.is_empty() => format!("{new} ms in its own code instead of {old}"),
             Measure::Time => format!("waits {new} ms for {span} instead of {old}"),
         };
         if let Some(time) = time {
             words += &format!(", {} ms instead of {}", number(time.new), number(time.old));
         }
-        if !fact.measure.is_binary() && affected.share() < 0.9 {
+        if !self.measure.is_binary() && affected.share() < 0.9 {
             words += &format!(", {share}");
         }
-        format!("{}: {words}", short(&operation.name))
+        words
     }
+}
+
+fn first_name<const N: usize>(names: [&str; N]) -> &str {
+    names.into_iter().find(|name| !name.is_empty()).unwrap_or_default()
 }
 
 /// The method of a gRPC name (`shop.v1.Cart/GetCart`); any other name unchanged.
@@ -269,7 +348,7 @@ pub(crate) fn short(name: &str) -> &str {
 }
 
 /// Formats with about two significant digits, but keeps all digits before the point.
-fn number(value: f64) -> String {
+pub(crate) fn number(value: f64) -> String {
     let scale = match value {
         ..1.0 => 100.0,
         1.0..10.0 => 10.0,

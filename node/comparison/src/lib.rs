@@ -1,22 +1,24 @@
-//! Compares two sets of requests (canary analysis, or a selection against its baseline) and reports the significant
-//! differences.
+//! Compares two sets of requests (canary analysis, a selection against its baseline, or a window against the time
+//! before it) and reports the significant differences.
 //!
 //! ```text
 //! rollout:    chunks ─► pods::Inventory ─► plan::Plan ─┐                                   ┌► rollout::judge ───┐
 //!                                                      ├► scan::Collector ─► facts::Requests ┤                    ├► answer::Answer
 //! selection:  selection::Selection ────────────────────┘                                   └► Selection::explain ┘
+//! window:     changes::Question ─► scan::Collector ─► facts::Requests ─► Question::explain ─► changes::Changes
 //! ```
 //! A request is reduced to facts, such as: failed with this message, called the database 18 times, waited 15 ms for it.
 //! Facts are compared per operation, by Fisher's exact test. docs/query/rollouts.md states the rules;
 //! `tests/it/ground_truth.rs` measures their accuracy.
 //!
 //! Invariants:
-//! - a rollout's answer depends neither on how traces are cut into chunks nor on the order of the chunks;
+//! - without a stride, a rollout's answer depends neither on how traces are cut into chunks nor on the order of the chunks;
 //! - nothing here does I/O or reads a clock. The caller supplies the chunks, and must not request a verdict if one
 //!   could not be read.
 
 pub mod answer;
 mod cache;
+pub mod changes;
 mod codec;
 mod critical_path;
 mod differences;
@@ -28,6 +30,7 @@ pub mod pods;
 pub mod rollout;
 pub mod scan;
 pub mod selection;
+mod shapes;
 mod statistics;
 mod table;
 

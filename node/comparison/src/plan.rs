@@ -9,7 +9,7 @@ use query::source::TimeRange;
 use crate::answer::{Answer, Version};
 use crate::pods::{Activity, Inventory, Pod};
 use crate::rollout::{Checkpoint, MINUTES};
-use crate::scan::{PodSet, Scan, Side, Unit};
+use crate::scan::{PodSet, Scan, Side, Stride, Unit};
 use crate::{MINUTE, SECOND, between};
 
 /// The baseline of old requests begins this long before minute 0.
@@ -141,6 +141,10 @@ impl Question {
         let (old, new) = (side(old_pods, &self.old), side(listed(&new.pods), &self.new));
         let scan = |window, old, new| Scan {
             window,
+            stride: Stride {
+                from_unix_nanos: first,
+                ..Stride::NONE
+            },
             unit: Unit::Requests(Box::new([old, new])),
             service: Some(heading.service.clone()),
         };

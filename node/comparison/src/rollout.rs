@@ -6,10 +6,11 @@
 use crate::MINUTE;
 use crate::answer::{Answer, Finding, Outcome, Sides, Verdict, rounded};
 pub use crate::differences::Thresholds;
-use crate::differences::{OLD_MIN, Rules, TIMED_MIN, differences};
+use crate::differences::{OLD_MIN, Rules, Subject, TIMED_MIN, differences};
 use crate::facts::{Request, Requests};
 use crate::findings::{findings, short};
 use crate::scan::NEW;
+use crate::shapes;
 use crate::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 
 /// The checkpoints, in minutes after the first request to the new pods.
@@ -19,6 +20,16 @@ pub const MINUTES: [u64; 8] = [1, 2, 3, 5, 10, 20, 40, 60];
 const PASS_MINUTES: u64 = 3;
 const PASS_REQUESTS: usize = 50;
 const PASS_SHARE: f64 = 0.9;
+
+/// A verdict on a part of the chunks needs this many requests a side, so that it still sees errors in 1 % of them.
+const SAMPLED_MIN: usize = 3_000;
+
+/// Whether a verdict from scans with a stride needs more requests from before minute 0, and from the time since.
+pub fn needs_more(answer: &Answer, requests_max: usize) -> [bool; 2] {
+    let (Sides { old, new }, enough) = (answer.requests, SAMPLED_MIN.min(requests_max / 4));
+    let has_failed = answer.result.verdict == Verdict::Fail;
+    [old < enough, new < enough || answer.compared < PASS_SHARE].map(|is_few| is_few && !has_failed)
+}
 
 /// A moment at which a verdict is made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,20 +62,21 @@ impl Checkpoint {
 
 /// Completes `heading` with the verdict. Requests after the checkpoint are ignored.
 pub fn judge(heading: Answer, requests: &Requests, checkpoint: Checkpoint, thresholds: &Thresholds) -> Answer {
-    let (mut tables, left_out) = tables(requests, |request| checkpoint.period(request));
+    let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, |request| checkpoint.period(request));
     tables.sort_by(|a, b| b.share.total_cmp(&a.share));
+    let vanished = shapes::examine(&mut tables, OLD_MIN);
     let number = MINUTES.partition_point(|minutes| *minutes <= checkpoint.minutes);
     let rules = Rules {
         thresholds,
         level: 0.01 / (number * (number + 1)) as f64,
-        is_rollout: true,
+        subject: Subject::Rollout,
         together: tables
             .iter()
             .any(|table| !table.rows(Period::OldLate, Period::OldLate).is_empty()),
         // Times are not compared in the first minute, which is a cold start.
         timed_min: if number > 1 { TIMED_MIN } else { usize::MAX },
     };
-    let (confirmed, unconfirmed) = differences(&tables, &rules)
+    let (confirmed, unconfirmed) = differences(tables.iter().chain(&vanished), &rules)
         .into_iter()
         .partition(|one| one.is_confirmed);
     let [findings, unconfirmed_findings] =

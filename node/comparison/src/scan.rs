@@ -1,7 +1,9 @@
 //! Scans of a comparison: the requests to read, and a bounded sample of them.
 //!
 //! A stratum at level `n` keeps the traces whose hashed id begins with `n` zero bits. Its level rises while it holds
-//! too many requests, so the final sample does not depend on the order of the chunks.
+//! too many requests, so the final sample does not depend on the order of the chunks. A scan of many
+//! millions of spans also skips chunks ([`Stride`]). Blocks are sorted by trace id, so a row group is a sample by
+//! trace id too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,10 +32,52 @@ pub(crate) const STRATA_PER_ROOT: u8 = 3;
 pub(crate) const ROOTS_MAX: usize = 8;
 pub(crate) const STRATA: usize = ROOTS_MAX * STRATA_PER_ROOT as usize;
 
+/// One chunk of this many is read. Above 1, a chunk's split traces are left out, because joining them would read the
+/// skipped chunks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Stride {
+    /// For chunks whose spans all start before `from_unix_nanos`, and for the others. A rollout may need every request
+    /// since minute 0, but never all of its baseline.
+    pub steps: [usize; 2],
+    pub from_unix_nanos: u64,
+}
+
+impl Stride {
+    pub const NONE: Self = Self::every(1);
+    /// A step that yields too small a sample is divided by this.
+    const WIDENING: usize = 8;
+
+    pub const fn every(step: usize) -> Self {
+        Self {
+            steps: [step; 2],
+            from_unix_nanos: 0,
+        }
+    }
+
+    /// The position in `steps` for a chunk whose last span starts at this time.
+    pub fn part_of(self, latest_start: u64) -> usize {
+        usize::from(latest_start >= self.from_unix_nanos)
+    }
+
+    pub fn skips_chunks(self) -> bool {
+        self.steps.iter().any(|step| *step > 1)
+    }
+
+    /// Shortens the chosen steps; false if there was nothing to shorten.
+    pub fn widen(&mut self, is_chosen: [bool; 2]) -> bool {
+        let before = self.steps;
+        for (step, _) in self.steps.iter_mut().zip(is_chosen).filter(|(_, is_chosen)| *is_chosen) {
+            *step = step.div_ceil(Self::WIDENING);
+        }
+        self.steps != before
+    }
+}
+
 /// One pass over the traces of a window.
 #[derive(Debug, Clone)]
 pub struct Scan {
     pub window: TimeRange,
+    pub stride: Stride,
     pub(crate) unit: Unit,
     /// Chunks cache the requests of one scan for each service. `None`: nothing is cached.
     pub(crate) service: Option<String>,
@@ -48,6 +92,11 @@ pub(crate) enum Unit {
         search: Arc<SearchPlan>,
         selected: TimeRange,
         roots: Vec<Operation>,
+    },
+    /// The requests to all services, in the traces that start in the window and match the search.
+    Services {
+        search: Option<Arc<SearchPlan>>,
+        stratum: u8,
     },
 }
 
@@ -101,6 +150,7 @@ impl Scan {
         };
         Self {
             window,
+            stride: Stride::NONE,
             unit: Unit::Requests(Box::new([Some(old), None])),
             service,
         }
@@ -131,11 +181,18 @@ pub struct Sample {
     pub(crate) levels: Levels,
     /// Attributes that were not read in every chunk, so that their counts would be wrong.
     pub(crate) skipped_keys: BTreeSet<String>,
+    /// Whether a scan had a stride.
+    skips_chunks: bool,
     counts: [usize; STRATA],
     held_bytes: usize,
 }
 
 impl Sample {
+    /// Records that a scan had a stride.
+    pub fn mark_skipped_chunks(&mut self) {
+        self.skips_chunks = true;
+    }
+
     pub(crate) fn of(requests: Requests, levels: Levels, skipped_keys: BTreeSet<String>) -> Self {
         let mut sample = Self {
             requests,
@@ -149,7 +206,7 @@ impl Sample {
 
     /// Whether traces were left out.
     pub fn is_partial(&self) -> bool {
-        self.levels != Levels::default()
+        self.skips_chunks || self.levels != Levels::default()
     }
 
     fn append(&mut self, requests: &Requests) {
@@ -250,7 +307,13 @@ impl Collector {
         let sample = &mut *self.sample.lock();
         sample.skipped_keys.extend(extracted.skipped_keys.iter().cloned());
         self.add(sample, &extracted.requests, budget)?;
-        Ok(extracted.split.clone())
+        Ok(
+            if scan.stride.steps[scan.stride.part_of(chunk.start_range().end_unix_nanos)] > 1 {
+                Vec::new()
+            } else {
+                extracted.split.clone()
+            },
+        )
     }
 
     fn add(&self, sample: &mut Sample, requests: &Requests, budget: &Budget) -> query::Result<()> {

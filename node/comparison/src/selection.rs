@@ -10,13 +10,14 @@ use std::sync::Arc;
 use query::SearchPlan;
 use query::source::TimeRange;
 
-use crate::answer::{Answer, Outcome, Split, Verdict, rounded};
-use crate::differences::{NEW_MIN, OLD_MIN, Rules, Thresholds, differences};
+use crate::answer::{Answer, Finding, Outcome, Split, Verdict, rounded};
+use crate::differences::{NEW_MIN, OLD_MIN, Rules, Subject, Thresholds, differences};
 use crate::facts::{Measure, Operation, Request};
 use crate::findings::findings;
-use crate::scan::{OUTSIDE, ROOTS_MAX, SELECTED, STRATA_PER_ROOT, Sample, Scan, UNMATCHED, Unit};
+use crate::scan::{OUTSIDE, ROOTS_MAX, SELECTED, STRATA_PER_ROOT, Sample, Scan, Stride, UNMATCHED, Unit};
+use crate::shapes;
 use crate::statistics::quantile;
-use crate::table::{Period, Table, compared_share, request_counts, tables};
+use crate::table::{OPERATIONS_MAX, Period, Table, compared_share, request_counts, tables};
 use crate::{MINUTE, between};
 
 /// The maximum number of traces per stratum. Each has a hundred facts or more.
@@ -29,6 +30,8 @@ const SELECTED_MIN: usize = 20;
 pub struct Selection {
     pub search: Arc<SearchPlan>,
     pub window: TimeRange,
+    /// The split that was asked for; otherwise one is chosen.
+    pub split: Option<Split>,
     pub now_unix_nanos: u64,
 }
 
@@ -78,6 +81,7 @@ impl Selection {
     fn scan(&self, window: TimeRange, roots: Vec<Operation>) -> Scan {
         Scan {
             window,
+            stride: Stride::NONE,
             unit: Unit::Traces {
                 search: Arc::clone(&self.search),
                 selected: self.window,
@@ -88,7 +92,11 @@ impl Selection {
     }
 
     /// The answer from the sample of [`Selection::scan_for_facts`]. A second [`Split`] is tried if the first shows nothing.
+    /// The slowest traces are another question, which is answered only if the selection has no baseline.
     pub fn explain(&self, roots: &Roots, sample: &Sample, thresholds: &Thresholds) -> Answer {
+        if let Some(split) = self.split {
+            return self.compare(split, roots, sample, thresholds);
+        }
         let classes = || sample.requests.rows.iter().map(class);
         let count = |wanted| classes().filter(|class| *class == wanted).count();
         let [first, second] = if count(UNMATCHED) < OLD_MIN {
@@ -99,7 +107,8 @@ impl Selection {
             [Split::Window, Split::Widened]
         };
         let first = self.compare(first, roots, sample, thresholds);
-        if first.result.verdict == Verdict::Different {
+        let is_same = first.result.verdict == Verdict::Same;
+        if first.result.verdict == Verdict::Different || (is_same && second == Split::Slowest) {
             return first;
         }
         let second = self.compare(second, roots, sample, thresholds);
@@ -125,22 +134,26 @@ impl Selection {
                 .retain(|column| column.fact.measure != Measure::Attribute || !is_useless(&column.fact.name));
         }
         tables.sort_by(|a, b| b.share.total_cmp(&a.share));
+        let vanished = shapes::examine(&mut tables, OLD_MIN);
         // Half of 1 % for each of the two splits.
         let rules = Rules {
             thresholds,
             level: 0.005,
-            is_rollout: false,
+            subject: Subject::Selection,
             together: true,
             timed_min: NEW_MIN,
         };
-        let findings = findings(differences(&tables, &rules), &rules, "");
+        let findings = findings(differences(tables.iter().chain(&vanished), &rules), &rules, "");
         let is_compared = |table: &Table<'_>| table.old_rows().len() >= OLD_MIN && table.new_rows().len() >= NEW_MIN;
         let compared = compared_share(&tables, is_compared);
         let (verdict, message) = match findings.first() {
+            Some(Finding { message, .. }) if split == Split::Slowest => {
+                (Verdict::Different, format!("in the slowest 5 %, {message}"))
+            }
             Some(finding) => (Verdict::Different, finding.message.clone()),
             None if compared >= 0.5 => (
                 Verdict::Same,
-                "no difference is both large and more than chance".to_owned(),
+                "nothing changed: no difference is both large and more than chance".to_owned(),
             ),
             None => (
                 Verdict::Inconclusive,
@@ -183,24 +196,19 @@ fn split_tables(split: Split, sample: &Sample) -> (Vec<Table<'_>>, usize) {
     let requests = &sample.requests;
     let period = |is_new| if is_new { Period::NewLate } else { Period::Before };
     if split == Split::Slowest {
-        let duration = |request: &Request| {
-            let mut values = requests.values_of(request).iter();
-            values
-                .find(|(fact, _)| requests.facts[*fact].measure == Measure::Duration)
-                .map_or(0.0, |(_, value)| *value)
-        };
+        let duration = |request: &Request| requests.value_of(request, Measure::Duration).unwrap_or(0.0);
         let mut durations = vec![Vec::new(); requests.operations.entries.len()];
         for request in requests.rows.iter().filter(|request| class(request) == SELECTED) {
             durations[request.operation as usize].push(duration(request));
         }
         let limits: Vec<f32> = durations.iter().map(|of_root| quantile(of_root, 0.95)).collect();
-        return tables(requests, |request| {
+        return tables(requests, OPERATIONS_MAX, |request| {
             (class(request) == SELECTED).then(|| period(duration(request) > limits[request.operation as usize]))
         });
     }
     // Matching traces outside the window join one side. Both strata of that side are downsampled to the same rate.
     let joined = if split == Split::Widened { SELECTED } else { UNMATCHED };
-    tables(requests, |request| {
+    tables(requests, OPERATIONS_MAX, |request| {
         let own = class(request);
         let side = if own == OUTSIDE { joined } else { own };
         let keeps = |other| sample.levels.keeps(request.stratum - own + other, &request.trace);

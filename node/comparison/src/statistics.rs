@@ -1,7 +1,7 @@
 //! Fisher's exact test, and quantiles.
 
 /// `hits` out of `of` requests reach a limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     pub(crate) hits: usize,
     pub(crate) of: usize,
@@ -14,6 +14,11 @@ impl Count {
             .iter()
             .fold(0_u32, |hits, value| hits.wrapping_add(u32::from(*value >= limit))) as usize;
         Self { hits, of: values.len() }
+    }
+
+    pub(crate) fn add(&mut self, is_hit: bool) {
+        self.hits += usize::from(is_hit);
+        self.of += 1;
     }
 
     pub(crate) fn share(self) -> f64 {

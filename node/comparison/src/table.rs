@@ -5,11 +5,12 @@ use std::ops::Range;
 
 use crate::answer::{OperationSummary, SideSummary, Sides, rounded};
 use crate::facts::{Fact, Measure, Operation, Request, Requests};
+use crate::shapes::Shape;
 use crate::statistics::{Count, quantile};
 
 pub(crate) const OPERATIONS_MAX: usize = 200;
 /// The maximum number of facts per measure in one operation.
-const FACTS_MAX: usize = 64;
+pub(crate) const FACTS_MAX: usize = 64;
 const ATTRIBUTES_MAX: usize = 1_000;
 const SIZING_REQUESTS: usize = 1_000;
 
@@ -25,8 +26,10 @@ pub(crate) enum Period {
 
 pub(crate) struct Column<'a> {
     pub(crate) fact: &'a Fact,
+    /// The fact's measure, or `Missing` for the absence of a call.
+    pub(crate) measure: Measure,
     /// Position of the request, ascending, and its value.
-    values: Vec<(u32, f32)>,
+    pub(crate) values: Vec<(u32, f32)>,
     /// The number of old requests that list the fact.
     pub(crate) old: usize,
     pub(crate) new: usize,
@@ -41,11 +44,19 @@ pub(crate) struct Table<'a> {
     pub(crate) columns: Vec<Column<'a>>,
     /// The operation's importance, from 0 to 1.
     pub(crate) share: f64,
+    /// By request, in milliseconds.
+    pub(crate) durations: Vec<f32>,
+    /// By request; empty unless differences have to hold among requests of the same shape.
+    pub(crate) shapes: Vec<Shape>,
 }
 
 /// The tables of the most common operations, and how many operations and facts were left out. Shares are of the old
 /// requests.
-pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>) -> (Vec<Table<'_>>, usize) {
+pub(crate) fn tables(
+    all: &Requests,
+    operations_max: usize,
+    period: impl Fn(&Request) -> Option<Period>,
+) -> (Vec<Table<'_>>, usize) {
     let mut operations: Vec<(&Operation, [Vec<&Request>; 5])> = all
         .operations
         .entries
@@ -64,9 +75,9 @@ pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>
         .sum();
     operations.retain(|(_, periods)| count(periods) > 0);
     operations.sort_by_key(|(operation, periods)| (Reverse(count(periods)), *operation));
-    let mut left_out = operations.len().saturating_sub(OPERATIONS_MAX);
+    let mut left_out = operations.len().saturating_sub(operations_max);
     let mut by_fact = vec![Vec::new(); all.facts.entries.len()];
-    let tables = operations.iter().take(OPERATIONS_MAX).map(|(operation, periods)| {
+    let tables = operations.iter().take(operations_max).map(|(operation, periods)| {
         let bounds = std::array::from_fn(|at| count(&periods[..at]));
         let mut table = Table {
             operation,
@@ -74,9 +85,12 @@ pub(crate) fn tables(all: &Requests, period: impl Fn(&Request) -> Option<Period>
             bounds,
             columns: Vec::new(),
             share: 0.0,
+            durations: Vec::new(),
+            shapes: Vec::new(),
         };
         table.share = table.old_rows().len() as f64 / all_old.max(1) as f64;
         left_out += table.fill(all, &mut by_fact);
+        table.durations = table.total(Measure::Duration);
         table
     });
     (tables.collect(), left_out)
@@ -123,6 +137,7 @@ impl<'a> Table<'a> {
             let old = values.partition_point(|(at, _)| (*at as usize) < all_old);
             Column {
                 fact: &all.facts[*fact],
+                measure: all.facts[*fact].measure,
                 old,
                 new: values.len() - old,
                 values,
@@ -133,18 +148,43 @@ impl<'a> Table<'a> {
         // crowded out.
         self.columns
             .sort_by_key(|column| (Reverse((column.old * all_new).max(column.new * all_old)), column.fact));
-        let (mut counts, mut left_out) = ([0; Measure::Attribute as usize + 1], 0);
+        let (mut counts, mut left_out) = ([0; Measure::COUNT], 0);
         self.columns.retain(|column| {
             let count = &mut counts[column.fact.measure as usize];
             *count += 1;
             if column.fact.measure == Measure::Attribute {
                 return *count <= ATTRIBUTES_MAX;
             }
-            left_out += usize::from(*count > FACTS_MAX);
+            left_out += usize::from(*count > FACTS_MAX && !column.measure.is_descriptive());
             *count <= FACTS_MAX
         });
         self.columns.sort_by_key(|column| column.fact);
         left_out
+    }
+
+    /// A table of one column, for the requests in `values`: their positions, ascending, and their values.
+    pub(crate) fn part(&self, fact: &'a Fact, measure: Measure, values: &[(u32, f32)]) -> Self {
+        let rows = || values.iter().map(|(at, _)| *at as usize);
+        let bounds = self
+            .bounds
+            .map(|bound| values.partition_point(|(at, _)| (*at as usize) < bound));
+        let old = bounds[Period::NewEarly as usize];
+        let column = Column {
+            fact,
+            measure,
+            values: (0..).zip(values).map(|(at, (_, value))| (at, *value)).collect(),
+            old,
+            new: values.len() - old,
+        };
+        Self {
+            operation: self.operation,
+            requests: rows().map(|at| self.requests[at]).collect(),
+            bounds,
+            columns: vec![column],
+            share: self.share,
+            durations: rows().map(|at| self.durations[at]).collect(),
+            shapes: rows().filter_map(|at| self.shapes.get(at).copied()).collect(),
+        }
     }
 
     /// The positions of the requests from one period to another, inclusive.
@@ -174,12 +214,12 @@ impl<'a> Table<'a> {
 
     /// By request: the sum of all facts of a measure.
     pub(crate) fn total(&self, measure: Measure) -> Vec<f32> {
-        self.sum(|column| column.fact.measure == measure)
+        self.sum(|column| column.measure == measure)
     }
 
     pub(crate) fn summary(&self, service: &str, compared: bool) -> OperationSummary {
-        let [durations, failed, calls] =
-            [Measure::Duration, Measure::Failed, Measure::Calls].map(|measure| self.total(measure));
+        let [failed, calls] = [Measure::Failed, Measure::Calls].map(|measure| self.total(measure));
+        let durations = &self.durations;
         let side = |rows: Range<usize>| {
             (!rows.is_empty()).then(|| SideSummary {
                 requests: rows.len(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use comparison::pods::Inventory;
-use comparison::scan::{Collector, Sample, Scan};
+use comparison::scan::{Collector, Sample, Scan, Stride};
 use parking_lot::Mutex;
 use query::SearchPlan;
 use query::budget::Budget;
@@ -70,8 +70,16 @@ pub async fn pods(
         }),
     };
     let (visitor, handling) = (parts.visitor(window, filter), SplitTraceHandling::Ignore);
-    let stats = whole_traces::scan_with(snapshot, window, handling, context, visitor, Some(remote)).await?;
+    let stats =
+        whole_traces::scan_with(snapshot, window, handling, Stride::NONE, context, visitor, Some(remote)).await?;
     Ok((parts.finish(), stats))
+}
+
+/// The step of a [`Stride`] at which a scan of `window` reads about `spans_max` spans of these blocks.
+pub fn step(stored: &[Arc<Snapshot>], window: TimeRange, spans_max: u64) -> usize {
+    let records = stored.iter().flat_map(|snapshot| snapshot.blocks_in(window));
+    let spans: u64 = records.map(|record| record.spans).sum();
+    (spans / spans_max).max(1) as usize
 }
 
 /// Adds the requests of `scan` to `collector`. Leaders must have scanned for [`RemotePlan::Requests`].
@@ -92,5 +100,14 @@ pub async fn requests(
         }),
     };
     let (visitor, handling) = (request_visitor(scan, collector), SplitTraceHandling::Join);
-    whole_traces::scan_with(snapshot, scan.window, handling, context, visitor, Some(remote)).await
+    whole_traces::scan_with(
+        snapshot,
+        scan.window,
+        handling,
+        scan.stride,
+        context,
+        visitor,
+        Some(remote),
+    )
+    .await
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use catalog::BlockRecord;
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
-use query::source::Chunk as _;
+use query::source::{Chunk as _, TimeRange};
 use shard::blocks::OpenBlock;
 use shard::head::HeadChunk;
 
@@ -47,6 +47,18 @@ impl Job {
             Self::Trace(_) => u64::MAX,
             Self::Join { latest_start, .. } => *latest_start,
         }
+    }
+
+    /// Whether spans of the job may start in `window`.
+    pub(crate) fn may_start_in(&self, window: TimeRange) -> bool {
+        let earliest = match self {
+            Self::Live(chunk) => chunk.table().min_start_unix_nanos(),
+            Self::RowGroup { block, group, .. } => {
+                block.index().fences().get(*group).map_or(0, |fence| fence.min_start)
+            }
+            Self::Trace(_) | Self::Join { .. } => 0,
+        };
+        earliest <= window.end_unix_nanos && window.start_unix_nanos <= self.latest_start()
     }
 
     /// The id of the block that holds the job's spans; `None` for data that has no catalog record.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use comparison::scan::Stride;
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::Inspected;
@@ -62,14 +63,25 @@ pub async fn scan(
     context: &QueryContext,
     visitor: Visitor,
 ) -> Result<ScanStats> {
-    scan_with(snapshot, window, SplitTraceHandling::Join, context, visitor, None).await
+    scan_with(
+        snapshot,
+        window,
+        SplitTraceHandling::Join,
+        Stride::NONE,
+        context,
+        visitor,
+        None,
+    )
+    .await
 }
 
-/// [`scan`], with other nodes. With [`SplitTraceHandling::Ignore`] no trace counts as split.
+/// [`scan`], with other nodes. With [`SplitTraceHandling::Ignore`] no trace counts as split. A stride visits
+/// chunks evenly over time, and none outside the window.
 pub(crate) async fn scan_with(
     snapshot: &Arc<Snapshot>,
     window: TimeRange,
     split_handling: SplitTraceHandling,
+    stride: Stride,
     context: &QueryContext,
     visitor: Visitor,
     remote: Option<Remote>,
@@ -85,7 +97,17 @@ pub(crate) async fn scan_with(
     }
     let scan = WholeTraces::new(window, visitor, remote);
     let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
-    while let Some((jobs, stage)) = planner.next(&mut stats).await {
+    let mut seen = [0; 2];
+    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
+        if stride.skips_chunks() {
+            jobs.retain(|job| {
+                let part = stride.part_of(job.latest_start());
+                job.outside().is_none() && job.may_start_in(window) && {
+                    seen[part] += 1;
+                    (seen[part] - 1) % stride.steps[part].max(1) == 0
+                }
+            });
+        }
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
         planner.check_projected_bytes(&context.budget)?;

@@ -1,92 +1,110 @@
-//! Reduces the spans of each request to its facts.
+//! Reduces the spans of each request to its calls and times.
 
-use std::net::IpAddr;
-
+use hashbrown::HashMap;
 use model::Scope;
 use query::Result;
-use query::field::Field;
 use query::source::{ColumnRef, Expected};
-use query::trace_reader::NONE;
+use query::trace_reader::{NONE, TreeNode};
 use query::value::Static;
 
-use super::Extraction;
-use crate::critical_path::{CriticalPath, Interval};
-use crate::facts::{Dictionary, Fact, Measure, TEXT_BYTES_MAX, first_text, text};
+use super::{Extraction, Grain};
+use crate::critical_path::{CriticalPath, Interval, OnPath};
+use crate::facts::{Dictionary, Fact, Measure, text};
 
-/// The first of these attributes that is present names the target of a call.
-const TARGET_KEYS: [&str; 6] = [
-    "service.peer.name",
-    "peer.service",
-    "server.address",
-    "messaging.destination.name",
-    "db.system.name",
-    "db.system",
-];
-/// The maximum number of span attributes, and of resource attributes, that a selection reads in one chunk.
-const KEYS_MAX: usize = 200;
-/// An attribute with more distinct values in one chunk is treated as an id and skipped.
-const VALUES_MAX: usize = 256;
-
+pub(super) const SERVER: u64 = 2;
 const CLIENT: u64 = 3;
-const PRODUCER: u64 = 4;
-const CONSUMER: u64 = 5;
-const STATUS_ERROR: u64 = 2;
+pub(super) const PRODUCER: u64 = 4;
+pub(super) const CONSUMER: u64 = 5;
+pub(super) const STATUS_ERROR: u64 = 2;
 
-/// The facts to which spans of one service, name and target contribute.
+pub(super) fn is_call(kind: u64) -> bool {
+    matches!(kind, CLIENT | PRODUCER)
+}
+
+/// The columns of service and span name, followed by `more`.
+pub(super) fn columns(more: impl IntoIterator<Item = ColumnRef>) -> Vec<ColumnRef> {
+    let service = ColumnRef::Attribute(Scope::Resource, "service.name".into());
+    [service, ColumnRef::Name].into_iter().chain(more).collect()
+}
+
+pub(super) fn of_span(key: &str) -> ColumnRef {
+    ColumnRef::Attribute(Scope::Span, key.into())
+}
+
+/// The attributes that name the target of a call.
+pub(super) fn target_columns() -> impl Iterator<Item = ColumnRef> {
+    use conventions::{DATABASE, PEER, QUEUE, RPC_SERVICE};
+    [&PEER[..], &QUEUE, &DATABASE, &RPC_SERVICE]
+        .concat()
+        .into_iter()
+        .map(of_span)
+}
+
+/// From the values of [`target_columns`]; empty if they name none.
+pub(super) fn target(values: &[Static]) -> String {
+    let name = |value| conventions::peer_name(&text(value)).map(str::to_owned);
+    values.iter().find_map(name).unwrap_or_default()
+}
+
+/// The facts to which spans of one service, name, target and callee contribute.
+#[derive(Clone, Copy)]
 struct SpanFacts {
     own_time: u32,
     call_time: u32,
     calls: u32,
     retries: u32,
+    transit: u32,
+    route: u32,
+    is_generic: bool,
 }
 
 impl SpanFacts {
-    /// From the values of service, name and [`TARGET_KEYS`].
-    fn new(values: &[Static], with_service: bool, facts: &mut Dictionary<Fact>) -> Self {
-        // An IP address names a pod that the caller happens to be connected to.
-        let mut targets = values[2..].iter().map(text);
-        let target = targets.find(|target| !target.is_empty() && target.parse::<IpAddr>().is_err());
-        let call = fact(Measure::Calls, values, with_service, target.unwrap_or_default());
+    /// `values` are of service, name and [`target_columns`]. `callee` is the service of the span's remote child, if any.
+    fn new(values: &[Static], callee: &str, grain: Grain, facts: &mut Dictionary<Fact>) -> Self {
+        let service = match grain {
+            Grain::Trace => text(&values[0]),
+            Grain::Rollout | Grain::Service => String::new(),
+        };
+        let own = Fact::new(Measure::Time, &service, &text(&values[1]), "");
+        let target = Some(target(&values[2..])).filter(|target| !target.is_empty());
+        let call = Fact {
+            detail: target.unwrap_or_else(|| callee.to_owned()),
+            ..own.with(Measure::Calls)
+        };
         Self {
-            own_time: facts.intern(&fact(Measure::Time, values, with_service, String::new())),
+            own_time: facts.intern(&own),
             call_time: facts.intern(&call.with(Measure::Time)),
             retries: facts.intern(&call.with(Measure::Retries)),
             calls: facts.intern(&call),
+            transit: facts.intern(&Fact::new(Measure::Transit, callee, &own.name, &service)),
+            route: facts.intern(&own.with(Measure::Route)),
+            is_generic: conventions::is_generic_name(&own.name),
         }
     }
 }
 
-fn fact(measure: Measure, values: &[Static], with_service: bool, detail: String) -> Fact {
-    let service = if with_service { text(&values[0]) } else { String::new() };
-    Fact {
-        measure,
-        service,
-        name: text(&values[1]),
-        detail,
-    }
-}
-
-/// The columns of service and span name, followed by `more`.
-fn columns(more: impl IntoIterator<Item = ColumnRef>) -> Vec<ColumnRef> {
-    let service = ColumnRef::Attribute(Scope::Resource, "service.name".into());
-    [service, ColumnRef::Name].into_iter().chain(more).collect()
-}
-
-fn of_span(key: &str) -> ColumnRef {
-    ColumnRef::Attribute(Scope::Span, key.into())
-}
-
 /// Accumulates the values of one request at a time, with one entry per fact.
-struct Sums<'a> {
-    values: &'a mut Vec<(u32, f32)>,
+pub(super) struct Sums {
+    pub(super) values: Vec<(u32, f32)>,
     /// Where the current request begins.
-    from: usize,
+    pub(super) from: usize,
     /// By fact: its last position in `values`, plus one.
     ends: Vec<usize>,
 }
 
-impl Sums<'_> {
-    fn of(&mut self, fact: u32) -> &mut f32 {
+impl Sums {
+    pub(super) fn new() -> Self {
+        Self {
+            values: Vec::new(),
+            from: 0,
+            ends: Vec::new(),
+        }
+    }
+
+    pub(super) fn of(&mut self, fact: u32) -> &mut f32 {
+        if self.ends.len() <= fact as usize {
+            self.ends.resize(fact as usize + 1, 0);
+        }
         let end = &mut self.ends[fact as usize];
         if *end <= self.from {
             self.values.push((fact, 0.0));
@@ -96,10 +114,18 @@ impl Sums<'_> {
     }
 }
 
+/// The part of a span in another pod's work.
+#[derive(Clone, Copy, Default)]
+struct Callee {
+    /// The resource of its first remote child.
+    resource: Option<u32>,
+    /// The time of its remote children on the path.
+    nanos: u64,
+}
+
 impl Extraction<'_> {
-    /// With `is_whole_trace`, facts include their service, attributes become facts, and each consumer span begins its
-    /// own critical path.
-    pub(super) fn measure(&mut self, is_whole_trace: bool) -> Result<()> {
+    /// Fills in the values of all requests.
+    pub(super) fn measure(&mut self, grain: Grain) -> Result<()> {
         if self.spans.is_empty() {
             return Ok(());
         }
@@ -114,186 +140,170 @@ impl Extraction<'_> {
             .filter(|(_, request)| **request != NONE)
             .map(|(row, _)| row)
             .collect();
-        let mut expected = TARGET_KEYS.map(of_span).to_vec();
-        expected.extend([ColumnRef::Duration, ColumnRef::Status]);
         self.chunk.expect(&Expected {
-            columns: expected,
+            columns: target_columns()
+                .chain([ColumnRef::Duration, ColumnRef::Status])
+                .collect(),
             ..Expected::default()
         })?;
         let durations = self.reader.numbers(&ColumnRef::Duration)?;
         let statuses = self.reader.numbers(&ColumnRef::Status)?;
-        let mut binary = self.errors(&statuses, is_whole_trace)?;
-        if is_whole_trace {
-            self.add_attributes(&rows, &request_of_row, &mut binary)?;
+        let groups = self.reader.group(&columns(target_columns()), &rows)?;
+        let mut binary = self.errors(&statuses, &groups, grain)?;
+        self.add_routes(&groups, &mut binary)?;
+        match grain {
+            Grain::Trace => self.add_attributes(&rows, &request_of_row, &mut binary)?,
+            Grain::Service => self.add_places(&mut binary)?,
+            Grain::Rollout => {}
         }
-        let groups = self.reader.group(&columns(TARGET_KEYS.map(of_span)), &rows)?;
-        let requests = &mut self.found.requests;
-        let by_group = groups
-            .values
-            .iter()
-            .map(|values| SpanFacts::new(values, is_whole_trace, &mut requests.facts));
-        let by_group: Vec<SpanFacts> = by_group.collect();
-        let duration = requests.facts.intern(&Fact::of_request(Measure::Duration));
-        let awaited = requests.facts.intern(&Fact::of_request(Measure::Awaited));
 
-        let mut sums = Sums {
-            values: &mut requests.values,
-            from: 0,
-            ends: vec![0; requests.facts.entries.len()],
+        let mut requests = std::mem::take(&mut self.found.requests);
+        let [duration, awaited, own_total, transit_in, weight] = [
+            Measure::Duration,
+            Measure::Awaited,
+            Measure::Own,
+            Measure::Transit,
+            Measure::Weight,
+        ]
+        .map(|measure| requests.facts.intern(&Fact::of_request(measure)));
+        let (mut of_group, mut with_callee) = (vec![None; groups.values.len()], HashMap::new());
+        let mut facts_of = |row: u32, callee: Option<u32>| {
+            let group = groups.of_row[row as usize] as usize;
+            let mut new = |callee| SpanFacts::new(&groups.values[group], callee, grain, &mut requests.facts);
+            match callee {
+                None => *of_group[group].get_or_insert_with(|| new("")),
+                Some(resource) => *with_callee
+                    .entry((group, resource))
+                    .or_insert_with(|| new(&self.pods[resource as usize].1.service)),
+            }
         };
-        // For each `Calls` fact: the request in which the latest such call failed.
-        let mut failed_in = vec![None; sums.ends.len()];
-        let mut path = CriticalPath::default();
+        let (mut sums, mut path, mut callees) = (Sums::new(), CriticalPath::default(), Vec::new());
+        // The calls whose latest attempt in this request has failed.
+        let mut failed = Vec::new();
+        // By the first row of a request: the part of it that the trace waited for. Callers are measured first.
+        let mut weights = HashMap::new();
         for (at, (request, extent)) in requests.rows.iter_mut().zip(&self.extents).enumerate() {
             let spans = &self.spans[extent.clone()];
-            path.spans.clear();
-            path.spans.extend(spans.iter().map(|span| {
-                let row = span.row as usize;
-                let parent = if is_whole_trace && self.kinds[row] == CONSUMER {
-                    NONE
-                } else {
-                    span.parent
-                };
-                Interval {
-                    parent,
-                    start: self.starts[row],
-                    end: self.starts[row].saturating_add(durations[row]),
-                }
-            }));
+            let first = spans[0].row;
+            let times = self.critical_path(spans, &durations, grain, &mut path);
+            self.find_callees(spans, times, &mut callees);
             sums.from = sums.values.len();
-            *sums.of(duration) = millis(durations[spans[0].row as usize]);
+            failed.clear();
+            *sums.of(duration) = millis(durations[first as usize]);
             binary[at].iter().for_each(|fact| *sums.of(*fact) = 1.0);
-            for (span, own) in spans.iter().zip(path.own_times()) {
+            if let Some(call) = self.calls[at] {
+                *sums.of(transit_in) = millis(durations[call as usize].saturating_sub(durations[first as usize]));
+            }
+            let (own_weight, is_generic) = (weights.remove(&first).unwrap_or(1.0), facts_of(first, None).is_generic);
+            if grain == Grain::Service {
+                *sums.of(weight) = own_weight;
+            }
+            for ((span, time), callee) in spans.iter().zip(times).zip(&callees) {
                 let row = span.row as usize;
-                let facts = &by_group[groups.of_row[row] as usize];
-                let is_call = matches!(self.kinds[row], CLIENT | PRODUCER);
+                if grain != Grain::Trace && self.pod(span.row).0 != self.pod(first).0 {
+                    if grain == Grain::Service {
+                        weights.insert(span.row, own_weight * part(time.whole, durations[row]));
+                    }
+                    let facts = facts_of(span.row, Some(self.resources[row]));
+                    if is_generic {
+                        *sums.of(facts.route) = 1.0;
+                    }
+                    // A caller without client spans: the callee's span stands for the call.
+                    if !is_call(self.kinds[spans[span.parent as usize].row as usize]) {
+                        *sums.of(facts.calls) += 1.0;
+                        if grain == Grain::Rollout {
+                            *sums.of(facts.call_time) += millis(time.whole);
+                        }
+                    }
+                    continue;
+                }
+                let (facts, own) = (facts_of(span.row, callee.resource), millis(time.own));
+                let is_link = is_call(self.kinds[row]) && callee.resource.is_some();
                 // A time of 0 is recorded too, so that a span off the critical path is not mistaken for a new span.
-                *sums.of(if is_call { facts.call_time } else { facts.own_time }) += millis(*own);
-                if is_call {
+                match (grain, is_link) {
+                    (_, false) if is_call(self.kinds[row]) => *sums.of(facts.call_time) += own,
+                    (_, false) => *sums.of(facts.own_time) += own,
+                    (Grain::Rollout, true) => {
+                        *sums.of(facts.call_time) += own + millis(callee.nanos);
+                        *sums.of(facts.transit) += own;
+                    }
+                    (Grain::Trace, true) => *sums.of(facts.transit) += own,
+                    // The callee's request has the link's time.
+                    (Grain::Service, true) => {}
+                }
+                if grain == Grain::Service && !is_link {
+                    *sums.of(own_total) += own;
+                }
+                if is_call(self.kinds[row]) {
                     *sums.of(facts.calls) += 1.0;
-                    if *own > 0 && !is_whole_trace {
+                    if grain == Grain::Rollout && time.whole > durations[row] / 2 {
                         *sums.of(awaited) += 1.0;
                     }
-                    let failed = (statuses[row] == STATUS_ERROR).then_some(at);
-                    if std::mem::replace(&mut failed_in[facts.calls as usize], failed) == Some(at) {
+                    if let Some(position) = failed.iter().position(|calls| *calls == facts.calls) {
+                        failed.swap_remove(position);
                         *sums.of(facts.retries) += 1.0;
+                    }
+                    if statuses[row] == STATUS_ERROR && failed.len() < crate::table::FACTS_MAX {
+                        failed.push(facts.calls);
                     }
                 }
             }
             request.values = sums.from..sums.values.len();
         }
+        requests.values = sums.values;
+        self.found.requests = requests;
         Ok(())
     }
 
-    /// By request: the `Failed` fact, and an `Error` fact for each span where an error originated. Ancestors that only
-    /// propagate an error are left out.
-    fn errors(&mut self, statuses: &[u64], with_service: bool) -> Result<Vec<Vec<u32>>> {
-        let facts = &mut self.found.requests.facts;
-        let failed = facts.intern(&Fact::of_request(Measure::Failed));
-        let mut by_request = vec![Vec::new(); self.extents.len()];
-        let (mut origins, mut has_error_below) = (Vec::new(), vec![false; statuses.len()]);
-        for (request, extent) in self.extents.iter().enumerate() {
-            let spans = &self.spans[extent.clone()];
-            for span in spans.iter().rev() {
-                let has_failed = statuses[span.row as usize] == STATUS_ERROR;
-                let is_passed_on = has_error_below[span.row as usize];
-                if has_failed && !is_passed_on {
-                    origins.push((span.row, request));
-                }
-                if let Some(parent) = spans.get(span.parent as usize) {
-                    has_error_below[parent.row as usize] |= has_failed || is_passed_on;
-                }
-            }
-            if statuses[spans[0].row as usize] == STATUS_ERROR {
-                by_request[request].push(failed);
-            }
-        }
-        origins.sort_unstable();
-        let rows: Vec<u32> = origins.iter().map(|(row, _)| *row).collect();
-        let described = [
-            ColumnRef::StatusMessage,
-            of_span("error.type"),
-            of_span("exception.type"),
-        ];
-        let mut groups = self.reader.group(&columns(described.clone()), &rows)?;
-        // Events hold large stack traces, so they are read only if a span has no attribute for its error type.
-        let is_named: Vec<bool> = groups
-            .values
-            .iter()
-            .map(|values| !first_text(&values[3..]).is_empty())
-            .collect();
-        if !rows.iter().all(|row| is_named[groups.of_row[*row as usize] as usize]) {
-            let of_event = ColumnRef::Attribute(Scope::Event, "exception.type".into());
-            groups = self
-                .reader
-                .group(&columns(described.into_iter().chain([of_event])), &rows)?;
-        }
-        let error = |values: &Vec<Static>| {
-            let (class, message) = (first_text(&values[3..]), without_numbers(&text(&values[2])));
-            let detail = match class.is_empty() || message.is_empty() {
-                true => class + &message,
-                false => format!("{class}: {message}"),
-            };
-            facts.intern(&fact(Measure::Error, values, with_service, detail))
-        };
-        let errors: Vec<u32> = groups.values.iter().map(error).collect();
-        for (row, request) in origins {
-            by_request[request].push(errors[groups.of_row[row as usize] as usize]);
-        }
-        Ok(by_request)
+    /// Whether a span was timed by another clock than its parent.
+    pub(super) fn is_remote(&self, row: u32, parent: u32) -> bool {
+        self.pod(row).0 != self.pod(parent).0
     }
 
-    fn add_attributes(&mut self, rows: &[u32], request_of_row: &[u32], by_request: &mut [Vec<u32>]) -> Result<()> {
-        let mut found = Vec::new();
-        for scope in [Scope::Resource, Scope::Span] {
-            let keys = self.chunk.attribute_key_list(scope)?;
-            let columns = keys
-                .iter()
-                .take(KEYS_MAX)
-                .map(|key| ColumnRef::Attribute(scope, key.clone()));
-            let expected = Expected {
-                columns: columns.collect(),
-                ..Expected::default()
-            };
-            self.chunk.expect(&expected)?;
-            for (at, key) in keys.iter().enumerate().filter(|(_, key)| !key.starts_with("thread.")) {
-                found.clear();
-                let mut note = |row: u32, code: u32| {
-                    let pair = (request_of_row[row as usize], code);
-                    if found.last() != Some(&pair) {
-                        found.push(pair);
-                    }
-                };
-                let values = expected
-                    .columns
-                    .get(at)
-                    .map(|column| self.reader.values(column, rows, &mut note));
-                let name = Field::attribute(Some(scope), key).to_string();
-                let Some(values) = values.transpose()?.filter(|values| values.len() <= VALUES_MAX) else {
-                    self.found.skipped_keys.push(name);
-                    continue;
-                };
-                let fact = |value: &Static| {
-                    let detail = value.to_string();
-                    let is_plain = matches!(value, Static::Str(_) | Static::Int(_) | Static::Bool(_))
-                        && detail.len() <= TEXT_BYTES_MAX;
-                    let fact = Fact {
-                        measure: Measure::Attribute,
-                        service: String::new(),
-                        name: name.clone(),
-                        detail,
-                    };
-                    is_plain.then(|| self.found.requests.facts.intern(&fact))
-                };
-                let facts: Vec<Option<u32>> = values.iter().map(fact).collect();
-                for (request, code) in &found {
-                    if let Some(fact) = facts[*code as usize] {
-                        by_request[*request as usize].push(fact);
-                    }
-                }
+    /// Whether a span handles a message, for which its parent does not wait.
+    pub(super) fn is_detached(&self, row: u32, parent: u32) -> bool {
+        self.kinds[row as usize] == CONSUMER || (self.kinds[parent as usize] == PRODUCER && self.is_remote(row, parent))
+    }
+
+    fn critical_path<'p>(
+        &self,
+        spans: &[TreeNode],
+        durations: &[u64],
+        grain: Grain,
+        path: &'p mut CriticalPath,
+    ) -> &'p [OnPath] {
+        path.spans.clear();
+        path.spans.extend(spans.iter().map(|span| {
+            let (row, parent) = (span.row as usize, spans.get(span.parent as usize));
+            let begins_path =
+                grain == Grain::Trace && parent.is_some_and(|parent| self.is_detached(span.row, parent.row));
+            // Without names of pods, a server span may be of another host too.
+            let is_remote = |parent: &TreeNode| self.is_remote(span.row, parent.row) || self.kinds[row] == SERVER;
+            Interval {
+                parent: if begins_path { NONE } else { span.parent },
+                start: self.starts[row],
+                end: self.starts[row].saturating_add(durations[row]),
+                is_remote: parent.is_some_and(is_remote),
+                is_call: is_call(self.kinds[row]),
+            }
+        }));
+        path.times()
+    }
+
+    /// Replaces `callees` by one entry for each span.
+    fn find_callees(&self, spans: &[TreeNode], times: &[OnPath], callees: &mut Vec<Callee>) {
+        callees.clear();
+        callees.resize(spans.len(), Callee::default());
+        for (span, time) in spans.iter().zip(times) {
+            if let Some(parent) = spans.get(span.parent as usize)
+                && self.is_remote(span.row, parent.row)
+                && !self.is_detached(span.row, parent.row)
+            {
+                let callee = &mut callees[span.parent as usize];
+                callee.resource.get_or_insert(self.resources[span.row as usize]);
+                callee.nanos += time.whole;
             }
         }
-        Ok(())
     }
 }
 
@@ -301,15 +311,7 @@ fn millis(nanos: u64) -> f32 {
     nanos as f32 / 1e6
 }
 
-/// The start of a message, with `#` for every word that has a digit, so that numbers and ids do not make errors differ.
-fn without_numbers(message: &str) -> String {
-    /// Well below [`TEXT_BYTES_MAX`], because at that cut the length of an id would shift the end of the message.
-    const CHARS_MAX: usize = 100;
-    let is_separator = |c: char| !c.is_alphanumeric() && c != '-' && c != '_';
-    let pieces = message.split_inclusive(is_separator).flat_map(|piece| {
-        let (word, separator) = piece.split_at(piece.trim_end_matches(is_separator).len());
-        let has_digit = word.bytes().any(|byte| byte.is_ascii_digit());
-        [if has_digit { "#" } else { word }, separator]
-    });
-    pieces.flat_map(str::chars).take(CHARS_MAX).collect()
+/// `nanos` as a share of `whole`; 1 of no time at all.
+fn part(nanos: u64, whole: u64) -> f32 {
+    if whole == 0 { 1.0 } else { nanos as f32 / whole as f32 }
 }

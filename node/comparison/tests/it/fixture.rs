@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use comparison::changes::{Changes, Question, REQUESTS_MAX};
 use comparison::pods::Pod;
+use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
 use model::SpanTable;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
@@ -36,6 +38,30 @@ pub(crate) fn collect<'a>(scan: &Scan, tables: impl IntoIterator<Item = &'a Span
     collector.finish()
 }
 
+pub(crate) fn changes(question: &Question, table: &SpanTable) -> Changes {
+    let (collector, budget) = (Collector::new(REQUESTS_MAX), Budget::new(Limits::default()));
+    for scan in question.scans() {
+        let added = collector.add_chunk(&scan, &TableChunk::new(table), &|_| false, &budget);
+        added.unwrap();
+    }
+    question.explain(&collector.finish(), &Thresholds::default())
+}
+
+/// What changed from `start`, or from a moment to be found, to `end`; in seconds after [`NOW`].
+pub(crate) fn question(start: Option<u64>, end: u64) -> Question {
+    Question {
+        search: None,
+        start_unix_nanos: start.map(|start| NOW + start * SECOND),
+        end_unix_nanos: NOW + end * SECOND,
+        ago: None,
+    }
+}
+
+/// One trace in each of these seconds after [`NOW`].
+pub(crate) fn each_second(seconds: std::ops::Range<u64>, lines: impl Fn(u64) -> String) -> SpanTable {
+    table(seconds.flat_map(|at| Vec::from_iter(trace_at(u128::from(at) + 1, at, &lines(at)))))
+}
+
 pub(crate) fn search(text: &str) -> Arc<SearchPlan> {
     let request = SearchRequest {
         window: TimeRange::ALWAYS,
@@ -61,19 +87,33 @@ pub(crate) fn pod(service: &str) -> Pod {
     }
 }
 
-/// Parses one span per line: id, parent, `service/version`, kind, name, start and end in milliseconds, and an optional
-/// error message.
 pub(crate) fn trace(id: u128, lines: &str) -> impl Iterator<Item = Batch> {
+    trace_at(id, 0, lines)
+}
+
+fn write_attribute(out: &mut Vec<u8>, field: u32, key: &str, value: &str) {
+    let (mut pair, mut any) = (Vec::new(), Vec::new());
+    write_bytes(&mut any, 1, value.as_bytes());
+    write_bytes(&mut pair, 1, key.as_bytes());
+    write_bytes(&mut pair, 2, &any);
+    write_bytes(out, field, &pair);
+}
+
+/// Parses one span per line: id, parent, `service/version/pod`, kind, name, start and end in milliseconds after `second`,
+/// attributes as `key=value`, and an optional error message, or `!` for an error without one.
+pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item = Batch> {
     lines.trim().lines().map(move |line| {
-        let words: Vec<&str> = line.split_whitespace().collect();
+        let (attributes, words): (Vec<&str>, Vec<&str>) = line.split_whitespace().partition(|word| word.contains('='));
         let number = |at: usize| words[at].parse::<u64>().unwrap();
         let (mut resource, mut span) = (Vec::new(), Vec::new());
-        for (key, value) in ["service.name", "service.version"].into_iter().zip(words[2].split('/')) {
-            let (mut pair, mut any) = (Vec::new(), Vec::new());
-            write_bytes(&mut any, 1, value.as_bytes());
-            write_bytes(&mut pair, 1, key.as_bytes());
-            write_bytes(&mut pair, 2, &any);
-            write_bytes(&mut resource, 1, &pair);
+        for (key, value) in ["service.name", "service.version", "k8s.pod.name"]
+            .into_iter()
+            .zip(words[2].split('/'))
+        {
+            write_attribute(&mut resource, 1, key, value);
+        }
+        for (key, value) in attributes.iter().filter_map(|pair| pair.split_once('=')) {
+            write_attribute(&mut span, 9, key, value);
         }
         write_bytes(&mut span, 1, &id.to_be_bytes());
         write_bytes(&mut span, 2, &number(0).to_be_bytes());
@@ -85,11 +125,11 @@ pub(crate) fn trace(id: u128, lines: &str) -> impl Iterator<Item = Batch> {
             .iter()
             .position(|kind| *kind == words[3]);
         write_varint_field(&mut span, 6, kind.unwrap() as u64 + 1);
-        write_fixed64(&mut span, 7, NOW + number(5) * 1_000_000);
-        write_fixed64(&mut span, 8, NOW + number(6) * 1_000_000);
+        write_fixed64(&mut span, 7, NOW + second * SECOND + number(5) * 1_000_000);
+        write_fixed64(&mut span, 8, NOW + second * SECOND + number(6) * 1_000_000);
         if words.len() > 7 {
             let mut status = Vec::new();
-            write_bytes(&mut status, 2, words[7..].join(" ").as_bytes());
+            write_bytes(&mut status, 2, words[7..].join(" ").trim_start_matches('!').as_bytes());
             write_varint_field(&mut status, 3, 2);
             write_bytes(&mut span, 15, &status);
         }

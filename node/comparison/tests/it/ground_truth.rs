@@ -43,7 +43,7 @@ const CAUSES: [(Kind, &str); 20] = [
     (Kind::Time, ""),
 ];
 
-fn rounds() -> u64 {
+pub(crate) fn rounds() -> u64 {
     std::env::var("ROUNDS").map_or(1, |rounds| rounds.parse().unwrap())
 }
 

@@ -3,8 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod caching;
+mod changes;
 mod fixture;
 mod ground_truth;
+mod incidents;
+mod misleading;
 mod planning;
 mod requests;
 mod selections;

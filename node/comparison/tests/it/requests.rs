@@ -38,13 +38,13 @@ fn a_request_consists_of_the_spans_of_its_pod() {
     let spans = "
         1 0 web    client   Get    0 100
         2 1 cart/1 server   Get    5  95 failed
-        3 2 cart/1 client   Price 10  40 order 8f3a-beef timed out after 30ms
+        3 2 cart/1 client   Price 10  40 peer.service=prices order 8f3a-beef timed out after 30ms
         4 3 prices server   Price 11  39
         5 4 prices client   SELECT 12 38
-        6 2 cart/1 client   Price 40  50
+        6 2 cart/1 client   Price 40  50 peer.service=prices
         7 2 cart/1 internal render 60 90";
-    let expected = "web>Get Failed()=1 Error(Price order # timed out after #)=1 Calls(Price)=2 Retries(Price)=1 Awaited()=2 \
-                    Duration()=90 Time(Get)=20 Time(Price)=40 Time(render)=30";
+    let expected = "web>Get Failed()=1 Error(Price order # timed out after #)=1 Calls(Price prices)=2 Retries(Price prices)=1 \
+                    Awaited()=2 Duration()=90 Time(Get)=20 Time(Price prices)=40 Time(render)=30 Transit()=10 Transit(Price)=2";
     assert_eq!(facts(spans), [expected]);
 }
 
@@ -55,7 +55,7 @@ fn retries_across_both_versions_count_as_one_request() {
         2 1 cart/1 server Get 30  50
         3 1 cart/2 server Get 10  17
         4 1 cart/1 server Get 60  90";
-    assert_eq!(facts(spans), ["web>Get Duration()=7 Time(Get)=7"]);
+    assert_eq!(facts(spans), ["web>Get Duration()=7 Time(Get)=7 Transit()=93"]);
 }
 
 #[test]

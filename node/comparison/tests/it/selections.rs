@@ -22,6 +22,7 @@ fn explain(query: &str, seconds: u64) -> Answer {
     let selection = Selection {
         search: search(query),
         window: window(seconds, 0),
+        split: None,
         now_unix_nanos: NOW,
     };
     let roots = Roots::of(&collect(&selection.scan_for_roots(), [&*HALF_AN_HOUR], TRACES_MAX)).unwrap();

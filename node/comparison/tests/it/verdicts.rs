@@ -49,7 +49,6 @@ fn answer(old: &str, old_seconds: u64, new: &str, ignore: &[&str]) -> Answer {
 #[test]
 fn some_findings_are_only_reported() {
     let feature = format!("{PLAIN}\n3 1 cart client Audit 7 8");
-    let untraced_call = "1 0 cart server Get 0 10";
     for (answer, verdict, finding) in [
         (
             answer(PLAIN, 280, SLOW, &[]),
@@ -76,15 +75,16 @@ fn some_findings_are_only_reported() {
             Verdict::Pass,
             "Get: 1 call of Audit instead of 0",
         ),
-        (
-            answer(PLAIN, 280, untraced_call, &[]),
-            Verdict::Pass,
-            "Get: 10 ms in its own code instead of 5",
-        ),
     ] {
         let findings: Vec<_> = answer.findings.iter().map(|finding| &*finding.message).collect();
         assert_eq!((answer.result.verdict, findings), (verdict, vec![finding]));
     }
+}
+
+#[test]
+fn a_call_that_is_only_no_longer_traced_does_not_fail() {
+    let answer = answer(PLAIN, 280, "1 0 cart server Get 0 10", &[]);
+    assert_eq!((answer.result.verdict, answer.findings.len()), (Verdict::Pass, 2));
 }
 
 #[test]

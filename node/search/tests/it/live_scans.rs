@@ -303,9 +303,17 @@ impl Cluster {
         let selection = Selection {
             search: search_plan(QUERIES[1], window, 1),
             window,
+            split: None,
             now_unix_nanos: NOW,
         };
+        let question = comparison::changes::Question {
+            search: None,
+            start_unix_nanos: Some(window.start_unix_nanos),
+            end_unix_nanos: window.end_unix_nanos,
+            ago: None,
+        };
         for (scan, requests_max) in [
+            (question.scans().remove(0), 1_000),
             (Scan::of_service(pod.clone(), window), 100),
             (Scan::of_service(pod, window), 2),
             (selection.scan_for_roots(), 100),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use comparison::pods::Pod;
-use comparison::scan::{Collector, Scan};
+use comparison::scan::{Collector, Scan, Stride};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use model::{BlockId, NodeId};
@@ -193,6 +193,34 @@ async fn queries_and_comparisons_stay_distributed_while_traces_are_hidden() {
     }
     assert_eq!(results[0], results[1]);
     assert_eq!(scans, [false, false, false, true, true, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stride_bounds_the_row_groups_that_a_comparison_reads() {
+    let mut fixture = Fixture::new();
+    let question = comparison::changes::Question {
+        search: None,
+        start_unix_nanos: Some(NOW),
+        end_unix_nanos: NOW + 300 * SECOND,
+        ago: None,
+    };
+    let (mut scan, mut found) = (question.scans().remove(0), Vec::new());
+    for trace in 1..=48 {
+        fixture.send(&[span(trace, 0, 0, trace.into(), 0)]);
+        fixture.flush().await;
+        if [4, 16, 48].contains(&trace) {
+            let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+            scan.stride = Stride::every(search::compare::step(&[Arc::clone(&snapshot)], scan.window, 4));
+            let collector = Arc::new(Collector::new(100));
+            let stats = search::compare::requests(&snapshot, &scan, &collector, &context).await;
+            let rows = collector.finish().requests.rows;
+            let mut seconds = Vec::from_iter(rows.iter().map(|row| (row.start_unix_nanos - NOW) / SECOND));
+            seconds.sort_unstable();
+            found.push((stats.unwrap().row_groups, seconds));
+        }
+    }
+    let evenly = [[1, 2, 3, 4], [4, 8, 12, 16], [12, 24, 36, 48]];
+    assert_eq!(found, evenly.map(|seconds| (4, seconds.to_vec())));
 }
 
 /// A remote scan of all blocks for a search, and one for a metrics query.

@@ -322,6 +322,7 @@ impl Api {
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, format).await?,
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
+            Route::Changes => self.changes(headers, &Params::parse(query)?).await?,
             Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }

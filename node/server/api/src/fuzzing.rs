@@ -21,15 +21,15 @@ use crate::access::jwt::UnverifiedJwt;
 use crate::access::tenant::{TENANT_HEADER, Tenancy};
 use crate::api::Api;
 use crate::api::params::{
-    Params, Rules, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
+    Params, Rules, parse_changes, parse_compare, parse_pruning, parse_search, parse_tags, parse_trace, parse_values,
 };
 use crate::api::route::route;
 use crate::api::streaming::request;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
 use crate::backend::querier::{
-    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, SearchAnswer, SearchQuery, TagsAnswer,
-    TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, SearchAnswer,
+    SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
 use crate::context::NodeContext;
 use crate::net::grpc::framing;
@@ -77,7 +77,13 @@ pub fn http_params(bytes: &[u8]) {
     }
     let _ = parse_tags(&params, &rules).map_err(refused);
     // Errors of TraceQL quote the query, so only their kind is checked.
-    if let Err(refusal) = parse_compare(&params, None, &rules) {
+    for refusal in [
+        parse_compare(&params, None, &rules).err(),
+        parse_changes(&params, &rules).err(),
+    ]
+    .into_iter()
+    .flatten()
+    {
         assert_eq!(refusal.kind, Kind::Rejected);
     }
     let _ = parse_values(&params, &rules).map_err(refused);
@@ -246,6 +252,9 @@ fn unavailable<'a, T: Send + 'static>() -> BoxFuture<'a, Result<T, ApiError>> {
 }
 
 impl Querier for NoBackend {
+    fn changes(&self, _: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
+        unavailable()
+    }
     fn compare(&self, _: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
         unavailable()
     }

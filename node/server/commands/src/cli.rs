@@ -38,6 +38,8 @@ pub enum Command {
     Load(super::load::LoadArgs),
     /// Query a node for traces, spans or metrics, and print the answer.
     Query(super::query::QueryArgs),
+    /// Name the causes of what changed: in the last hour, or in a window.
+    Changes(super::changes::ChangesArgs),
     /// Judge the newest version of a service by its traces.
     Compare(super::compare::CompareArgs),
     /// Administer a cluster through a node's admin API: members, drains, shard health.

@@ -10,6 +10,7 @@
 
 pub mod admin;
 mod api_client;
+pub mod changes;
 pub mod cli;
 pub mod compare;
 pub mod connect;

@@ -1,4 +1,4 @@
-//! Tests `/api/compare` and its clients against a complete node, with the traffic of `vivace load --rollout`.
+//! Tests `/api/compare`, `/api/changes` and their clients against a complete node, with the traffic of `vivace load`.
 
 use std::path::Path;
 
@@ -231,7 +231,7 @@ async fn split_traces_change_nothing_and_a_lost_block_is_inconclusive() {
     assert!(remove_a_block(&folders[1].path().join("objects")));
     let _ = std::fs::remove_dir_all(folders[1].path().join("cache"));
     let damaged = start_with(folders[1].path(), &flushing).await;
-    for query in queries {
+    for query in queries.into_iter().chain(["/api/changes"]) {
         let response = damaged.json(query).await;
         assert!(
             response["result"]["verdict"] == "inconclusive" && response["missing"][0].is_string(),
@@ -279,5 +279,56 @@ async fn a_verdict_is_only_for_its_tenant() {
     );
     let (_, text) = command(&node, "storefront --tenant bank").await;
     assert!(text.contains("no spans of storefront"), "{text}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(
+        folder.path(),
+        &format!("{SETTINGS}tenancy: {{multitenancy_enabled: true}}\n"),
+    )
+    .await;
+    let load = "vivace load --incident cart=down --requests 2 --elapsed 2m --tenant shop --endpoint";
+    let Command::Load(args) = Cli::parse_from(format!("{load} {}", node.otlp_grpc).split(' ')).command else {
+        panic!()
+    };
+    server::commands::load::command(args, &mut Vec::new()).await.unwrap();
+    let end = now_unix_nanos() as u64 / SECOND - 300;
+    for (words, status, text) in [
+        ("--tenant shop", 1, " to cart fail in 100 % of requests"),
+        ("--tenant shop --since 2m", 1, " > cart"),
+        (&format!("--tenant shop --end {end}"), 0, "SAME  nothing changed"),
+        ("--tenant shop {rootName=~\".*search\"}", 0, "SAME"),
+        ("--tenant shop --since 1h", 3, "no traces of the time before"),
+        ("--tenant bank", 3, "no traces start in this time"),
+        ("--tenant shop --start soon", 2, ""),
+    ] {
+        let words = format!("vivace changes --url http://{} {words}", node.http);
+        let Command::Changes(args) = Cli::parse_from(words.split(' ')).command else {
+            panic!()
+        };
+        let mut out = Vec::new();
+        let got = server::commands::changes::command(args, &mut out).await;
+        let out = String::from_utf8(out).unwrap();
+        assert!(got == status && out.contains(text), "{words}: {got} {out}");
+    }
+    let client = reqwest::Client::new();
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "what-changed"}});
+    let asked = client.post(format!("http://{}/api/mcp", node.http)).json(&call);
+    let text = asked.header("x-scope-orgid", "shop").send().await.unwrap().text().await;
+    assert!(text.unwrap().contains(r#"\"causes\":[{\"service\":\"cart\""#));
+    for (query, reason) in [
+        ("service=a", "invalid service"),
+        ("start=5&end=4", "start must be before end"),
+        ("since=20y", "metrics_range_max"),
+        ("q={nam=1}", "invalid TraceQL query in q"),
+    ] {
+        let asked = client.get(format!("http://{}/api/changes?{query}", node.http));
+        let response = asked.header("x-scope-orgid", "shop").send().await.unwrap();
+        let (status, text) = (response.status(), response.text().await.unwrap());
+        assert!(status == 400 && text.contains(reason), "{query}: {status} {text}");
+    }
     node.stop().await;
 }

@@ -142,6 +142,12 @@ async fn an_import_announces_thinning_and_refuses_the_spans_that_it_may_have_dro
         blocks.find(|block| block.extent.is_thinned).map(|block| block.spans)
     };
     until("the history is thinned", async || kept().is_some()).await;
+    let changes = format!("http://{}/api/changes?start={start}&end={}", node.http, start + 1_000);
+    let changes = strict::get(changes).await.unwrap().text().await.unwrap();
+    assert!(
+        changes.contains(r#""inconclusive","message":"only kept traces"#),
+        "{changes}"
+    );
     let again = import(&[&history[..], &[span(103, 1, start - u128::from(10 * MINUTE))]].concat()).await;
     let kept = kept().unwrap();
     assert_eq!(

@@ -214,6 +214,13 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
         assert_eq!(found["result"], expected["result"], "{path}");
         assert_eq!(found["requests"], expected["requests"], "{path}");
     }
+    let changes = "/api/changes";
+    let expected = answer(&twins.alone, changes, "strict").await;
+    let found = answer(&twins.members[2], changes, "strict").await;
+    assert_eq!(
+        (&found["result"], &found["traces"]),
+        (&expected["result"], &expected["traces"])
+    );
     let trial = reqwest::Client::new().post(format!("http://{}/api/retention/try", twins.members[0].http));
     let trial = trial.json(&json!({"keep": ["{} | count() > 1"]})).send().await.unwrap();
     let trial = trial.text().await.unwrap();

@@ -160,6 +160,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
             "get-trace",
             "trace-diff",
             "compare-requests",
+            "what-changed",
             "get-attribute-names",
             "get-attribute-values",
             "docs-traceql",

@@ -17,8 +17,8 @@ use server::api_error::ApiError;
 use server::backend::ingest::{Ingest, IngestOutcome};
 use server::backend::progress::OnProgress;
 use server::backend::querier::{
-    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
-    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
+    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
 };
 use server::context::NodeContext;
 use server::net::tls::ClientTls;
@@ -126,6 +126,9 @@ impl Script {
 }
 
 impl Querier for Script {
+    fn changes(&self, _: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
+        Box::pin(async { Ok(ChangesAnswer::default()) })
+    }
     fn compare(&self, _: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
         Box::pin(async { Ok(CompareAnswer::default()) })
     }

@@ -1,4 +1,5 @@
 //! `/api/compare`: the verdict on a rollout (canary analysis), or how a selection of traces differs from the others.
+//! `/api/changes`: the causes of what changed in a window.
 //!
 //! Missing data is an inconclusive verdict and not an HTTP error, because Argo Rollouts aborts a rollout after repeated
 //! errors. Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
@@ -6,11 +7,11 @@
 use ::http::{HeaderMap, HeaderValue, StatusCode};
 
 use super::answer::EncodedAnswer;
-use super::params::{Params, parse_compare, refuse};
+use super::params::{Params, parse_changes, parse_compare, refuse};
 use super::queries::Timeout;
 use super::{Api, status};
 use crate::api_error::{ApiError, Kind};
-use crate::backend::querier::{CompareQuery, budget_limits};
+use crate::backend::querier::{CompareAnswer, CompareQuery, budget_limits};
 
 impl Api {
     /// `body` is empty, or the payload of a Flagger webhook.
@@ -37,9 +38,7 @@ impl Api {
             .run_queued(&caller, Timeout::Metrics, self.querier.compare(query))
             .await
         {
-            Err(error) if error.kind == Kind::Unavailable => {
-                comparison::answer::Answer::incomplete(vec![error.message.to_string()])
-            }
+            Err(error) if error.kind == Kind::Unavailable => incomplete(&error),
             other => other?,
         };
         if !params.ok.contains(&answer.result.verdict) {
@@ -50,7 +49,33 @@ impl Api {
             encoded.status = StatusCode::CONFLICT;
             return Ok(encoded);
         }
-        let body = serde_json::to_vec(&answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;
-        Ok(EncodedAnswer::json(body))
+        json(&answer)
     }
+
+    pub(super) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let (question, thresholds) = parse_changes(params, &self.rules(&caller.limits))?;
+        let query = CompareQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            compared: question,
+            thresholds,
+            requests_max: comparison::changes::REQUESTS_MAX,
+        };
+        let running = self.querier.changes(query);
+        json(&match self.run_queued(&caller, Timeout::Metrics, running).await {
+            Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
+            other => other?,
+        })
+    }
+}
+
+fn incomplete(error: &ApiError) -> CompareAnswer {
+    CompareAnswer::incomplete(vec![error.message.to_string()])
+}
+
+fn json(answer: &impl serde::Serialize) -> Result<EncodedAnswer, ApiError> {
+    let body = serde_json::to_vec(answer).map_err(|error| ApiError::new(Kind::Internal, error.to_string()))?;
+    Ok(EncodedAnswer::json(body))
 }

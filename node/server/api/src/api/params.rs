@@ -25,7 +25,7 @@ use settings::{Limits, Period};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::TraceSources;
 
-pub(crate) use compare::parse_compare;
+pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use metrics::{Shape, flag, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;

@@ -27,6 +27,7 @@ pub(crate) enum Route {
     MetricsRange,
     MetricsInstant,
     Compare,
+    Changes,
     TraceDiff,
     TraceFile,
     Mcp,
@@ -69,6 +70,7 @@ static ROUTES: &[Route] = &[
     Route::MetricsRange,
     Route::MetricsInstant,
     Route::Compare,
+    Route::Changes,
     Route::TraceDiff,
     Route::TraceFile,
     Route::Mcp,
@@ -212,6 +214,7 @@ impl Route {
             | Self::MetricsRange
             | Self::MetricsInstant
             | Self::Compare
+            | Self::Changes
             | Self::QueryScrape
             | Self::RetentionTrial
             | Self::TraceDiff
@@ -240,6 +243,7 @@ impl Route {
             Self::MetricsRange => "/api/metrics/query_range",
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
+            Self::Changes => "/api/changes",
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::TraceFile => "/api/file",
             Self::Mcp => "/api/mcp",

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
+pub use comparison::changes::Changes as ChangesAnswer;
 use futures::future::BoxFuture;
 use lifecycle::ErasureStatus;
 use lifecycle::trial::Trial;
@@ -180,15 +181,18 @@ pub enum Compared {
 
 /// A comparison of two sets of requests.
 #[derive(Debug, Clone)]
-pub struct CompareQuery {
+pub struct CompareQuery<C = Compared> {
     pub tenants: Tenants,
     pub consistency: Consistency,
     pub limits: Limits,
-    pub compared: Compared,
+    pub compared: C,
     pub thresholds: comparison::rollout::Thresholds,
     /// Maximum of requests sampled from each side of a rollout.
     pub requests_max: usize,
 }
+
+/// A comparison of a window with the time before it.
+pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
 
 /// A query for attribute names (tags).
 #[derive(Debug, Clone, PartialEq)]
@@ -258,6 +262,7 @@ pub struct UsageQuery {
 /// `missing`.
 pub trait Querier: Send + Sync + 'static {
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
+    fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
     /// A trace that appears in a preview stays in the final answer, at the same position.
     fn search(

@@ -1,24 +1,33 @@
 //! Runs the scans of a comparison, and caches verdicts for a short time.
 //!
+//! A scan of many spans first reads a part of the chunks. It reads more only while its sample is too small, so the cost
+//! follows the question and not the traffic.
+//!
 //! Invariant: no verdict is given after an incomplete scan.
 
 use std::sync::Arc;
 
 use comparison::answer::Answer;
+use comparison::changes::{self, Changes};
 use comparison::plan::Question;
 use comparison::pods::Inventory;
-use comparison::rollout::judge;
+use comparison::rollout::{self, judge};
 use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::TenantId;
+use query::budget::Limits;
 use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 
 use super::reader::Reader;
 use crate::api_error::{ApiError, Kind};
-use crate::backend::querier::{CompareQuery, Compared, ScanStats};
+use crate::backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
 
+/// The spans of blocks that each scan for changes reads at first: a dozen row groups.
+const CHANGES_SPANS: u64 = 768 << 10;
+/// The same for a rollout, whose service has only a part of the spans.
+const ROLLOUT_SPANS: u64 = 2 << 20;
 const VERDICTS_MAX: usize = 64;
 /// The time to live of a cached verdict, and so the delay before late spans affect it.
 const VERDICT_TTL_NANOS: u64 = 20_000_000_000;
@@ -51,9 +60,9 @@ fn require_complete(stats: ScanStats) -> Result<(), Stop> {
     }
 }
 
-struct Comparison<'a> {
+struct Comparison<'a, C> {
     reader: &'a Reader,
-    query: &'a CompareQuery,
+    query: &'a CompareQuery<C>,
     context: QueryContext,
 }
 
@@ -79,9 +88,49 @@ impl Reader {
             Stop::Failed(error) => Err(error),
         })
     }
+
+    pub(super) async fn run_changes(&self, query: ChangesQuery) -> Result<Changes, ApiError> {
+        // The scans bound their own reads.
+        let limits = Limits {
+            bytes_max: u64::MAX,
+            ..query.limits
+        };
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let comparison = Comparison {
+            reader: self,
+            query: &query,
+            context,
+        };
+        comparison.changes().await.or_else(|stop| match stop {
+            Stop::Inconclusive(answer) => Ok((*answer).into()),
+            Stop::Failed(error) => Err(error),
+        })
+    }
 }
 
-impl Comparison<'_> {
+impl Comparison<'_, changes::Question> {
+    async fn changes(&self) -> Result<Changes, Stop> {
+        let (question, thresholds) = (self.query.compared.clone(), self.query.thresholds.clone());
+        let mut scans = question.scans();
+        if self.is_thinned(&scans) {
+            let reason = "only kept traces are left of this time, and they are no fair sample; see thin_after";
+            return Ok(Answer::inconclusive(reason).into());
+        }
+        self.set_strides(&mut scans, CHANGES_SPANS);
+        loop {
+            let sample = self.collect(&scans, self.query.requests_max).await?;
+            let mut is_enough = true;
+            for (stratum, scan) in (0..).zip(&mut scans) {
+                is_enough &= !scan.stride.widen([!changes::is_sample_enough(&sample, stratum); 2]);
+            }
+            if is_enough {
+                return self.compute(move || question.explain(&sample, &thresholds)).await;
+            }
+        }
+    }
+}
+
+impl Comparison<'_, Compared> {
     async fn rollout(&self, question: &Question, VerdictCache(verdicts): &VerdictCache) -> Result<Answer, Stop> {
         let CompareQuery {
             tenants,
@@ -93,14 +142,7 @@ impl Comparison<'_> {
         let plan = question
             .plan(&self.inventory(question).await?)
             .map_err(Stop::Inconclusive)?;
-        // Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.
-        let stored = self.reader.stored_blocks(tenants);
-        let is_thinned = |scan: &Scan| {
-            stored
-                .iter()
-                .any(|snapshot| snapshot.thinned_until(scan.window).is_some())
-        };
-        if plan.scans.iter().any(is_thinned) {
+        if self.is_thinned(&plan.scans) {
             let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
             return Err(ApiError::new(Kind::Rejected, message).into());
         }
@@ -115,14 +157,24 @@ impl Comparison<'_> {
                 ..answer
             });
         }
-        let (sample, thresholds) = (self.collect(&plan.scans, *requests_max).await?, thresholds.clone());
-        let heading = Answer {
-            sampled: sample.is_partial(),
-            ..plan.heading
+        let (mut scans, checkpoint) = (plan.scans, plan.checkpoint);
+        self.set_strides(&mut scans, ROLLOUT_SPANS);
+        let answer = loop {
+            let (sample, thresholds) = (self.collect(&scans, *requests_max).await?, thresholds.clone());
+            let heading = Answer {
+                sampled: sample.is_partial(),
+                ..plan.heading.clone()
+            };
+            let judging = self.compute(move || judge(heading, &sample.requests, checkpoint, &thresholds));
+            let answer = judging.await?;
+            let mut is_enough = true;
+            for scan in &mut scans {
+                is_enough &= !scan.stride.widen(rollout::needs_more(&answer, *requests_max));
+            }
+            if is_enough {
+                break answer;
+            }
         };
-        let answer = self
-            .compute(move || judge(heading, &sample.requests, plan.checkpoint, &thresholds))
-            .await?;
         if let Some(key) = key {
             verdicts.insert(key, (question.now_unix_nanos, answer.clone()));
         }
@@ -150,6 +202,22 @@ impl Comparison<'_> {
         }
         Ok(inventory)
     }
+}
+
+impl<C> Comparison<'_, C> {
+    /// Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.
+    fn is_thinned(&self, scans: &[Scan]) -> bool {
+        let stored = self.reader.stored_blocks(&self.query.tenants);
+        let is_thinned = |scan: &Scan| stored.iter().any(|blocks| blocks.thinned_until(scan.window).is_some());
+        scans.iter().any(is_thinned)
+    }
+
+    fn set_strides(&self, scans: &mut [Scan], spans_max: u64) {
+        let stored = self.reader.stored_blocks(&self.query.tenants);
+        for scan in scans {
+            scan.stride.steps = [search::compare::step(&stored, scan.window, spans_max); 2];
+        }
+    }
 
     async fn collect(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
         let collector = Arc::new(Collector::new(requests_max));
@@ -160,7 +228,11 @@ impl Comparison<'_> {
                 require_complete(search::compare::requests(&snapshot, scan, &collector, &self.context).await?)?;
             }
         }
-        Ok(collector.finish())
+        let mut sample = collector.finish();
+        if scans.iter().any(|scan| scan.stride.skips_chunks()) {
+            sample.mark_skipped_chunks();
+        }
+        Ok(sample)
     }
 
     async fn snapshot(&self, tenant: &TenantId, plan: RemotePlan) -> Result<Arc<Snapshot>, ApiError> {
@@ -169,7 +241,7 @@ impl Comparison<'_> {
     }
 
     /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.
-    async fn compute(&self, work: impl FnOnce() -> Answer + Send + 'static) -> Result<Answer, Stop> {
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
         let scheduler = &self.context.scheduler;
         let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));
         let running = scheduler.spawn(move || {

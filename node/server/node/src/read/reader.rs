@@ -33,8 +33,8 @@ use super::usage::Usage;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
 use crate::backend::querier::{
-    CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats, SearchAnswer, SearchQuery,
-    TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
+    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
@@ -292,6 +292,10 @@ impl Reader {
 }
 
 impl Querier for Reader {
+    fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
+        Box::pin(self.run_changes(query))
+    }
+
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
         Box::pin(self.run_compare(query))
     }

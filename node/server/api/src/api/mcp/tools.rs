@@ -59,7 +59,19 @@ const COMPARE: &[(&str, bool, &str)] = &[
     END,
 ];
 
-const TOOLS: [Tool; 10] = [
+/// The arguments of `what-changed`, named like the parameters of `/api/changes`.
+const CHANGES: &[(&str, bool, &str)] = &[
+    (
+        "start",
+        false,
+        "Start of the window: RFC 3339 or unix seconds. If not given, the moment of the change is found in the last hour.",
+    ),
+    END,
+    ("q", false, "A TraceQL search; only its traces are compared"),
+    ("ago", false, "Compare with the same time this long ago, such as 1d"),
+];
+
+const TOOLS: [Tool; 11] = [
     (
         "traceql-search",
         "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
@@ -101,6 +113,11 @@ const TOOLS: [Tool; 10] = [
         "compare-requests",
         "Whether a service's new version fails more, calls more or waits longer than the old one; or what is different in the traces of a search. Gives a verdict, and findings with an example trace of each side.",
         COMPARE,
+    ),
+    (
+        "what-changed",
+        "Start here in an incident. Compares a window with the time before it and ranks the services that cause added time or errors, each with since when, its pod or version, and an example trace of each side.",
+        CHANGES,
     ),
     (
         "get-attribute-names",
@@ -179,6 +196,12 @@ impl<'a> Arguments<'a> {
         }
     }
 
+    /// Those of `names` that are given.
+    fn params(&self, names: &[(&'static str, bool, &str)]) -> Params {
+        let given = names.iter().filter_map(|(name, ..)| Some((*name, self.get(name)?)));
+        Params::from_pairs(given.collect())
+    }
+
     fn required(&self, name: &str) -> Result<String, ApiError> {
         self.get(name).ok_or_else(|| refuse(format!("{name} is missing")))
     }
@@ -192,13 +215,8 @@ impl Api {
             "traceql-metrics-range" => self.tool_metrics(headers, &arguments, Shape::Range).await,
             "get-trace" => self.tool_trace(headers, &arguments).await,
             "trace-diff" => self.tool_diff(headers, &arguments).await,
-            "compare-requests" => {
-                let given = COMPARE
-                    .iter()
-                    .filter_map(|(name, ..)| Some((*name, arguments.get(name)?)));
-                let params = Params::from_pairs(given.collect());
-                text(self.compare(headers, &params, &[]).await?.body, &[])
-            }
+            "compare-requests" => text(self.compare(headers, &arguments.params(COMPARE), &[]).await?.body, &[]),
+            "what-changed" => text(self.changes(headers, &arguments.params(CHANGES)).await?.body, &[]),
             "get-attribute-names" => self.tool_names(headers, &arguments).await,
             "get-attribute-values" => self.tool_values(headers, &arguments).await,
             _ => {

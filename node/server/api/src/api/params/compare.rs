@@ -1,8 +1,10 @@
-//! Parameters of `/api/compare`. Unknown parameters are rejected: a misspelt `ok` would let every rollout pass.
+//! Parameters of `/api/compare` and `/api/changes`. Unknown parameters are rejected: a misspelt `ok` would let every
+//! rollout pass.
 
 use std::sync::Arc;
 
-use comparison::answer::Verdict;
+use comparison::answer::{Split, Verdict};
+use comparison::changes;
 use comparison::plan::{Question, Selector};
 use comparison::rollout::Thresholds;
 use comparison::selection::Selection;
@@ -17,6 +19,7 @@ use crate::backend::querier::Compared;
 
 const COMMON_PARAMS: [&str; 7] = ["q", "since", "start", "end", "errors", "times", "ok"];
 const ROLLOUT_PARAMS: [&str; 6] = ["service", "namespace", "old", "new", "ago", "ignore"];
+const CHANGES_PARAMS: [&str; 7] = ["q", "since", "start", "end", "ago", "errors", "times"];
 /// Longer than an hour, so that the window still holds the start of the rollout when the last verdict is due.
 const DEFAULT_SINCE_NANOS: u64 = 70 * 60 * NANOS;
 
@@ -41,21 +44,23 @@ pub(crate) fn parse_compare(
     rules: &Rules<'_>,
 ) -> Result<CompareParams, ApiError> {
     let mut known = COMMON_PARAMS.to_vec();
-    if params.get("q").is_none() {
-        known.extend(ROLLOUT_PARAMS);
+    match params.get("q") {
+        None => known.extend(ROLLOUT_PARAMS),
+        Some(_) => known.push("selection"),
     }
-    if let Some((name, _)) = params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-        return Err(refuse(format!(
-            "invalid {}: the parameters are {}",
-            excerpt(name),
-            known.join(", ")
-        )));
-    }
+    refuse_unknown(params, &known)?;
     let window = window(params, rules)?;
     let compared = match params.get("q") {
         Some(text) => Compared::Selection(Selection {
             search: search("q", text, rules)?,
             window,
+            split: match params.get("selection") {
+                None => None,
+                Some("window") => Some(Split::Window),
+                Some("widened") => Some(Split::Widened),
+                Some("slowest") => Some(Split::Slowest),
+                Some(_) => return Err(refuse("invalid selection: window, widened or slowest is expected")),
+            },
             now_unix_nanos: rules.now_unix_nanos,
         }),
         None => Compared::Rollout(question(params, canary, window, rules)?),
@@ -73,6 +78,30 @@ pub(crate) fn parse_compare(
         thresholds: thresholds(params)?,
         ok,
     })
+}
+
+pub(crate) fn parse_changes(params: &Params, rules: &Rules<'_>) -> Result<(changes::Question, Thresholds), ApiError> {
+    refuse_unknown(params, &CHANGES_PARAMS)?;
+    let window = window(params, rules)?;
+    let has_start = params.get("start").or(params.get("since")).is_some();
+    let question = changes::Question {
+        search: params.get("q").map(|text| search("q", text, rules)).transpose()?,
+        start_unix_nanos: has_start.then_some(window.start_unix_nanos),
+        end_unix_nanos: window.end_unix_nanos,
+        ago: params.duration_nanos("ago")?.filter(|ago| *ago > 0),
+    };
+    Ok((question, thresholds(params)?))
+}
+
+fn refuse_unknown(params: &Params, known: &[&str]) -> Result<(), ApiError> {
+    match params.pairs.iter().find(|(name, _)| !known.contains(&name.as_str())) {
+        Some((name, _)) => Err(refuse(format!(
+            "invalid {}: the parameters are {}",
+            excerpt(name),
+            known.join(", ")
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn question(

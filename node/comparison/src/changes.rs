@@ -1,0 +1,286 @@
+//! "What changed?": compares the requests to every service in a window with those of the time before it, and names the
+//! causes.
+//!
+//! ```text
+//! sample ─► a table for each service, operation and caller ─► differences ─► causes ─► onset, place ─► Changes
+//! ```
+//! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
+//! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
+//! [`onset`] dates a cause, and docs/query/changes.md states the rules.
+
+mod answer;
+mod causes;
+mod onset;
+mod report;
+
+use std::sync::Arc;
+
+use query::SearchPlan;
+use query::source::TimeRange;
+
+pub use self::answer::{Cause, Changes, Symptom};
+use self::causes::Totals;
+use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
+use crate::differences::{Rules, Subject, Thresholds, differences};
+use crate::facts::{Request, Requests};
+use crate::findings::effects;
+use crate::scan::{Sample, Scan, Stride, Unit};
+use crate::table::{Period, Table, tables};
+use crate::{MINUTE, SECOND, between, is_within, shapes};
+
+/// The maximum number of requests that each scan keeps: those of some thousand traces.
+pub const REQUESTS_MAX: usize = 20_000;
+/// A scan with a stride is repeated with a shorter one if it finds fewer requests.
+const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
+const BASELINE: u64 = 30 * MINUTE;
+/// Without a start, the change is looked for in this time before the end.
+const SEARCHED: u64 = 60 * MINUTE;
+/// Ages at which the searched time is cut into strata, so that the sample is densest in the last minutes.
+const AGES: [u64; 4] = [0, 5 * MINUTE, 20 * MINUTE, SEARCHED + BASELINE];
+/// The searched time is divided into this many steps with equal numbers of sampled traces.
+const STEPS: usize = 12;
+/// A baseline of this many traces is enough for any of those windows.
+const BASELINE_TRACES: usize = 300;
+/// The significance level.
+const LEVEL: f64 = 0.01;
+/// A difference has to show in three slices of this length, or of a quarter of a shorter window.
+const SLICE: u64 = 5 * SECOND;
+const OPERATIONS_MAX: usize = 1_000;
+/// A verdict of `same` needs this many traces on each side, and this share of the window's requests compared.
+const TRACES_MIN: usize = 20;
+const COMPARED_MIN: f64 = 0.5;
+
+#[derive(Debug, Clone)]
+pub struct Question {
+    /// Only traces that match count, on both sides.
+    pub search: Option<Arc<SearchPlan>>,
+    /// `None`: the moment of the change is to be found.
+    pub start_unix_nanos: Option<u64>,
+    pub end_unix_nanos: u64,
+    /// If set, the baseline is this many nanoseconds before the window, instead of just before it.
+    pub ago: Option<u64>,
+}
+
+/// The times in which the traces of both sides start.
+type Windows = Sides<TimeRange>;
+
+impl Question {
+    /// `None` if the moment is to be found.
+    fn windows(&self) -> Option<Windows> {
+        let end = self.end_unix_nanos;
+        let start = self
+            .start_unix_nanos
+            .or(self.ago.map(|_| end.saturating_sub(SEARCHED)))?;
+        let mut windows = after(start, end);
+        if let Some(ago) = self.ago {
+            let old_end = end.saturating_sub(ago).min(windows.old.end_unix_nanos);
+            windows.old = between(start.saturating_sub(ago).min(old_end.saturating_sub(BASELINE)), old_end);
+        }
+        Some(windows)
+    }
+
+    /// One scan for each stratum, in their order.
+    pub fn scans(&self) -> Vec<Scan> {
+        let before = |age: u64| self.end_unix_nanos.saturating_sub(age);
+        let of_ages = |ages: &[u64]| between(before(ages[1]) + 1, before(ages[0]));
+        let strata = match self.windows() {
+            Some(Sides { old, new }) => vec![new, old],
+            None => AGES.windows(2).map(of_ages).collect(),
+        };
+        let scan = |(stratum, window)| Scan {
+            window,
+            stride: Stride::NONE,
+            unit: Unit::Services {
+                search: self.search.clone(),
+                stratum,
+            },
+            service: None,
+        };
+        (0..).zip(strata).map(scan).collect()
+    }
+
+    /// The answer from the sample of [`Question::scans`].
+    pub fn explain(&self, sample: &Sample, thresholds: &Thresholds) -> Changes {
+        let changes = match self.windows() {
+            Some(windows) => compare(&sample.requests, windows, thresholds, LEVEL),
+            None => search(&sample.requests, self.end_unix_nanos, thresholds),
+        };
+        Changes {
+            sampled: sample.is_partial(),
+            ..changes
+        }
+    }
+}
+
+/// Whether the scan of a stratum has found enough requests, although it skipped chunks.
+pub fn is_sample_enough(sample: &Sample, stratum: u8) -> bool {
+    let requests = sample.requests.rows.iter().filter(|row| row.stratum == stratum);
+    requests.count() >= SAMPLED_MIN
+}
+
+/// A window and the time just before it.
+fn after(start: u64, end: u64) -> Windows {
+    Sides {
+        old: between(start.saturating_sub(BASELINE), start.saturating_sub(1)),
+        new: between(start, end),
+    }
+}
+
+/// Tries overlapping windows, dates the cause that matters most, and compares its time with the time before it. A change
+/// that lasts until the end matters more than one that is over.
+fn search(requests: &Requests, end: u64, thresholds: &Thresholds) -> Changes {
+    let searched = between(end.saturating_sub(SEARCHED), end);
+    let mut starts: Vec<u64> = traces(requests).map(|trace| trace[0].start_unix_nanos).collect();
+    starts.retain(|start| is_within(searched, *start));
+    starts.sort_unstable();
+    let at = |part: usize, parts: usize| starts.get(starts.len() * part / parts).copied().unwrap_or(end);
+    let mut tried: Vec<Windows> = (0..STEPS)
+        .map(|step| after(at(step, STEPS), at(step + 2, STEPS)))
+        .collect();
+    tried.push(after(at(4 * STEPS - 1, 4 * STEPS), end));
+    let level = LEVEL / tried.len() as f64;
+    let answers = tried
+        .into_iter()
+        .map(|windows| compare(requests, windows, thresholds, level));
+    let (mut changed, quiet): (Vec<_>, Vec<_>) = answers.partition(|answer| !answer.causes.is_empty());
+    changed.retain_mut(|answer| {
+        // Calls come and go with the data that users ask for, so only a lasting change of them is news.
+        answer
+            .causes
+            .retain(|cause| cause.kind != Kind::Calls || cause.course.until.is_none());
+        // The first minutes of a store are too short a baseline.
+        !answer.causes.is_empty() && answer.traces.old >= (starts.len() / 8).min(BASELINE_TRACES)
+    });
+    let rank = |answer: &Changes| {
+        (
+            answer.causes[0].course.until.is_none(),
+            answer.causes[0].impact.to_bits(),
+        )
+    };
+    let Some(best) = changed.into_iter().max_by_key(rank) else {
+        // The latest window with enough traces stands for the hour.
+        let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
+        let Some(mut same) = same else {
+            return compare(requests, after(at(1, 2), end), thresholds, level);
+        };
+        same.result.message = "nothing changed in the last hour".to_owned();
+        let silence = end - starts.last().unwrap_or(&end);
+        if silence >= AGES[1] {
+            same.result.message += &format!(", but no trace has started for {} minutes", silence / MINUTE);
+        }
+        return Changes {
+            start: searched.start_unix_nanos / SECOND,
+            end: end.div_ceil(SECOND),
+            ..same
+        };
+    };
+    let course = best.causes[0].course;
+    let whole = compare(
+        requests,
+        after(course.since, course.until.unwrap_or(end)),
+        thresholds,
+        LEVEL,
+    );
+    let mut answer = if whole.causes.is_empty() { best } else { whole };
+    for cause in &mut answer.causes {
+        cause.until = cause.course.until.map(|until| until.div_ceil(SECOND));
+    }
+    answer
+}
+
+/// The rows of each trace; the first is that of its root.
+fn traces(requests: &Requests) -> impl Iterator<Item = &[Request]> {
+    requests.rows.chunk_by(|one, next| one.trace == next.trace)
+}
+
+fn compare(requests: &Requests, windows: Windows, thresholds: &Thresholds, level: f64) -> Changes {
+    let period = |request: &Request| match request.start_unix_nanos {
+        start if is_within(windows.new, start) => Some(Period::NewLate),
+        start => is_within(windows.old, start).then_some(Period::Before),
+    };
+    let totals = Totals::of(requests, windows);
+    let subject = Subject::Window {
+        slice_nanos: (totals.nanos / 4).clamp(1, SLICE),
+    };
+    let (old_min, new_min) = subject.requests_min();
+    let (mut tables, left_out) = tables(requests, OPERATIONS_MAX, period);
+    let mut parts = shapes::examine(&mut tables, old_min);
+    for table in tables.iter_mut().filter(|table| table.old_rows().len() >= old_min) {
+        split_off_times(table, &mut parts);
+    }
+    let rules = Rules {
+        thresholds,
+        level,
+        subject,
+        together: true,
+        timed_min: new_min,
+    };
+    let effects = effects(differences(tables.iter().chain(&parts), &rules), &rules);
+    let suspects = causes::suspects(requests, &parts, &effects, &totals);
+    let causes = report::causes(requests, &suspects, &effects, windows, &rules);
+
+    let is_compared = |table: &&Table<'_>| table.old_rows().len() >= old_min && table.new_rows().len() >= new_min;
+    let compared: usize = tables
+        .iter()
+        .filter(is_compared)
+        .map(|table| table.new_rows().len())
+        .sum();
+    let in_window = requests
+        .rows
+        .iter()
+        .filter(|row| is_within(windows.new, row.start_unix_nanos));
+    let compared = compared as f64 / in_window.count().max(1) as f64;
+    let (verdict, message) = match causes.first() {
+        Some(cause) => (Verdict::Changed, cause.message.clone()),
+        None => without_cause(totals.traces, compared),
+    };
+    Changes {
+        result: Outcome { verdict, message },
+        start: windows.new.start_unix_nanos / SECOND,
+        end: windows.new.end_unix_nanos.div_ceil(SECOND),
+        traces: totals.traces,
+        compared: rounded(compared),
+        left_out,
+        causes,
+        ..Changes::default()
+    }
+}
+
+/// Moves each time to a table of the requests that have it, with their shapes. Otherwise a span that has become more
+/// common would look slower, and a rare one could not look slower at all. Within one endpoint, a shift to slower shapes
+/// still shows in the calls.
+fn split_off_times<'a>(table: &mut Table<'a>, parts: &mut Vec<Table<'a>>) {
+    let shapes = shapes::shapes(table);
+    let for_calls = std::mem::replace(&mut table.shapes, shapes);
+    let times: Vec<_> = table
+        .columns
+        .extract_if(.., |column| column.measure.is_time())
+        .collect();
+    parts.extend(
+        times
+            .iter()
+            .map(|column| table.part(column.fact, column.measure, &column.values)),
+    );
+    table.shapes = for_calls;
+}
+
+fn without_cause(Sides { old, new }: Sides<usize>, compared: f64) -> (Verdict, String) {
+    let reason = if new == 0 {
+        "no traces start in this time".to_owned()
+    } else if old == 0 {
+        "there are no traces of the time before to compare with; choose a later start, or ago".to_owned()
+    } else if old.min(new) < TRACES_MIN {
+        format!("too few traces: {new} in this time and {old} before it, and each side needs {TRACES_MIN}")
+    } else if compared < COMPARED_MIN {
+        format!(
+            "too few traces of each operation: only {:.0} % of the requests could be compared; widen the window, and keep ids out of span names",
+            (compared * 100.0).floor()
+        )
+    } else {
+        return (
+            Verdict::Same,
+            format!("nothing changed in {new} traces, against {old} before"),
+        );
+    };
+    (Verdict::Inconclusive, reason)
+}

@@ -1,0 +1,85 @@
+//! The JSON of `/api/changes`. Times are in milliseconds, instants in unix seconds, shares from 0 to 1.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::onset::Course;
+use crate::answer::{Answer, Kind, Outcome, Sides};
+
+/// "Old" is the time before, and "new" the window.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Changes {
+    /// `changed`, `same` or `inconclusive`, with the first cause or the reason.
+    pub result: Outcome,
+    /// The window, as it was given or found.
+    pub start: u64,
+    pub end: u64,
+    /// The traces that were compared.
+    pub traces: Sides<usize>,
+    /// Share of the window's requests in operations that have enough on both sides.
+    pub compared: f64,
+    /// Whether counts are of a sample of the traces.
+    pub sampled: bool,
+    /// Rare operations, calls and errors that were not compared.
+    pub left_out: usize,
+    /// Blocks and nodes that could not be read.
+    pub missing: Vec<String>,
+    /// One for each service, by how much of the added time and errors it explains.
+    pub causes: Vec<Cause>,
+}
+
+/// Keeps the reason why a comparison ended early.
+impl From<Answer> for Changes {
+    fn from(answer: Answer) -> Self {
+        Self {
+            result: answer.result,
+            missing: answer.missing,
+            ..Self::default()
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Cause {
+    /// A service, or a peer that sends no spans.
+    pub service: String,
+    pub kind: Kind,
+    pub message: String,
+    /// The operation in which it shows most.
+    pub operation: String,
+    /// The numbers of the message: time or calls per request, or shares of the requests.
+    pub old: f64,
+    pub new: f64,
+    /// The start of the first affected trace.
+    pub since: u64,
+    /// The start of the last affected trace, if later ones are healthy.
+    pub until: Option<u64>,
+    /// The `pod`, `node`, `zone` and `version` outside of which requests are healthy; and the pod if there is only one.
+    pub confined_to: BTreeMap<String, String>,
+    /// The services from the root of an affected trace to the cause.
+    pub path: Vec<String>,
+    /// Its part of the added time and errors of all causes.
+    pub share: f64,
+    pub confidence: f64,
+    /// A TraceQL condition that selects the affected spans.
+    pub filter: String,
+    /// Requests that reach the limit, and all that were counted.
+    pub requests: Sides<[usize; 2]>,
+    /// A typical trace of the time before, and a typical affected one.
+    pub traces: Sides<String>,
+    /// The other differences that it explains.
+    pub effects: Vec<Symptom>,
+    #[serde(skip)]
+    pub(super) impact: f64,
+    #[serde(skip)]
+    pub(super) course: Course,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Symptom {
+    pub service: String,
+    pub message: String,
+}

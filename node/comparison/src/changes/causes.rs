@@ -1,0 +1,325 @@
+//! Assigns differences to the services that explain them, and ranks those.
+//!
+//! A difference in a service's own spans is evidence against that service. A slow link is evidence against either end:
+//! against the callee if all its callers suffer, against the caller if all its calls do. The service that explains most
+//! takes its evidence, then the next one from the rest (a greedy set cover), so one fault is one cause.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use hashbrown::HashMap;
+use model::TraceId;
+
+use super::{Windows, traces};
+use crate::answer::Sides;
+use crate::facts::{Measure, Operation, Requests};
+use crate::findings::Effect;
+use crate::is_within;
+use crate::statistics::quantile;
+use crate::table::Table;
+
+/// Added time counts if it is this share of the usual duration of the affected traces.
+const NOTICEABLE: f64 = 0.1;
+/// More calls count if they make a request this much longer.
+const LONGER: f64 = 1.5;
+/// A service that explains less than this part of what the first one does is no cause of its own.
+const MINOR: f64 = 0.1;
+/// A link with fewer new requests says less about its ends.
+const WITNESSES: f64 = 3.0;
+/// Times may have a common cause if one grew by this part of the other.
+const ALIKE: f64 = 0.5;
+/// The part of the blame for a link that depends on other signs of trouble at that end.
+const DOUBT: f64 = 0.5;
+const CAUSES_MAX: usize = 10;
+
+/// The traces of both sides.
+pub(super) struct Totals {
+    pub(super) traces: Sides<usize>,
+    /// From the first start in the window to the last.
+    pub(super) nanos: u64,
+    /// Milliseconds of each trace's root.
+    durations: HashMap<TraceId, f32>,
+    /// Their sum in the window.
+    millis: f64,
+}
+
+impl Totals {
+    pub(super) fn of(requests: &Requests, windows: Windows) -> Self {
+        let (mut counts, mut durations, mut millis) = (Sides::default(), HashMap::new(), 0.0);
+        let (mut first, mut last) = (u64::MAX, 0);
+        for root in traces(requests).map(|trace| &trace[0]) {
+            let (start, duration) = (root.start_unix_nanos, requests.value_of(root, Measure::Duration));
+            if is_within(windows.new, start) {
+                counts.new += 1;
+                millis += f64::from(duration.unwrap_or(0.0));
+                (first, last) = (first.min(start), last.max(start));
+            } else if is_within(windows.old, start) {
+                counts.old += 1;
+                durations.extend(duration.map(|duration| (root.trace, duration)));
+            }
+        }
+        Self {
+            traces: counts,
+            nanos: last.saturating_sub(first),
+            durations,
+            millis,
+        }
+    }
+}
+
+/// A difference that may be a cause.
+#[derive(Clone, Copy)]
+pub(super) struct Evidence<'a> {
+    pub(super) effect: &'a Effect<'a>,
+    /// The share of the window's time that it added, or of the window's traces that it made fail.
+    pub(super) impact: f64,
+    /// The service whose spans show it.
+    pub(super) service: &'a str,
+    /// The other service that may be at fault: the caller of a slow link, or the peer of slow or failing calls.
+    pub(super) other: Option<&'a str>,
+}
+
+pub(super) struct Suspect<'a> {
+    pub(super) service: &'a str,
+    pub(super) impact: f64,
+    /// Never empty; the one that describes the cause best comes first.
+    pub(super) evidence: Vec<Evidence<'a>>,
+}
+
+/// Most important first. Services that only have vanished calls come last, because those add no time.
+pub(super) fn suspects<'a>(
+    requests: &'a Requests,
+    times: &'a [Table<'a>],
+    effects: &'a [Effect<'a>],
+    totals: &Totals,
+) -> Vec<Suspect<'a>> {
+    let mut rest = Vec::new();
+    for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
+        add_evidence(requests, effects, totals, &mut rest);
+    }
+    let links = Links::of(times, &rest);
+    let mut suspects = Vec::new();
+    while suspects.len() < CAUSES_MAX {
+        let mut scores: BTreeMap<&str, f64> = BTreeMap::new();
+        for evidence in &rest {
+            for service in [Some(evidence.service), evidence.other].into_iter().flatten() {
+                // Evidence without impact still has to be taken by someone.
+                *scores.entry(service).or_default() += (evidence.impact + 1e-12) * links.blame(evidence, service);
+            }
+        }
+        let Some((service, _)) = scores.into_iter().max_by(|a, b| a.1.total_cmp(&b.1)) else {
+            break;
+        };
+        let is_taken = |evidence: &mut Evidence<'_>| links.takes(evidence, service);
+        let mut evidence: Vec<_> = rest.extract_if(.., is_taken).collect();
+        let impact = evidence.iter().map(|evidence| evidence.impact).sum();
+        // A caller's own trouble says more than one of its links.
+        let telling = |one: &Evidence<'_>| {
+            let is_outgoing = one.effect.measure == Measure::Transit && one.service != service;
+            (
+                one.impact * if is_outgoing { MINOR } else { 1.0 },
+                one.effect.affected(),
+            )
+        };
+        evidence.sort_by(|a, b| telling(b).partial_cmp(&telling(a)).unwrap_or(std::cmp::Ordering::Equal));
+        suspects.push(Suspect {
+            service,
+            impact,
+            evidence,
+        });
+    }
+    suspects.sort_by(|a, b| b.impact.total_cmp(&a.impact));
+    let largest = suspects.first().map_or(0.0, |suspect| suspect.impact);
+    let is_time = |evidence: &Evidence<'_>| evidence.effect.measure.is_time();
+    suspects.retain(|suspect| suspect.impact >= largest * MINOR || !suspect.evidence.iter().all(is_time));
+    suspects
+}
+
+/// Adds the evidence among the effects of one operation. Each millisecond is counted once.
+fn add_evidence<'a>(requests: &'a Requests, effects: &'a [Effect<'a>], totals: &Totals, all: &mut Vec<Evidence<'a>>) {
+    let service = &*effects[0].difference.table.operation.service;
+    let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
+    let mut add = |effect, impact, other| {
+        all.push(Evidence {
+            effect,
+            impact,
+            service,
+            other,
+        });
+    };
+    let added_time = |effect: &'a Effect<'a>, [old, new]: [f64; 2]| {
+        let impact = impact_of_time(requests, effect, new - old, totals)?;
+        Some((effect, impact))
+    };
+    let timed = |effect: &'a Effect<'a>| added_time(effect, [effect.old, effect.new]);
+    let is_longer = |effect: &&Effect<'_>| effect.durations[1] >= effect.durations[0] * LONGER;
+    let more_calls = of(Measure::Calls).filter(is_longer);
+    let more_calls = more_calls.filter_map(|effect| added_time(effect, effect.durations));
+    let spans: Vec<_> = of(Measure::Time)
+        .filter(|one| one.is_harmful)
+        .filter_map(timed)
+        .collect();
+    let own = of(Measure::Own).filter(|one| one.is_harmful).find_map(timed);
+    let in_spans: f64 = spans.iter().map(|(_, impact)| impact).sum();
+    match (more_calls.max_by(|a, b| a.1.total_cmp(&b.1)), own) {
+        (Some((effect, impact)), _) if impact >= in_spans.max(own.map_or(0.0, |(_, impact)| impact)) / 2.0 => {
+            add(effect, impact, None);
+        }
+        // The time is spread over the request's spans, as under contention for the CPU.
+        (_, Some((effect, impact))) if impact > 2.0 * in_spans => add(effect, impact, None),
+        _ => {
+            for (effect, impact) in spans {
+                add(effect, impact, peer(requests, &effect.fact.detail));
+            }
+        }
+    }
+    for (effect, impact) in of(Measure::Transit).filter_map(timed) {
+        add(effect, impact, Some(&effect.difference.table.operation.caller));
+    }
+    for effect in of(Measure::Error) {
+        let failed = effect.affected() * effect.difference.new.of as f64;
+        add(
+            effect,
+            failed / totals.traces.new as f64,
+            peer(requests, &effect.fact.service),
+        );
+    }
+    of(Measure::Missing)
+        .filter(|effect| effect.is_harmful)
+        .for_each(|effect| add(effect, 0.0, None));
+}
+
+/// The share of the window's time that `millis` more in each hit have added; `None` if users would not notice them.
+fn impact_of_time(requests: &Requests, effect: &Effect<'_>, millis: f64, totals: &Totals) -> Option<f64> {
+    let table = effect.difference.table;
+    let weight = |at: &usize| {
+        requests
+            .value_of(table.requests[*at], Measure::Weight)
+            .map_or(1.0, f64::from)
+    };
+    let added = millis * effect.hits.iter().map(weight).sum::<f64>() / effect.hits.len() as f64;
+    let old = table
+        .old_rows()
+        .filter_map(|at| totals.durations.get(&table.requests[at].trace));
+    let usual = f64::from(quantile(&old.copied().collect::<Vec<_>>(), 0.5));
+    let affected = effect.affected() * effect.difference.new.of as f64;
+    (added > usual * NOTICEABLE).then(|| added * affected / totals.millis.max(added * affected))
+}
+
+/// The service that a call's target names, as `cart` for `cart.shop.svc`; otherwise the target. `None` if it is empty.
+fn peer<'a>(requests: &'a Requests, target: &'a str) -> Option<&'a str> {
+    let is_service = |name: &&str| requests.operations.entries.iter().any(|known| known.service == *name);
+    let mut names = [target].into_iter().chain(target.split('.').next());
+    (!target.is_empty()).then(|| names.find(is_service).unwrap_or(target))
+}
+
+/// The mean change of a time, significant or not.
+#[derive(Default, Clone, Copy)]
+struct Trend {
+    /// Summed over the new requests.
+    added_millis: f64,
+    requests: f64,
+    is_significant: bool,
+}
+
+impl Trend {
+    /// From 0 to 1: whether the time has grown in the order of `millis`, as a common cause would make it.
+    fn resembles(&self, millis: f64) -> f64 {
+        match self.is_significant {
+            true => 1.0,
+            false => (self.added_millis / self.requests / (millis * ALIKE)).clamp(0.0, 1.0),
+        }
+    }
+}
+
+/// The trends of all links and services. A few requests prove nothing alone, but they tell at which end of a link to
+/// look.
+#[derive(Default)]
+struct Links<'a> {
+    /// By caller and callee.
+    transit: BTreeMap<(&'a str, &'a str), Trend>,
+    own: BTreeMap<&'a str, Trend>,
+    /// Pairs of a service and an untraced peer for which it waits longer.
+    waits: BTreeSet<(&'a str, &'a str)>,
+}
+
+impl<'a> Links<'a> {
+    /// `times` has a table for each time.
+    fn of(times: &'a [Table<'a>], evidence: &[Evidence<'a>]) -> Self {
+        let mut links = Self::default();
+        for table in times
+            .iter()
+            .filter(|table| !table.old_rows().is_empty() && !table.new_rows().is_empty())
+        {
+            let (Operation { service, caller, .. }, measure) = (table.operation, table.columns[0].measure);
+            let trend = match measure {
+                Measure::Transit if caller != service => links.transit.entry((caller, service)).or_default(),
+                Measure::Own => links.own.entry(service).or_default(),
+                _ => continue,
+            };
+            let values = table.total(measure);
+            let sum = |rows: Range<usize>| values[rows].iter().copied().map(f64::from).sum::<f64>();
+            let [old, new] = [table.old_rows(), table.new_rows()].map(|rows| rows.len() as f64);
+            trend.added_millis += sum(table.new_rows()) - sum(table.old_rows()) * new / old;
+            trend.requests += new;
+        }
+        for one in evidence.iter().filter(|one| one.effect.measure.is_time()) {
+            let trend = match (one.effect.measure, one.other) {
+                (Measure::Transit, Some(caller)) => links.transit.entry((caller, one.service)).or_default(),
+                (_, peer) => {
+                    links.waits.extend(peer.map(|peer| (one.service, peer)));
+                    links.own.entry(one.service).or_default()
+                }
+            };
+            (trend.is_significant, trend.requests) = (true, trend.requests.max(WITNESSES));
+        }
+        links
+    }
+
+    /// Of the chosen links: how many have grown like one that grew by `millis`, and how many there are.
+    fn count(&self, millis: f64, is_chosen: impl Fn(&str, &str) -> bool) -> (f64, f64) {
+        let chosen = self
+            .transit
+            .iter()
+            .filter(|((caller, callee), _)| is_chosen(caller, callee));
+        chosen.fold((0.0, 0.0), |(slow, all), (_, trend)| {
+            let weight = (trend.requests / WITNESSES).min(1.0);
+            (slow + weight * trend.resembles(millis), all + weight)
+        })
+    }
+
+    /// How well a fault of `service` explains a slow link, from 0 to 1.
+    fn blame_for_link(&self, evidence: &Evidence<'_>, service: &str) -> f64 {
+        let millis = evidence.effect.growth();
+        let (slow_in, all_in) = self.count(millis, |_, callee| callee == service);
+        let (slow_out, all_out) = self.count(millis, |caller, _| caller == service);
+        let own = self.own.get(service).map_or(0.0, |trend| trend.resembles(millis));
+        // The same fault's other signs, beside this link.
+        let signs = (slow_in + slow_out + own - 1.0).max(0.0);
+        let support = 1.0 - DOUBT / (1.0 + signs);
+        match evidence.service == service {
+            true => support * slow_in / all_in,
+            // A lone slow link counts for its callee.
+            false => support * slow_out / (all_out + (1.0 - signs).max(0.0)),
+        }
+    }
+
+    /// How well a fault of `service` explains the evidence, from 0 to 1.
+    fn blame(&self, evidence: &Evidence<'_>, service: &str) -> f64 {
+        let is_own = evidence.service == service;
+        let waiting = |peer| self.waits.iter().filter(|(_, known)| *known == peer).count();
+        match (evidence.effect.measure, evidence.other) {
+            (Measure::Transit, _) => self.blame_for_link(evidence, service),
+            (_, None) => 1.0,
+            (_, Some(peer)) if peer == evidence.service => 1.0,
+            // A peer that refuses calls is at fault. A slow query is its sender's, unless several services wait.
+            (Measure::Error, Some(_)) => f64::from(!is_own),
+            (_, Some(peer)) => f64::from(is_own == (waiting(peer) < 2)),
+        }
+    }
+
+    /// Whether the evidence belongs to `service`, once that is found to be a cause.
+    fn takes(&self, evidence: &Evidence<'_>, service: &str) -> bool {
+        (evidence.service == service || evidence.other == Some(service)) && self.blame(evidence, service) > 0.0
+    }
+}

@@ -1,0 +1,116 @@
+//! Finds the requests to all services, for "what changed?".
+//!
+//! A request begins wherever the pod changes. The requests of one operation in a trace are not independent, so they are
+//! merged into one row: the mean of those that went to the same pod as the first.
+
+use hashbrown::HashMap;
+use query::source::ColumnRef;
+use query::{Result, SearchPlan};
+
+use super::measure::{CONSUMER, Sums};
+use super::{Extraction, Members, name_at};
+use crate::facts::{Measure, Operation, Request};
+use crate::is_within;
+
+/// A request beside the critical path counts as this part of an awaited one.
+const WEIGHT_MIN: f32 = 0.1;
+
+impl Extraction<'_> {
+    /// Takes the sampled traces that start in the window. Callers are listed before their callees.
+    pub(super) fn find_services(&mut self, search: Option<&SearchPlan>, stratum: u8) -> Result<()> {
+        let mut earliest = vec![(u64::MAX, 0); self.traces.ids.len()];
+        for ((row, ordinal), start) in (0..).zip(self.traces.ordinals.iter()).zip(&self.starts) {
+            let earliest = &mut earliest[*ordinal as usize];
+            *earliest = (*start, row).min(*earliest);
+        }
+        let in_window = earliest.iter().filter(|(start, _)| is_within(self.window, *start));
+        let firsts: Vec<u32> = in_window.map(|(_, row)| *row).collect();
+        let levels = self.levels;
+        let mut ordinals = self.whole_traces(&firsts, |id| levels.keeps(stratum, id));
+        if let Some(search) = search.filter(|_| !ordinals.is_empty()) {
+            let mut is_match = vec![false; earliest.len()];
+            for (ordinal, matches) in self.traces.ordinals.iter().zip(self.reader.matches(search)?) {
+                is_match[*ordinal as usize] |= matches;
+            }
+            ordinals.retain(|ordinal| is_match[*ordinal as usize]);
+        }
+        let mut is_wanted = vec![false; earliest.len()];
+        ordinals.iter().for_each(|ordinal| is_wanted[*ordinal as usize] = true);
+        let rows = (0..).zip(self.traces.ordinals.iter());
+        let rows = rows.filter(|(_, ordinal)| is_wanted[**ordinal as usize]);
+        let rows: Vec<u32> = rows.map(|(row, _)| row).collect();
+        let names = self.reader.group(&[ColumnRef::Name], &rows)?;
+
+        let (mut tree, mut members, mut firsts) = (Vec::new(), Members::default(), Vec::new());
+        let mut operations = HashMap::new();
+        for ordinal in ordinals {
+            self.reader.tree(ordinal, &mut tree)?;
+            firsts.clear();
+            for (at, node) in tree.iter().enumerate() {
+                let begins = match tree.get(node.parent as usize) {
+                    Some(parent) => self.is_remote(node.row, parent.row) || self.kinds[node.row as usize] == CONSUMER,
+                    None => self.begins_request(node, None)?,
+                };
+                firsts.extend(begins.then_some(at));
+            }
+            members.assign(&tree, firsts.iter().copied(), self);
+            for (at, spans) in firsts.iter().zip(&members.spans) {
+                let (row, parent) = (tree[*at].row, tree.get(tree[*at].parent as usize));
+                let resource = |row: u32| self.resources[row as usize];
+                let key = (
+                    names.of_row[row as usize],
+                    resource(row),
+                    parent.map(|parent| resource(parent.row)),
+                );
+                let operation = *operations.entry(key).or_insert_with(|| {
+                    let operation = Operation {
+                        service: self.pod(row).1.service.clone(),
+                        name: name_at(&names, row),
+                        caller: parent.map_or_else(String::new, |parent| self.pod(parent.row).1.service.clone()),
+                    };
+                    self.found.requests.operations.intern(&operation)
+                });
+                self.add(spans, parent, operation, stratum);
+                if let Some(request) = self.found.requests.rows.last_mut() {
+                    request.start_unix_nanos = earliest[ordinal as usize].0;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Leaves one row for each operation of a trace, in the order of their first requests.
+    pub(super) fn merge_repeats(&mut self) {
+        let requests = &self.found.requests;
+        let (mut rows, mut sums, mut order) = (Vec::new(), Sums::new(), Vec::new());
+        let mut positions = vec![None; requests.operations.entries.len()];
+        for trace in requests.rows.chunk_by(|one, next| one.trace == next.trace) {
+            order.clear();
+            for (at, request) in trace.iter().enumerate() {
+                order.push((*positions[request.operation as usize].get_or_insert(at), request));
+            }
+            order.sort_by_key(|(first, _)| *first);
+            for repeats in order.chunk_by(|one, next| one.0 == next.0) {
+                let first = repeats[0].1;
+                let count = repeats.iter().filter(|(_, request)| request.pod == first.pod).count();
+                positions[first.operation as usize] = None;
+                sums.from = sums.values.len();
+                for (_, request) in repeats {
+                    for &(fact, value) in requests.values_of(request) {
+                        match requests.facts[fact].measure {
+                            Measure::Weight => *sums.of(fact) += value.max(WEIGHT_MIN),
+                            _ if request.pod != first.pod => {}
+                            measure if measure.is_binary() => *sums.of(fact) = 1.0,
+                            _ => *sums.of(fact) += value / count as f32,
+                        }
+                    }
+                }
+                rows.push(Request {
+                    values: sums.from..sums.values.len(),
+                    ..*first
+                });
+            }
+        }
+        (self.found.requests.rows, self.found.requests.values) = (rows, sums.values);
+    }
+}

@@ -1,0 +1,66 @@
+//! Accuracy of "what changed?": the planted incidents of `vivace load --incident` are named first, and harmless changes
+//! have no cause. `ROUNDS=20` and `--nocapture` print the table in the manual.
+
+use comparison::answer::Verdict;
+use comparison::changes::Changes;
+use traffic::incidents::{HARMLESS, PLANTED};
+use traffic::rollout::{BASELINE_NANOS, Rollout};
+use traffic::scenarios::Scenario;
+
+use crate::fixture::{NOW, SECOND, changes, question, table};
+use crate::ground_truth::rounds;
+
+const ONSET: u64 = BASELINE_NANOS / SECOND;
+
+/// The answers for the incident's first two minutes: with their start, and without.
+fn answers(scenario: Scenario, seed: u64) -> [Changes; 2] {
+    let mut rollout = Rollout::new(scenario, seed, None);
+    // A baseline of 1,500 traces; generating them takes most of the time.
+    let from = ONSET.saturating_sub((1_500.0 / scenario.requests_per_second) as u64);
+    let visits = rollout.visits(from * SECOND..(ONSET + 120) * SECOND);
+    let templates = rollout.record(&visits, NOW);
+    let spans = table(templates.batches(0, templates.base_in_the_past(0, 0).unwrap()));
+    [Some(ONSET), None].map(|start| changes(&question(start, ONSET + 120), &spans))
+}
+
+#[test]
+fn planted_incidents_are_named_first() {
+    let (mut named, mut wrong) = ([0; 2], 0);
+    for scenario in PLANTED {
+        for seed in 0..rounds() {
+            for (answer, named) in answers(scenario, seed).iter().zip(&mut named) {
+                let first = answer.causes.first();
+                let is_right = first.is_some_and(|cause| cause.service == scenario.service());
+                let since = first.map(|cause| cause.since as i64 - (NOW / SECOND + ONSET) as i64);
+                if seed == 0 || !is_right {
+                    let (name, causes) = (scenario.to_string(), answer.causes.len());
+                    println!("{name:28} {is_right:5} {causes} {since:?} {}", answer.result.message);
+                }
+                *named += u64::from(is_right);
+                wrong += u64::from(first.is_some() && !is_right);
+                if is_right && scenario.change.ends_with("-pod") {
+                    assert!(answer.causes[0].confined_to.contains_key("pod"), "{answer:?}");
+                }
+            }
+        }
+    }
+    let all = rounds() * PLANTED.len() as u64;
+    println!("{named:?} of {all} named first, with a start and without; {wrong} wrong");
+    assert!(named.iter().all(|named| named * 20 >= all * 19) && wrong * 100 <= all);
+}
+
+#[test]
+fn harmless_changes_have_no_cause() {
+    let mut alarms = 0;
+    for scenario in HARMLESS {
+        for answer in (0..rounds()).flat_map(|seed| answers(scenario, seed)) {
+            if answer.result.verdict != Verdict::Same {
+                println!("{:36} {:?}", scenario.to_string(), answer.result);
+                alarms += 1;
+            }
+        }
+    }
+    let all = 2 * rounds() * HARMLESS.len() as u64;
+    println!("{alarms} of {all} harmless changes have another verdict than same");
+    assert!(alarms * 50 <= all);
+}
