@@ -32,6 +32,7 @@ files![
     "compare/span_pairs.js",
     "compare/volatile.js",
     "components/canvas.js",
+    "components/changes.js",
     "components/clipboard.js",
     "components/colour.js",
     "components/dialog.js",

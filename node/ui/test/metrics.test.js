@@ -4,6 +4,8 @@ import assert from 'node:assert/strict';
 import test from 'node:test';
 
 import './browser.js';
+import { peerName } from '../page/core/conventions.js';
+import { merged } from '../page/map/calls.js';
 import { groupErrors } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
 import { measured, stepOf, trimmed } from '../page/core/metrics.js';
@@ -42,6 +44,25 @@ test('messages that differ in ids and numbers are one error group', () => {
       ['timed out', [1, 1], `${failed} = "timed out" }`],
     ],
   );
+});
+
+test('an error without a status message is grouped by the attribute that has its reason', () => {
+  const labels = { 'resource.service.name': 'web', name: 'get', 'span.error.message': 'nil', 'span.grpc.error_message': 'no such host' };
+  const [{ text, q }] = groupErrors([{ labels, points: [1] }]);
+  assert.equal(text, 'no such host');
+  assert.ok(q.endsWith('span.grpc.error_message = "no such host" }'), q);
+});
+
+test('the calls between two vertices are one edge', () => {
+  const call = (to, calls, errors, p95) => ({ from: 'web', to, q: `${calls}`, failed: `${calls}`, calls, errors, p95 });
+  assert.deepEqual(merged([call('pay', 25, 1, 9), call('db', 80, 0, 1), call('pay', 75, 0, 5)]), [
+    { ...call('pay', 100, 0.25, 9), q: '75', failed: '25' },
+    call('db', 80, 0, 1),
+  ]);
+});
+
+test('a peer is named without its port, and not by an IP address', () => {
+  assert.deepEqual(['cart:7070', 'cafe', '10.0.0.7:80', '[fe80::1]:80', 'fe80::1'].map(peerName), ['cart', 'cafe', '', '', '']);
 });
 
 test('errors of spans without a service have a valid query', () => {

@@ -10,7 +10,7 @@ import { go, href } from '../core/url_state.js';
 import { fetchJson } from '../core/api_client.js';
 import { colourOf, serviceLabel } from '../components/colour.js';
 import { el, replace } from '../core/dom.js';
-import { counted, duration, idOf, moment, msOf } from '../core/format.js';
+import { counted, duration, idOf, moment, msOf, shortId } from '../core/format.js';
 import { pairs } from './span_pairs.js';
 import { isVolatile } from './volatile.js';
 import { attempt } from '../components/error_view.js';
@@ -154,7 +154,7 @@ function shown(root, a, b, patch, { announce }) {
       'span',
       el('b', title),
       ` ${duration(end)} `,
-      el('a', { href: href({ trace: id }), title: id }, `${id.slice(0, 8)}…`),
+      el('a', { href: href({ trace: id }), title: id }, `${shortId(id)}…`),
       el('span.soft', ` ${moment(msOf(base))}`),
     );
   };

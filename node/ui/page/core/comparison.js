@@ -20,6 +20,7 @@ import { count, duration } from './format.js';
  * @property {string} filter TraceQL condition for the spans concerned
  * @property {Sides<[affected: number, all: number]>} requests
  * @property {Sides<string | null>} traces
+ * @property {string[]} [effects] The service's other slow spans
  */
 
 /** @typedef {{ requests: number, errors: number, p50: number, p95: number, calls: number }} Totals */
@@ -30,6 +31,7 @@ import { count, duration } from './format.js';
  * @property {string} old
  * @property {string} new
  * @property {number} minutes
+ * @property {string | null} selection
  * @property {boolean} together
  * @property {boolean} sampled
  * @property {string[]} missing

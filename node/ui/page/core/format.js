@@ -131,6 +131,9 @@ export function idOf(base64 = '') {
   return Array.from(atob(base64), (char) => char.charCodeAt(0).toString(16).padStart(2, '0')).join('');
 }
 
+/** The beginning of a trace id. Ids of 64 bits are padded with zeros, which tell none apart. @param {string} id */
+export const shortId = (id) => id.replace(/^0{16}/, '').slice(0, 8);
+
 /** Fallback if local storage is blocked: a choice lasts until the page is closed. @type {Map<string, string>} */
 const remembered = new Map();
 

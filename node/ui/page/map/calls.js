@@ -9,9 +9,10 @@
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
 import { partialNotice } from '../components/error_view.js';
+import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE } from '../core/conventions.js';
 import { el, table } from '../core/dom.js';
 import { count, duration, percent } from '../core/format.js';
-import { failedOf, keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
+import { keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
 import { equals, FAILED, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
@@ -19,33 +20,58 @@ import { href } from '../core/url_state.js';
 export const ERRORS_BAD = 0.05;
 const NEIGHBOURS_MAX = 20;
 const CALLER = `parent.${SERVICE}`;
-const QUEUE = 'span.messaging.destination.name';
-const ADDRESS = 'span.server.address';
-/** Current and former semantic conventions. */
-const [DB, OLD_DB] = ['span.db.system.name', 'span.db.system'];
+const [ADDRESS, OLD_ADDRESS] = ['span.server.address', 'span.net.peer.name'];
+const [QUEUES, DATABASES] = [QUEUE, DATABASE].map(ofSpan);
+/** In groups that fit into one `by`. */
+const PEERS = [PEER.slice(0, 3), PEER.slice(3), RPC_SERVICE].map(ofSpan);
+const CALL_STATUS = 'parent.span:status';
+
+/** @param {string[]} fields */
+const noneOf = (fields) => fields.map((field) => ` && ${field} = nil`).join('');
+const BETWEEN_SERVICES = `${CALLER} != ${SERVICE} && (kind != consumer || (${noneOf(QUEUES).slice(4)}))`;
 
 /**
- * Each kind of call: its span filter, the labels that identify it besides the service, and a function from their values to both vertices.
- * @type {{ spans: string, by: string[], ends: (service: string, ...values: string[]) => string[] }[]}
+ * A kind of call.
+ * @typedef {object} Kind
+ * @property {string} spans Its filter
+ * @property {string[]} by The labels that identify it besides the service
+ * @property {(service: string, ...values: string[]) => string[]} ends Both vertices, from the values of those labels
+ * @property {boolean} [hasClient] The parent is the client span. Its time and status count, because they include the network.
  */
+
+/** @type {Kind[]} */
 const KINDS = [
-  { spans: `${CALLER} != ${SERVICE} && (kind != consumer || ${QUEUE} = nil)`, by: [CALLER], ends: (service, caller) => [caller, service] },
-  {
-    spans: `kind = client && (${DB} != nil || ${OLD_DB} != nil)`,
-    by: [DB, OLD_DB, ADDRESS],
-    ends: (service, system, old, address) => [service, address ? `${address}\t${system || old}` : `${system || old}\tdatabase`],
-  },
-  {
-    spans: `(kind = producer || kind = consumer) && ${QUEUE} != nil`,
-    by: [QUEUE, 'kind'],
-    ends: (service, queue, kind) => (kind === 'producer' ? [service, `${queue}\tqueue`] : [`${queue}\tqueue`, service]),
-  },
-  {
-    spans: `kind = client && ${ADDRESS} != nil && ${DB} = nil && ${OLD_DB} = nil && span.messaging.system = nil`,
-    by: [ADDRESS],
-    ends: (service, address) => [service, `${address}\toutside`],
-  },
+  ...[true, false].map((hasClient) => ({
+    spans: `${BETWEEN_SERVICES} && parent.span:kind ${hasClient ? '=' : '!='} client`,
+    by: [CALLER],
+    ends: (/** @type {string} */ service, /** @type {string} */ caller) => [caller, service],
+    hasClient,
+  })),
+  ...DATABASES.map((key, at) => ({
+    spans: `kind = client && ${key} != nil${noneOf(DATABASES.slice(0, at))}`,
+    by: [key, ADDRESS, OLD_ADDRESS],
+    ends: (/** @type {string[]} */ ...[service, system, address, old]) => [
+      service,
+      address || old ? `${address || old}\t${system}` : `${system}\tdatabase`,
+    ],
+  })),
+  ...QUEUES.map((key, at) => ({
+    spans: `(kind = producer || kind = consumer) && ${key} != nil${noneOf(QUEUES.slice(0, at))}`,
+    by: [key, 'kind'],
+    ends: (/** @type {string[]} */ ...[service, queue, kind]) =>
+      kind === 'producer' ? [service, `${queue}\tqueue`] : [`${queue}\tqueue`, service],
+  })),
 ];
+
+/** Other calls, by the attributes that name their peer. @type {Kind[]} */
+const TO_PEERS = PEERS.map((by, at) => ({
+  spans: `kind = client && (${by.map((key) => `${key} != nil`).join(' || ')})${noneOf([...DATABASES, 'span.messaging.system', ...PEERS.slice(0, at).flat()])}`,
+  by,
+  ends: (service, ...names) => [service, `${names.map(peerName).find(Boolean) ?? names.find(Boolean)}\toutside`],
+}));
+
+/** @param {import('../core/metrics.js').Series['labels']} labels @param {string[]} names */
+const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ? '' : String(labels[name] ?? '')));
 
 /**
  * The calls among the spans of a filter, the busiest first.
@@ -62,24 +88,57 @@ export async function loadCalls(filter, { params }) {
     lacks.push(lack);
     return series;
   }
-  const loading = KINDS.map(async ({ spans, by, ends }) => {
+  /** @param {Kind} kind @returns {Promise<Call[]>} */
+  async function callsOf({ spans, by, ends, hasClient }) {
     const [selected, names] = [withFilter(filter, spans), [SERVICE, ...by]];
     const key = keyOf(...names);
-    const counts = await seriesOf(`${selected} | count_over_time() by (${names}, status)`);
+    const counts = await seriesOf(`${selected} | count_over_time() by (${names}, status${hasClient ? `, ${CALL_STATUS}` : ''})`);
     if (counts.length === 0) return [];
-    const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(duration, .95) by (${names})`), key);
+    const time = hasClient ? 'parent.span:duration' : 'duration';
+    const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(${time}, .95) by (${names})`), key);
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
       const { labels } = group[0];
-      const [from, to] = ends(labels[SERVICE] ?? '', ...by.map((name) => labels[name] ?? ''));
+      const [from, to] = ends(labels[SERVICE] ?? '', ...textsOf(labels, by));
       const q = names.map((name) => equals(name, labels[name])).reduce(withFilter, selected);
-      return { from, to, q, calls: total(group), errors: total(failedOf(group)) / total(group), p95: (p95.get(id) ?? NaN) * 1e9 };
+      const failed = withFilter(q, hasClient ? `(${FAILED} || ${CALL_STATUS} = error)` : FAILED);
+      const errors = total(group.filter((one) => [one.labels.status, one.labels[CALL_STATUS]].includes('error')));
+      return { from, to, q, failed, calls: total(group), errors: errors / total(group), p95: (p95.get(id) ?? NaN) * 1e9 };
     });
+  }
+  /** A peer that answers with spans is a service, whose calls are counted above, but for those that never reached it. @param {Kind} kind */
+  async function callsToPeers(kind) {
+    const calls = await callsOf(kind);
+    if (calls.length === 0) return [];
+    const by = kind.by.map((key) => `parent.${key}`);
+    const answered = await seriesOf(`{ kind = server && parent.span:kind = client } | count_over_time() by (${SERVICE}, ${by})`);
+    const services = new Map(answered.map(({ labels }) => [`${labels[SERVICE]}\toutside`, labels[SERVICE]]));
+    for (const { labels } of answered.toSorted((a, b) => (a.value ?? 0) - (b.value ?? 0)))
+      services.set(kind.ends('', ...textsOf(labels, by))[1], labels[SERVICE]);
+    const hasFailures = calls.some(({ to, errors }) => errors > 0 && services.has(to));
+    const unanswered = hasFailures ? await callsOf({ ...kind, spans: `${kind.spans} && ${FAILED} && span:childCount = 0` }) : [];
+    return [
+      ...calls.filter(({ to }) => !services.has(to)),
+      ...unanswered.filter(({ to }) => services.has(to)).map((call) => ({ ...call, to: services.get(call.to) })),
+    ];
+  }
+  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers)]);
+  return { calls: merged(calls.flat()), lacks };
+}
+
+/**
+ * One call for each pair of vertices, the busiest first. Its p95 is the largest among the parts that have 5 % of its calls.
+ * @param {Call[]} calls
+ */
+export function merged(calls) {
+  const pairs = Map.groupBy(calls.toSorted((a, b) => b.calls - a.calls), ({ from, to }) => `${from}\n${to}`);
+  const all = Array.from(pairs.values(), (parts) => {
+    const calls = parts.reduce((sum, part) => sum + part.calls, 0);
+    const errors = parts.map((part) => part.calls * part.errors);
+    const p95 = Math.max(...parts.filter((part, at) => at === 0 || part.calls * 20 >= calls).map((part) => part.p95));
+    const { failed } = parts[errors.indexOf(Math.max(...errors))];
+    return { ...parts[0], failed, calls, errors: errors.reduce((sum, part) => sum + part) / calls, p95 };
   });
-  // An address that a traced service serves is not an external dependency.
-  const [answered, ...calls] = await Promise.all([seriesOf(`{ kind = server } | count_over_time() by (parent.${ADDRESS})`), ...loading]);
-  const inside = new Set(answered.map(({ labels }) => `${Object.values(labels)[0]}\toutside`));
-  const kept = calls.flat().filter(({ to }) => !inside.has(to));
-  return { calls: kept.sort((a, b) => b.calls - a.calls), lacks };
+  return all.sort((a, b) => b.calls - a.calls);
 }
 
 /** @param {string} vertex */
@@ -91,9 +150,9 @@ export function vertexLabel(vertex) {
 export const CALL_COLUMNS = { Calls: 'number', Errors: 'number', p95: 'number' };
 
 /** @param {Call} call */
-export const callCells = ({ q, calls, errors, p95 }) => [
+export const callCells = ({ q, failed, calls, errors, p95 }) => [
   el('a', { href: href({ q }), title: 'Their traces' }, count(calls)),
-  errors > 0 ? el(`a.${errors >= ERRORS_BAD ? 'error' : ''}`, { href: href({ q: withFilter(q, FAILED) }) }, percent(errors)) : '–',
+  errors > 0 ? el(`a.${errors >= ERRORS_BAD ? 'error' : ''}`, { href: href({ q: failed }) }, percent(errors)) : '–',
   duration(p95),
 ];
 

@@ -3,8 +3,10 @@
  * readers. It accepts any filter: `?map=rootName = "POST /checkout"`.
  */
 
+/** @import { Cause } from '../components/changes.js' */
 /** @import { Call } from './layout.js' */
 import { go, href, read, windowOf } from '../core/url_state.js';
+import { changesLine, loadChanges } from '../components/changes.js';
 import { queryInput } from '../components/query_input.js';
 import { colourOf } from '../components/colour.js';
 import { el, replace, svg, table } from '../core/dom.js';
@@ -41,7 +43,19 @@ export function open(root, state, context) {
   const said = el('p.soft');
   const notes = el('div.soft');
   context.title('Map');
-  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, said), notes, place);
+  const window = windowOf(state, WINDOW);
+  const changes = loadChanges(window, state.map ? filter : undefined);
+  replace(root, el('div.tools', el('h1', 'Who calls whom'), query.element, said), changesLine(changes), notes, place);
+
+  /** @type {Cause[]} */
+  let causes = [];
+  changes.then(
+    (found) => {
+      ({ causes } = found);
+      if (isLoaded && causes.length > 0) draw();
+    },
+    () => {},
+  );
 
   /** @type {Call[]} */
   let calls = [];
@@ -51,7 +65,6 @@ export function open(root, state, context) {
 
   attempt(place, async () => {
     replace(place, el('p.absent', 'Counting the calls…'));
-    const window = windowOf(state, WINDOW);
     const [loaded, first] = await Promise.all([
       loadCalls(filter, allowed(window)),
       queryMetrics(`{ nestedSetParent < 0 } | count_over_time() by (${SERVICE})`, allowed(window).params),
@@ -68,7 +81,7 @@ export function open(root, state, context) {
     const { service: chosen } = read();
     const near = calls.filter(({ from, to }) => from === chosen || to === chosen);
     const wanted = near.length > 0 ? near : calls;
-    const shown = wanted.slice(0, CALLS_MAX);
+    const shown = wanted.filter((call, at) => at < CALLS_MAX || isOnWay(call, causes));
     const hidden = wanted.length - shown.length;
     const services = new Set(shown.flatMap(({ from, to }) => [from, to]));
     const text = `${counted([...services].filter((name) => !name.includes('\t')).length, 'service')}, ${counted(shown.length, 'call')}${hidden > 0 ? `; ${count(hidden)} less frequent ones are not shown` : ''}`;
@@ -84,7 +97,7 @@ export function open(root, state, context) {
     if (rows.length > 0)
       replace(
         place,
-        drawing(shown, [...services], roots, (service) => ({
+        drawing(shown, [...services], roots, causes, (service) => ({
           title: service === chosen ? `Traces of ${service}` : service,
           href: href(link(service)),
           'aria-current': service === chosen || null,
@@ -97,13 +110,20 @@ export function open(root, state, context) {
   return { update: () => isLoaded && draw() };
 }
 
+/** Whether a vertex is this service or peer. @param {string} vertex @param {string} [name] */
+const isNamed = (vertex, name) => vertex.split('\t')[0] === name;
+
+/** Whether a call lies between the users and a cause. @param {Call} call @param {Cause[]} causes */
+const isOnWay = ({ from, to }, causes) => causes.some(({ path }) => path.some((name, at) => from === name && isNamed(to, path[at + 1])));
+
 /**
  * @param {Call[]} calls
  * @param {string[]} services
  * @param {Set<string>} roots
+ * @param {Cause[]} causes
  * @param {(service: string) => import('../core/dom.js').Props} link
  */
-function drawing(calls, services, roots, link) {
+function drawing(calls, services, roots, causes, link) {
   const { places, rows, ways } = layout(calls, roots);
   const columns = Math.max(...Array.from(places.values(), ({ column }) => column)) + 1;
   const [width, height] = [columns * (WIDTH + GAP) - GAP, rows * HEIGHT];
@@ -127,7 +147,7 @@ function drawing(calls, services, roots, link) {
     }
     const text = `${call.from} → ${call.to}: ${count(call.calls)} calls, ${percent(call.errors)} errors, p95 ${duration(call.p95)}`;
     return svg(
-      `path.call.${side < 0 ? 'back' : ''}.${call.errors >= ERRORS_BAD ? 'failed' : ''}`,
+      `path.call.${side < 0 ? 'back' : ''}.${call.errors >= ERRORS_BAD ? 'failed' : ''}.${isOnWay(call, causes) ? 'affected' : ''}`,
       { d, 'stroke-width': Math.max(1.5, 10 * Math.sqrt(call.calls / most)) },
       svg('title', text),
     );
@@ -135,9 +155,11 @@ function drawing(calls, services, roots, link) {
   const nodes = services.map((name) => {
     const [x, y] = at(name);
     const [label, type = ''] = name.split('\t');
+    const isCause = causes.some(({ service }) => isNamed(name, service));
     return el(
-      `a.service-node.${type && 'untraced'}`,
+      `a.service-node.${type && 'untraced'}.${isCause ? 'blamed' : ''}`,
       { ...link(name), style: { left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) } },
+      isCause && el('span.error', { title: 'A cause of the change' }, '! '),
       label || '(no name)',
       type && el('small', type),
     );

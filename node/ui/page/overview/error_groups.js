@@ -10,13 +10,15 @@
 import { serviceLabel } from '../components/colour.js';
 import { sparkline } from '../components/line_chart.js';
 import { fetchJson } from '../core/api_client.js';
+import { ERROR_MESSAGE, ofSpan } from '../core/conventions.js';
 import { el } from '../core/dom.js';
-import { clock, count, msOf } from '../core/format.js';
+import { clock, count, msOf, shortId } from '../core/format.js';
 import { hasTooManySeries, queryMetrics, SERVICE, stepOf, sum, totalOf } from '../core/metrics.js';
 import { equals, escapeRegex, FAILED, literal, withFilter } from '../core/traceql.js';
 import { edges, href } from '../core/url_state.js';
 
 const TYPE = 'span.error.type';
+const REASONS = ofSpan(ERROR_MESSAGE);
 /** Messages are compared by their beginning, which has to fit into a URL. */
 const MESSAGE_CHARS_MAX = 200;
 const MASK = '…';
@@ -38,16 +40,20 @@ function masked(message) {
   return chars.slice(0, MESSAGE_CHARS_MAX).join('') + (chars.length > MESSAGE_CHARS_MAX ? MASK : '');
 }
 
+/** The field that has an error's message. @param {Series['labels']} labels */
+const messageField = (labels) => REASONS.find((field) => typeof labels[field] === 'string' && labels[field] !== 'nil') ?? 'statusMessage';
+
 /**
  * Merges series whose messages differ only in numbers and ids. The most frequent group comes first.
  * @param {Series[]} series
  */
 export function groupErrors(series) {
   const groups = Map.groupBy(series, ({ labels }) =>
-    [labels[SERVICE], labels.name, labels[TYPE], masked(labels.statusMessage ?? '')].join('\n'),
+    [labels[SERVICE], labels.name, labels[TYPE], messageField(labels), masked(labels[messageField(labels)] ?? '')].join('\n'),
   );
   const all = Array.from(groups.values(), (group) => {
-    const { [SERVICE]: service, name, [TYPE]: type = 'nil', statusMessage: first } = group[0].labels;
+    const field = messageField(group[0].labels);
+    const { [SERVICE]: service, name, [TYPE]: type = 'nil', [field]: first } = group[0].labels;
     const isExact = group.length === 1 && !(first?.length > MESSAGE_CHARS_MAX);
     const message = isExact ? first : masked(first);
     const conditions = [
@@ -56,7 +62,7 @@ export function groupErrors(series) {
       FAILED,
       (type !== 'nil' || !first) && equals(TYPE, type),
       first !== undefined &&
-        (isExact ? equals('statusMessage', first) : `statusMessage =~ ${literal(`(?s)${escapeRegex(message).replaceAll(MASK, '.+')}`)}`),
+        (isExact ? equals(field, first) : `${field} =~ ${literal(`(?s)${escapeRegex(message).replaceAll(MASK, '.+')}`)}`),
     ];
     const points = sum(group, group[0].points.length);
     const text = message || (type === 'nil' ? 'failed' : String(type));
@@ -90,7 +96,15 @@ export async function loadErrors(spans, window) {
   const detailed = await queryMetrics(`${counting}, statusMessage)`, params, step);
   // If the messages exceed the node's series limit, whole groups would be missing.
   const { series, ends, lack } = hasTooManySeries(detailed.lack) ? await queryMetrics(`${counting})`, params, step) : detailed;
-  const rows = groupErrors(series).map(({ service, name, text, points, total, q }) => async () => {
+  // Without a status message and a type, an attribute may have the reason.
+  const isBare = (/** @type {Series} */ { labels }) => !labels.statusMessage && (labels[TYPE] ?? 'nil') === 'nil';
+  const bare = withFilter(failed, `statusMessage = "" && ${TYPE} = nil`);
+  const reasons =
+    series === detailed.series &&
+    series.some(isBare) &&
+    (await queryMetrics(`${failed} !<< ${bare} | count_over_time() by (${SERVICE}, name, ${REASONS})`, params, step));
+  const all = reasons && !reasons.lack ? [...series.filter((one) => !isBare(one)), ...reasons.series] : series;
+  const rows = groupErrors(all).map(({ service, name, text, points, total, q }) => async () => {
     /** @type {{ traces?: any[] }} */
     const { traces = [] } = await fetchJson('/api/search', { q: `${failed} !<< ${q}`, limit: EXAMPLES, spss: 1, ...params });
     const examples = traces.map(({ traceID, spanSet }) => ({ trace: traceID, ...spanSet.spans[0] }));
@@ -106,7 +120,7 @@ export async function loadErrors(spans, window) {
       el(
         'span.links',
         examples.map(({ trace, spanID: span }) =>
-          el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', trace.slice(0, 6))),
+          el('a', { href: href({ trace, span }), title: 'Example trace' }, el('code', shortId(trace).slice(0, 6))),
         ),
         el('a', { href: href({ q, panel: 'breakdown' }) }, 'For whom?'),
       ),

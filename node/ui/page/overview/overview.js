@@ -1,6 +1,6 @@
 /**
- * The overview: rate, errors and percentiles over time, error groups, a table by service, and the newest and slowest traces. For
- * one service the table is by operation, and its callers and dependencies are added.
+ * The overview: what changed, rate, errors and percentiles over time, error groups, a table by service, and the newest and slowest
+ * traces. For one service the table is by operation, and its callers and dependencies are added.
  *
  * Beyond `metrics_range_max` the node answers only by service, kind and status. The charts and the table of services use nothing
  * else; the other parts cover the newest allowed part of the window.
@@ -9,6 +9,7 @@
 /** @import { Child } from '../core/dom.js' */
 /** @import { Series } from '../core/metrics.js' */
 /** @import { Window } from '../core/url_state.js' */
+import { changesView, loadChanges, unknown } from '../components/changes.js';
 import { serviceLabel } from '../components/colour.js';
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
@@ -32,26 +33,25 @@ const REFRESHES_PER_WINDOW = 1440;
 const WAIT_MS = 2000;
 /** Long ranges are answered in multiples of five minutes. */
 const SUMMARY_STEP = 300;
+/** Changes are looked for at most this often. */
+const CHANGES_MS = 30_000;
 const INCOMING = ['server', 'consumer'];
 const OUTGOING = ['client', 'producer'];
+const ROOTS = '{ nestedSetParent < 0 }';
 
 /** @param {string} filter @param {string[]} kinds */
 const withKinds = (filter, kinds) => withFilter(filter, `(${kinds.map((kind) => `kind = ${kind}`).join(' || ')})`);
 /** @param {Series[]} series @param {string[]} kinds */
 const ofKinds = (series, kinds) => series.filter(({ labels }) => kinds.includes(labels.kind));
 
-/**
- * The share of failed spans, as a link to them.
- * @param {Series[]} series By kind and status
- * @param {string} filter
- * @param {string[]} kinds
- */
-function errorShare(series, filter, kinds) {
-  const spans = ofKinds(series, kinds);
-  const share = total(failedOf(spans)) / total(spans);
-  const q = withFilter(withKinds(filter, kinds), FAILED);
-  return share > 0 ? el('a.error', { href: href({ q }) }, percent(share)) : share === 0 ? percent(0) : '–';
+/** The share of failed spans, as a link to them. @param {Series[]} series By status @param {string} filter */
+function failedShare(series, filter) {
+  const share = total(failedOf(series)) / total(series);
+  return share > 0 ? el('a.error', { href: href({ q: withFilter(filter, FAILED) }) }, percent(share)) : share === 0 ? percent(0) : '–';
 }
+
+/** @param {Series[]} series By kind and status @param {string} filter @param {string[]} kinds */
+const errorShare = (series, filter, kinds) => failedShare(ofKinds(series, kinds), withKinds(filter, kinds));
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
@@ -61,6 +61,8 @@ export function open(root, state, context) {
   const recent = allowed(allowed(window), 'search');
   const spans = isAll ? '{ }' : `{ ${serviceIs(service)} }`;
   const requests = withKinds(spans, INCOMING);
+  /** The spans that the charts count: on home a request is a trace, however many services it passes. Summaries know no roots. */
+  let charted = isAll && allowed(window) === window ? ROOTS : requests;
   const by = isAll ? SERVICE : 'name';
   /** Reasons why answers of this refresh are partial. @type {string[]} */
   let lacks = [];
@@ -77,7 +79,7 @@ export function open(root, state, context) {
   function card(label, format, condition) {
     const head = el('h2', label);
     const { element, show } = lineChart(`${label} over time`, format, (from, to, value) =>
-      go({ q: withFilter(requests, condition(value)), ...between(from, to) }),
+      go({ q: withFilter(charted, condition(value)), ...between(from, to) }),
     );
     cards.append(el('section.card', head, element));
     return { head, show };
@@ -86,6 +88,7 @@ export function open(root, state, context) {
   const errors = card('Errors', perSecond, () => FAILED);
   const percentiles = card('Percentiles', inSeconds, (value) => (value === undefined ? '' : atLeast('duration', value)));
 
+  const changes = el('section.changes', el('p.soft', 'Looking for changes…'));
   const problems = el('div.problems');
   const nothing = el('div.nothing');
   const note = el('p.soft.range');
@@ -109,6 +112,7 @@ export function open(root, state, context) {
         el('a', { href: href({ q: requests, panel: 'breakdown' }) }, 'For whom?'),
         el('a', { href: href({ versions: service }) }, 'Compare versions'),
       ),
+    changes,
     el('section.failures', el('h2', isAll ? 'Errors, where they began' : 'Errors'), errorGroups.element),
     cards,
     services.element,
@@ -121,9 +125,8 @@ export function open(root, state, context) {
   /** @param {Window} range */
   const stepIn = (range) => (allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP));
 
-  /** @param {string} label @param {Window} range */
-  async function ratesBy(label, range) {
-    const filter = label === SERVICE ? spans : requests;
+  /** @param {string} filter @param {string} label @param {Window} range */
+  async function ratesBy(filter, label, range) {
     const whole = await noted(queryMetrics(`${filter} | rate() by (${label}, kind, status)`, range.params, stepIn(range)));
     // The node rounds the step up when it answers from summaries.
     const step = (whole.ends[1] - whole.ends[0]) / 1000 || SUMMARY_STEP;
@@ -132,17 +135,26 @@ export function open(root, state, context) {
     return trimmed(whole, ...edges(range));
   }
 
-  /** @param {Window} range */
-  async function drawRates(range) {
+  /** The rates of the roots; none if the charts count every hop, as they must where no root is sent. @param {Window} range */
+  async function rootRates(range) {
+    if (!isAll || allowed(window) !== window) return undefined;
+    const roots = await ratesBy(ROOTS, SERVICE, range);
+    charted = total(roots.series) > 0 ? ROOTS : requests;
+    return charted === ROOTS ? roots : undefined;
+  }
+
+  /** @param {Window} range @param {ReturnType<typeof rootRates>} ofRoots */
+  async function drawRates(range, ofRoots) {
     const tableRange = isAll ? range : allowed(range);
-    const [rates, ofOperations, slow] = await Promise.all([
-      ratesBy(SERVICE, range),
-      !isAll && ratesBy(by, tableRange),
+    const [roots, rates, ofOperations, slow] = await Promise.all([
+      ofRoots,
+      ratesBy(spans, SERVICE, range),
+      !isAll && ratesBy(requests, by, tableRange),
       noted(queryMetrics(`${requests} | quantile_over_time(duration, .95) by (${by})`, tableRange.params)),
     ]);
-    const incoming = ofKinds(rates.series, INCOMING);
-    const [failed, failedCalls] = [INCOMING, OUTGOING].map((kinds) => el('strong', errorShare(rates.series, spans, kinds)));
-    replace(rate.head, 'Requests ', el('strong', perSecond(total(incoming))));
+    const incoming = roots?.series ?? ofKinds(rates.series, INCOMING);
+    const [failed, failedCalls] = [failedShare(incoming, charted), errorShare(rates.series, spans, OUTGOING)].map((one) => el('strong', one));
+    replace(rate.head, isAll && !roots ? 'Requests to all services ' : 'Requests ', el('strong', perSecond(total(incoming))));
     refresh(errors.head, 'Errors ', failed, '  Failed calls ', failedCalls);
     rate.show([{ name: '', points: sum(incoming, rates.ends.length), class: 'accent' }], rates.ends);
     errors.show([{ name: '', points: sum(failedOf(incoming), rates.ends.length), class: 'failed' }], rates.ends);
@@ -170,7 +182,7 @@ export function open(root, state, context) {
 
   /** @param {Window} range */
   async function drawDurations(range) {
-    const q = `${requests} | quantile_over_time(duration, .5, .95, .99`;
+    const q = `${charted} | quantile_over_time(duration, .5, .95, .99`;
     const [curves, overall] = await Promise.all([
       noted(queryMetrics(`${q})`, range.params, stepIn(range))),
       noted(queryMetrics(`${q}, .9999)`, range.params)),
@@ -191,6 +203,21 @@ export function open(root, state, context) {
     refresh(slowest, listItems((await noted(slow)).entries));
   }
 
+  let changesAskedAt = -Infinity;
+  /** The rest of the screen does not wait for it. */
+  function drawChanges() {
+    if (Date.now() - changesAskedAt < CHANGES_MS) return;
+    changesAskedAt = Date.now();
+    loadChanges(window, spans).then(
+      (found) => {
+        refresh(changes, changesView(found));
+        // A new node has its verdict with the next refresh.
+        if (found.result.verdict === 'inconclusive') changesAskedAt = -Infinity;
+      },
+      (error) => replace(changes, unknown(error)),
+    );
+  }
+
   async function drawAll() {
     const fit = await fitted(state);
     const range = fit ?? window;
@@ -200,13 +227,15 @@ export function open(root, state, context) {
         ? [`Since ${clock(edges(fit)[0])}, the first span of this hour. `, el('a', { href: href({ service, since: '1h' }) }, 'Whole hour')]
         : thinningNote(window) + rangeNote(isAll ? 'Error groups and traces' : 'All but the charts', window) || null,
     );
+    drawChanges();
+    const ofRoots = rootRates(range);
     await Promise.all([
       noted(loadErrors(spans, fit ?? recent)).then(({ rows }) => errorGroups.show(rows)),
-      drawRates(range),
-      drawDurations(range),
+      drawRates(range, ofRoots),
+      ofRoots.then(() => drawDurations(range)),
     ]);
     content.ariaBusy = 'false';
-    // Calls take up to nine queries and rarely change: they are loaded once.
+    // Calls take many queries and rarely change: they are loaded once.
     if (!isAll && !calls.firstChild) await attempt(calls, async () => replace(calls, await neighbours(service, recent)));
   }
 

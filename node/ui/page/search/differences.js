@@ -1,15 +1,21 @@
 /** "What is different here?": the node's findings about the selected traces, against the other traces with the same root. */
 
 import { serviceLabel } from '../components/colour.js';
-import { partialNotice } from '../components/error_view.js';
+import { attempt, partialNotice } from '../components/error_view.js';
 import { fetchComparison, inMillis, outOf } from '../core/comparison.js';
-import { el, replace } from '../core/dom.js';
+import { button, el, replace } from '../core/dom.js';
 import { short, times } from '../core/format.js';
 import { href, read } from '../core/url_state.js';
 
-/** @param {HTMLElement} place @param {string} q without hints @param {import('../core/url_state.js').Window} window */
-export async function showDifferences(place, q, { params }) {
-  const answer = await fetchComparison({ q, ...params });
+/**
+ * @param {HTMLElement} place
+ * @param {string} q without hints
+ * @param {import('../core/url_state.js').Window} window
+ * @param {string} [selection]
+ */
+export async function showDifferences(place, q, window, selection) {
+  const answer = await fetchComparison({ q, selection, ...window.params });
+  const explainSlowest = () => attempt(place, () => showDifferences(place, q, window, 'slowest'));
   const items = answer.findings.map((finding) => item(finding, q));
   replace(
     place,
@@ -17,12 +23,13 @@ export async function showDifferences(place, q, { params }) {
     answer.new && el('div.soft', `${answer.new} against ${answer.old}${answer.sampled ? ', from a sample' : ''}`),
     partialNotice(...answer.missing),
     el('ul.findings', items),
+    items.length === 0 && answer.selection !== 'slowest' && button('Why are the slowest 5 % slow?', explainSlowest),
   );
 }
 
 /** @param {import('../core/comparison.js').Finding} finding @param {string} query */
 function item(finding, query) {
-  const { kind, service, what, operation, detail, filter, requests, traces } = finding;
+  const { kind, service, what, operation, detail, filter, requests, traces, effects = [] } = finding;
   const values = [finding.old, finding.new];
   const change = {
     time: [!!finding.times && el('b', times(finding.times), ' '), values.map(inMillis).join(' → ')],
@@ -34,6 +41,7 @@ function item(finding, query) {
     'li',
     el('p', kind === 'attribute' ? el('code', `${what} = ${detail}`) : serviceLabel(service, what || operation), ' ', change),
     el('p.soft', `${outOf(requests.new)} traces of ${operation}; others ${outOf(requests.old)}`),
+    effects.slice(0, 3).map((effect) => el('p.soft', effect)),
     el(
       'p.links',
       traces.new && el('a', { href: href({ trace: traces.new, q: filter ? `{ ${filter} }` : null }) }, 'Example'),

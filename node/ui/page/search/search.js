@@ -15,6 +15,7 @@ import { button, closeButton, el, replace, set } from '../core/dom.js';
 import { count, counted, inSeconds, moment, msOf } from '../core/format.js';
 import { queryMetrics, stepOf } from '../core/metrics.js';
 import { nearest, nothingIn } from '../components/empty_state.js';
+import { changesLine, loadChanges } from '../components/changes.js';
 import { attempt, partialNotice, errorView } from '../components/error_view.js';
 import { virtualList } from '../components/virtual_list.js';
 import { isMetrics, showSeries } from './series.js';
@@ -207,8 +208,10 @@ export function open(root, state, context) {
     live,
     said,
   );
-  const body = el('div.trace-body', el('div.view', list.element), panel);
-  replace(root, note, plot.element, tools, problems, body);
+  // Times of other days begin with their date.
+  const style = { '--started': moment(edges(window)[0]).includes(' ') ? '172px' : '96px' };
+  const body = el('div.trace-body', { style }, el('div.view', list.element), panel);
+  replace(root, note, plot.element, !wanted.isLive && changesLine(loadChanges(wanted)), tools, problems, body);
 
   /** @param {import('../core/url_state.js').Changes} changes */
   const change = (changes) => go({ ...read(), ...changes }, { push: false });

@@ -1,6 +1,7 @@
 /** The answer of a metrics query: curves, and a table of the series, which is their legend. */
 
 import { read, windowOf } from '../core/url_state.js';
+import { changesLine, loadChanges } from '../components/changes.js';
 import { colourAt, colourOf, tone } from '../components/colour.js';
 import { lineChart } from '../components/line_chart.js';
 import { el, replace, table } from '../core/dom.js';
@@ -44,6 +45,7 @@ export async function showSeries(root, q) {
     note && el('p.soft', note),
     partialNotice(lack),
     el('div.series', plot.element),
+    !window.isLive && changesLine(loadChanges(window)),
     all.length > 0
       ? table(
           'values',

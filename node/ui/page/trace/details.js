@@ -14,7 +14,7 @@ import { pause } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
 import { copyButton } from '../components/clipboard.js';
 import { button, closeButton, el, replace } from '../core/dom.js';
-import { count, duration, idOf, moment, msOf, times } from '../core/format.js';
+import { count, duration, idOf, moment, msOf, shortId, times } from '../core/format.js';
 import { attempt } from '../components/error_view.js';
 import { settings } from '../core/settings.js';
 import { logsUrl } from './logs_link.js';
@@ -104,7 +104,7 @@ export function details(view, on) {
           el(
             'a',
             { href: href({ ...(isHere ? read() : { trace: of }), span }) },
-            `span ${span} of ${isHere ? 'this trace' : `trace ${of.slice(0, 8)}…`}`,
+            `span ${span} of ${isHere ? 'this trace' : `trace ${shortId(of)}…`}`,
           ),
           attributesOf('link', link),
         ];

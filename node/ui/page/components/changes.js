@@ -1,0 +1,96 @@
+/** "What changed?": the node's causes for a window, or one line that there are none. The node does all the statistics. */
+
+/** @import { Sides } from '../core/comparison.js' */
+/** @import { Window } from '../core/url_state.js' */
+import { fetchJson } from '../core/api_client.js';
+import { el } from '../core/dom.js';
+import { moment } from '../core/format.js';
+import { allowed } from '../core/time_range.js';
+import { href } from '../core/url_state.js';
+
+/**
+ * @typedef {object} Cause
+ * @property {string} service
+ * @property {string} message
+ * @property {number} since Unix seconds
+ * @property {number | null} until
+ * @property {Record<string, string>} confinedTo
+ * @property {string[]} path Services from the users to the cause
+ * @property {string} filter
+ * @property {Sides<string>} traces
+ * @property {{ message: string }[]} effects
+ */
+
+/** @typedef {{ result: { verdict: string, message: string }, traces: Sides<number>, causes: Cause[] }} Changes */
+
+const CAUSES_MAX = 3;
+
+/**
+ * A fixed window is compared with the time before it. In one that ends now, or that begins before the first span, the node finds the
+ * moment itself.
+ * @param {Window} window
+ * @param {string} [filter]
+ * @returns {Promise<Changes>}
+ */
+export async function loadChanges(window, filter) {
+  const q = filter === '{ }' ? undefined : filter;
+  if (window.isLive) return fetchJson('/api/changes', { q });
+  const { params } = allowed(window);
+  /** @type {Changes} */
+  const changes = await fetchJson('/api/changes', { q, ...params });
+  if (changes.traces.old > 0 || changes.traces.new === 0) return changes;
+  /** @type {Changes} */
+  const found = await fetchJson('/api/changes', { q, end: params.end });
+  return found.causes.length > 0 ? found : changes;
+}
+
+/** @param {number} seconds */
+const minute = (seconds) => moment(seconds * 1000, 16);
+
+/** @param {Cause} cause */
+const when = ({ since, until }) => (until ? `From ${minute(since)} to ${minute(until)}` : `Since ${minute(since)}`);
+
+/** @param {Changes} changes @param {boolean} [isBrief] Only the first cause, without its effects */
+export function changesView({ result, causes }, isBrief = false) {
+  if (causes.length === 0) {
+    const text = result.verdict === 'same' ? result.message.replace(/^n/, 'N') : `What changed is unknown: ${result.message}`;
+    return el('p.soft', `${text}.`);
+  }
+  return causes.slice(0, isBrief ? 1 : CAUSES_MAX).map((cause) => {
+    const { service, message, confinedTo, path, filter, traces, effects } = cause;
+    const places = Object.entries(confinedTo).map((place) => place.join(' '));
+    return el(
+      'div.cause',
+      el('p', el('strong', `${when(cause)} ${message}`)),
+      el(
+        'p.links',
+        el('a', { href: href({ trace: traces.new, with: traces.old || null }) }, 'An affected trace beside a usual one'),
+        el('a', { href: href({ q: `{ ${filter} }` }) }, 'Its spans'),
+        !isBrief && el('a', { href: href({ map: '' }) }, 'On the map'),
+        el('span.soft', [path.length > 1 ? path.join(' → ') : service, ...places.filter((place) => !message.includes(place))].join(', ')),
+      ),
+      !isBrief &&
+        effects.length > 0 &&
+        el(
+          'ul.soft',
+          effects.slice(0, CAUSES_MAX).map((effect) => el('li', effect.message)),
+        ),
+    );
+  });
+}
+
+/**
+ * A place that fills itself with the first cause. A failure stays a quiet line, because the screen has its own answer.
+ * @param {Promise<Changes>} loading
+ */
+export function changesLine(loading) {
+  const place = el('section.changes', el('p.soft', 'Looking for changes…'));
+  loading.then(
+    (changes) => place.replaceChildren(...[changesView(changes, true)].flat()),
+    (error) => place.replaceChildren(unknown(error)),
+  );
+  return place;
+}
+
+/** @param {Error} error */
+export const unknown = ({ message }) => el('p.soft', `What changed is unknown: ${message}`);
