@@ -24,16 +24,17 @@ use super::inventory::{SizedBlock, TenantInventory};
 use crate::blocks::Blocks;
 use crate::error::{Error, Result};
 
-/// Full row groups in a sample. A change in the traffic's mix is placed to within a thirty-second of the bytes.
-pub const STRATA: u64 = 32;
+/// Full row groups in a sample. They are fetched in one round, and dividing their million spans takes about 0.7 s of
+/// CPU time, on two threads.
+pub const STRATA: u64 = 16;
 /// A tenant with no more row groups and spans than these is read whole, which costs no more than a sample.
-const CENSUS_ROW_GROUPS: u64 = 4 * STRATA;
+const CENSUS_ROW_GROUPS: u64 = 128;
 const CENSUS_SPANS: u64 = STRATA * block::format::ROW_GROUP_ROWS as u64;
 /// Entries of a list, and services of an attribute, before the one for all others.
 const ENTRIES_MAX: usize = 100;
 const ATTRIBUTE_SERVICES_MAX: usize = 10;
 /// Bounds on the memory of all breakdowns of a node: blocks that one has open, fetched KiB, concurrent decodes, results.
-const BLOCKS_IN_FLIGHT: usize = 16;
+const BLOCKS_IN_FLIGHT: usize = STRATA as usize;
 const FETCHED_KIB_MAX: u32 = 32 << 10;
 const DECODES_MAX: usize = 2;
 const CACHE_BYTES: u64 = 8 << 20;

@@ -353,7 +353,7 @@ async fn ten_billion_spans_take_a_fixed_number_of_reads_and_a_flush_few_more() {
     let (sampler, reads) = node();
     let (breakdown, unread) = breakdown_of(&fixture, &sampler).await;
     assert_eq!((breakdown.is_sampled, unread, reads.ranges()), (true, 0, 2 * STRATA));
-    assert_near(named(&breakdown.services, "checkout").bytes, 620 * 215_000_000, 15);
+    assert_near(named(&breakdown.services, "checkout").bytes, 620 * 215_000_000, 22);
     assert_near(
         breakdown.services.iter().filter_map(|share| share.spans).sum(),
         10_000_000_000,
