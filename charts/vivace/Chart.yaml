@@ -4,5 +4,5 @@ description: The operator of Vivace, a distributed tracing store, with its CRDs
 type: application
 version: 0.2.0
 appVersion: "0.2.0"
-kubeVersion: ">=1.33.0-0"
+kubeVersion: ">=1.31.0-0"
 keywords: [tracing, opentelemetry, tempo, grafana]

@@ -21,6 +21,10 @@ nodeImage:
   repository: vivace
   tag: ""          # the operator's own version
 
+# The CPU architecture of both images. amd64, arm64: all pods run on such machines. auto: the operator prefers amd64, and
+# nodes run on the architecture of the operator. any: for images that have several.
+architecture: auto
+
 imagePullSecrets: []
 nameOverride: ""
 fullnameOverride: ""

@@ -55,6 +55,9 @@ pub enum Tool {
     KubeApiserver,
     /// kube-controller-manager: StatefulSets, garbage collection, endpoints.
     KubeControllers,
+    /// These two of the oldest Kubernetes that the chart allows.
+    OldestApiserver,
+    OldestControllers,
     Helm,
     KubeScheduler,
     Kubelet,
@@ -99,10 +102,12 @@ enum Source {
 
 impl Tool {
     /// The tools of `.ci/run`: ready builds, which install in about two minutes.
-    pub const DEFAULT: [Self; 13] = [
+    pub const DEFAULT: [Self; 15] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
+        Self::OldestApiserver,
+        Self::OldestControllers,
         Self::KubeScheduler,
         Self::Kubelet,
         Self::KubeProxy,
@@ -138,6 +143,8 @@ impl Tool {
             Self::FakeGcs => "fake-gcs-server",
             Self::Etcd => "etcd",
             Self::KubeApiserver => "kube-apiserver",
+            Self::OldestApiserver => "oldest-kube-apiserver",
+            Self::OldestControllers => "oldest-kube-controller-manager",
             Self::KubeControllers => "kube-controller-manager",
             Self::Helm => "helm",
             Self::KubeScheduler => "kube-scheduler",
@@ -160,6 +167,10 @@ impl Tool {
             Self::KubeApiserver | Self::KubeControllers | Self::KubeScheduler | Self::Kubelet | Self::KubeProxy => {
                 name = "kubernetes";
                 ("1.34.3", Source::Conda("kubernetes-server"))
+            }
+            Self::OldestApiserver | Self::OldestControllers => {
+                name = "kubernetes";
+                ("1.31.4", Source::Conda("kubernetes-server"))
             }
             Self::Containerd | Self::NodePrograms => {
                 name = "container-runtime";
@@ -223,7 +234,7 @@ impl Tool {
     }
 
     fn program(self) -> PathBuf {
-        let name = self.name();
+        let name = self.name().trim_start_matches("oldest-");
         match (self, self.package().source) {
             (Self::NodePrograms, _) => "usr/sbin/runc".into(),
             (Self::PackagedPrometheus, _) => "usr/bin/prometheus".into(),

@@ -4,7 +4,8 @@ use std::fmt::Debug;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::http::Request;
+use axum::http::header::USER_AGENT;
+use axum::http::{HeaderValue, Request};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{ConfigMap, ObjectReference, Secret};
@@ -25,6 +26,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// refuses has that status too, and would block the reconciliation for minutes.
 pub fn client(mut config: Config) -> Result<Client, Error> {
     config.default_retry = false;
+    // The API server takes the user agent for the field manager of a write that names none.
+    config
+        .headers
+        .push((USER_AGENT, HeaderValue::from_static(names::MANAGER)));
     let limited = tower::layer::layer_fn(ResponseTimeout);
     Ok(ClientBuilder::try_from(config)?.with_layer(&limited).build())
 }

@@ -8,6 +8,7 @@
 //! | missing or expiring certificates, also while the cluster is paused | [`ca`], [`client_ca`] |
 //! | token Secrets and the ledger, which records a token before the nodes' settings do | [`tokens`] |
 //! | the objects, the nodes' settings before their pods | [`objects`] |
+//! | volume claims: growth, and annotations | [`claims`] |
 //! | Grafana's data sources, by its own API | [`grafana_api`] |
 //!
 //! The disruptive action is separate: [`action`] performs it after the status, which records the decision, is written.
@@ -15,6 +16,7 @@
 
 pub mod action;
 pub mod ca;
+pub mod claims;
 pub mod client_ca;
 pub mod grafana_api;
 pub(crate) mod kept_secrets;
@@ -53,6 +55,7 @@ pub struct Applied<'a> {
     failed: Vec<String>,
     taken: Vec<NameConflict>,
     grafana: Vec<DatasourceStatus>,
+    growth_refusal: Option<String>,
 }
 
 impl Applied<'_> {
@@ -89,6 +92,11 @@ impl Applied<'_> {
     pub fn grafana(&self) -> &[DatasourceStatus] {
         &self.grafana
     }
+
+    /// Why the API server did not let a volume claim grow.
+    pub fn growth_refusal(&self) -> Option<&str> {
+        self.growth_refusal.as_deref()
+    }
 }
 
 /// Writes the planned objects that differ from the live ones.
@@ -102,6 +110,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
         failed: Vec::new(),
         taken: Vec::new(),
         grafana: Vec::new(),
+        growth_refusal: None,
     };
     if plan.certificates != CertificateRenewal::default() {
         let secrets = &observed.certificate_secrets;
@@ -120,6 +129,7 @@ pub async fn apply<'a>(context: &Context, plan: &'a Plan<'_>) -> Result<Applied<
     }
     // After the other Secret writes, which are conditional on the resource versions that were read.
     kept_secrets::keep(client, &Owner::from(cluster.locator()), observed).await?;
+    applied.growth_refusal = claims::write(client, cluster, observed).await;
     let outcome = objects::apply(client, cluster, &plan.objects, &observed.external_state.served).await?;
     for written in &outcome.written {
         tracing::info!(

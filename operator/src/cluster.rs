@@ -47,6 +47,8 @@ pub struct Environment {
     pub namespace: String,
     /// The platform assigns user and group ids and rejects pods that set others (OpenShift).
     pub assigns_ids: bool,
+    /// The only CPU architecture of the default node image, as the label `kubernetes.io/arch` names it.
+    pub architecture: Option<String>,
 }
 
 /// Referenced objects, read before validation.
@@ -145,6 +147,8 @@ pub struct Cluster {
     pub prefers_same_zone: bool,
     pub version: String,
     pub image: String,
+    /// The only CPU architecture on which the image runs, if that is known.
+    pub architecture: Option<String>,
     pub resources: ResourceRequirements,
     /// CPU request of one node.
     pub cpu_millis: u64,

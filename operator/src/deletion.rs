@@ -11,10 +11,12 @@ use std::time::Duration;
 use crds::TracingCluster;
 use crds::cluster::DeletionPolicy;
 use crds::cluster::storage::StorageType;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::api::core::v1::{ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{
+    ConfigMap, Namespace, ObjectReference, PersistentVolumeClaim, Pod, Secret, ServiceAccount,
+};
 use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::runtime::controller::Action;
 use kube::runtime::events::{Event, EventType, Recorder};
@@ -37,6 +39,8 @@ use crate::validate::validate;
 const REQUEUE_BUSY: Duration = Duration::from_secs(2);
 /// Poll interval while manual intervention is needed.
 const REQUEUE_STALLED: Duration = Duration::from_secs(30);
+/// A purge Job that is older and has no running pod needs manual intervention.
+const PURGE_START_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// Adds the finalizer if it is missing; returns whether it wrote.
 pub async fn ensure_finalizer(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, Error> {
@@ -107,6 +111,7 @@ pub async fn step(
         }
         Blocker::Nothing => {}
     }
+    delete_purge_objects(client, resource).await?;
     let rest = resource
         .finalizers()
         .iter()
@@ -228,6 +233,79 @@ async fn delete_sidecar_objects(client: &Client, resource: &TracingCluster, owne
     Ok(())
 }
 
+/// Deletes the purge Job and what was created for it. After a change of the policy the Job must not start later.
+async fn delete_purge_objects(client: &Client, resource: &TracingCluster) -> Result<(), Error> {
+    let (namespace, owner) = (
+        resource.namespace().unwrap_or_default(),
+        Owner::from(Locator::of(resource)),
+    );
+    let labels = format!(
+        "{},{}={}",
+        names::list_selector(&resource.name_any()),
+        names::COMPONENT,
+        names::PURGE
+    );
+    let (jobs, name) = (
+        Api::<Job>::namespaced(client.clone(), &namespace),
+        names::purge(&resource.name_any()),
+    );
+    if jobs
+        .get_metadata_opt(&name)
+        .await?
+        .is_some_and(|job| owner.owns(&job.metadata))
+    {
+        tolerate(&[404], jobs.delete(&name, &DeleteParams::background()).await)?;
+    }
+    for kind in ["v1/ConfigMap", "v1/ServiceAccount"] {
+        let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(kind));
+        let found = api.list_metadata(&ListParams::default().labels(&labels)).await?;
+        for object in found.items.iter().filter(|object| owner.owns(&object.metadata)) {
+            tolerate(
+                &[404],
+                api.delete(&object.name_any(), &DeleteParams::background()).await,
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// An object without which the Job's pod cannot start, and that does not exist.
+async fn missing_input(client: &Client, namespace: &str, job: &Job) -> Result<Option<String>, Error> {
+    let pod = job
+        .spec
+        .as_ref()
+        .and_then(|job| job.template.spec.clone())
+        .unwrap_or_default();
+    if let Some(name) = &pod.service_account_name
+        && Api::<ServiceAccount>::namespaced(client.clone(), namespace)
+            .get_metadata_opt(name)
+            .await?
+            .is_none()
+    {
+        return Ok(Some(format!("ServiceAccount {name}")));
+    }
+    for volume in pod.volumes.into_iter().flatten() {
+        let secret = volume.secret.filter(|secret| secret.optional != Some(true));
+        if let Some(name) = secret.and_then(|secret| secret.secret_name)
+            && Api::<Secret>::namespaced(client.clone(), namespace)
+                .get_metadata_opt(&name)
+                .await?
+                .is_none()
+        {
+            return Ok(Some(format!("Secret {name}")));
+        }
+        if let Some(map) = volume.config_map.filter(|map| map.optional != Some(true))
+            && Api::<ConfigMap>::namespaced(client.clone(), namespace)
+                .get_metadata_opt(&map.name)
+                .await?
+                .is_none()
+        {
+            return Ok(Some(format!("ConfigMap {}", map.name)));
+        }
+    }
+    Ok(None)
+}
+
 /// Whether a namespace is terminating; false if it cannot be read.
 async fn is_terminating(client: &Client, namespace: &str) -> bool {
     let found = Api::<Namespace>::all(client.clone()).get_metadata_opt(namespace).await;
@@ -267,7 +345,7 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     let maps = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
     let wanted = purge::build(&cluster);
     let name = wanted.name_any();
-    // Deletion with --cascade=foreground removes the settings first.
+    // Deletion with --cascade=foreground removes the settings and the ServiceAccount first.
     let settings = purge::settings(&cluster);
     let refused = |error: &Error| {
         if refusal::is_namespace_terminating(error) {
@@ -299,6 +377,24 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
             created => drop(tolerate(&[409], created)?),
         }
     }
+    let accounts = Api::<ServiceAccount>::namespaced(client.clone(), &cluster.namespace);
+    if let Some(account) = purge::service_account(&cluster)
+        && accounts.get_metadata_opt(&account.name_any()).await?.is_none()
+    {
+        match accounts.create(&PostParams::default(), &account).await {
+            Err(error) if refusal::is_permanent(&error) => return Ok(refused(&error)),
+            created => drop(tolerate(&[409], created)?),
+        }
+    }
+    let status = found.1.as_ref().and_then(|job| job.status.as_ref());
+    // A pod that has started keeps its mounts, and one that has succeeded needs none.
+    let has_started = status.is_some_and(|status| status.ready > Some(0) || status.succeeded > Some(0));
+    if !has_started && let Some(missing) = missing_input(client, &cluster.namespace, &wanted).await? {
+        return Ok(Blocker::Stuck(format!(
+            "{} in the bucket cannot be emptied without {missing}: create that again, or {alternative}",
+            cluster.prefix
+        )));
+    }
     let running = Blocker::InProgress(format!("Job {name} empties {} in the bucket", cluster.prefix));
     let Some(job) = &found.1 else {
         match jobs.create(&PostParams::default(), &wanted).await {
@@ -316,10 +412,17 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
         );
         return Ok(Blocker::Stuck(message));
     }
+    let age = job
+        .creation_timestamp()
+        .map(|created| Timestamp::now().duration_since(created.0));
+    if !has_started && age > Some(PURGE_START_MAX) {
+        let message = format!("Job {name} has no running pod: its events and those of its pods say why; {alternative}");
+        return Ok(Blocker::Stuck(message));
+    }
     if !ended("Complete") {
         return Ok(running);
     }
-    tolerate(&[404], jobs.delete(&name, &DeleteParams::background()).await)?;
+    // The map that an earlier operator created for the Job is not marked as such.
     tolerate(
         &[404],
         maps.delete(&settings.name_any(), &DeleteParams::default()).await,

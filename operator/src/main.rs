@@ -59,6 +59,9 @@ struct Args {
     /// Whether the platform assigns the pods' user and group ids; auto: on OpenShift
     #[arg(long, env = "VIVACE_ASSIGNED_IDS", value_enum, default_value = "auto")]
     assigned_ids: AssignedIds,
+    /// The CPU architecture of the node image: auto for that of this program, any for an image that has several
+    #[arg(long, env = "VIVACE_ARCHITECTURE", default_value = "auto", value_parser = ["auto", "amd64", "arm64", "any"])]
+    architecture: String,
     /// error, warn, info, debug, trace, or directives
     #[arg(
         long,
@@ -110,6 +113,12 @@ async fn main() -> anyhow::Result<()> {
             node_image: args.node_image.clone(),
             namespace: args.namespace.clone(),
             assigns_ids,
+            architecture: match (args.architecture.as_str(), std::env::consts::ARCH) {
+                ("auto", "x86_64") => Some("amd64".to_owned()),
+                ("auto", "aarch64") => Some("arm64".to_owned()),
+                ("auto" | "any", _) => None,
+                (named, _) => Some(named.to_owned()),
+            },
         },
         recorder: Recorder::new(client.clone(), reporter),
         served: RwLock::default(),

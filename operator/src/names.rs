@@ -106,6 +106,24 @@ pub(crate) fn kept_labels(cluster: &str) -> BTreeMap<String, String> {
     labels
 }
 
+/// Annotations of an object without an owner. Argo CD, where it tracks by the label [`INSTANCE`], takes such an object for
+/// a leftover of an application with the cluster's name, and would prune it.
+pub fn unpruned() -> BTreeMap<String, String> {
+    [
+        ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
+        ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()))
+    .into()
+}
+
+/// The annotations of [`unpruned`] that an object lacks. A value that a user has set stays.
+pub(crate) fn missing_unpruned(annotations: Option<&BTreeMap<String, String>>) -> BTreeMap<String, String> {
+    let mut missing = unpruned();
+    missing.retain(|key, _| annotations.is_none_or(|present| !present.contains_key(key)));
+    missing
+}
+
 /// The hash in names, annotations and the nodes' reports. It must never change: pods would restart.
 pub(crate) fn hash(bytes: impl AsRef<[u8]>) -> String {
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(bytes.as_ref()))

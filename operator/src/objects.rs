@@ -16,6 +16,7 @@ pub mod grafana;
 pub(crate) mod kinds;
 mod monitoring;
 mod overlay;
+mod placement;
 mod pod;
 mod policy;
 pub mod purge;
@@ -242,6 +243,7 @@ fn labelled(cluster: &Cluster, name: impl Into<String>, labels: &BTreeMap<String
 pub(crate) fn kept_metadata(cluster: &Cluster, name: String) -> ObjectMeta {
     ObjectMeta {
         labels: Some(names::kept_labels(&cluster.name)),
+        annotations: Some(names::unpruned()),
         owner_references: None,
         ..metadata(cluster, name)
     }

@@ -30,6 +30,7 @@ pub mod access;
 pub mod autoscale;
 pub mod certificates;
 pub mod client_certificates;
+pub mod growth;
 pub mod jwt;
 
 mod bootstrap;

@@ -70,6 +70,10 @@ pub fn validate(
         shards,
         prefers_same_zone: prefers_same_zone(resource, shards),
         image: image(spec, &version, environment),
+        architecture: environment
+            .architecture
+            .clone()
+            .filter(|_| spec.image.repository.is_none()),
         version,
         resources: compute.resources,
         cpu_millis: compute.cpu_millis,

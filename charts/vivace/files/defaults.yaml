@@ -37,4 +37,5 @@ values:
     readOnlyRootFilesystem: true
     capabilities: {drop: [ALL]}
   assignedIds: auto
+  architecture: auto
   podDisruptionBudget: true

@@ -59,6 +59,8 @@ spec:
             {{- end }}
             - name: VIVACE_ASSIGNED_IDS
               value: {{ .Values.assignedIds | quote }}
+            - name: VIVACE_ARCHITECTURE
+              value: {{ .Values.architecture | quote }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: http, containerPort: 8081, protocol: TCP}
@@ -70,11 +72,20 @@ spec:
           {{- with .Values.securityContext }}
           securityContext: {{- toYaml . | nindent 12 }}
           {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
+      {{- $machines := dict "kubernetes.io/os" "linux" }}
+      {{- if has .Values.architecture (list "amd64" "arm64") }}
+      {{- $_ := set $machines "kubernetes.io/arch" .Values.architecture }}
       {{- end }}
-      {{- with .Values.affinity }}
-      affinity: {{- toYaml . | nindent 8 }}
+      nodeSelector: {{- merge (dict) (.Values.nodeSelector | default dict) $machines | toYaml | nindent 8 }}
+      {{- if .Values.affinity }}
+      affinity: {{- toYaml .Values.affinity | nindent 8 }}
+      {{- else if eq .Values.architecture "auto" }}
+      affinity:
+        nodeAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              preference:
+                matchExpressions: [{key: kubernetes.io/arch, operator: In, values: [amd64]}]
       {{- end }}
       {{- with .Values.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}

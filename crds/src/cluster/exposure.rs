@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyPeer};
+use k8s_openapi::api::networking::v1::{NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -240,6 +240,10 @@ section! {
         /// Peers that may query and read metrics. Default: all. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
         query_from: Vec<NetworkPolicyPeer> = Vec::new(),
+        /// Ingress rules in addition to those for senders, readers, other nodes and the operator. Default: none. Change: live.
+        #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        extra_ingress: Vec<NetworkPolicyIngressRule> = Vec::new(),
         /// Egress rules in addition to those for other nodes, DNS and the object store. For a store behind an
         /// in-cluster Service, the ports of its pods are allowed. Default: none. Change: live.
         #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "atomic"))]

@@ -126,11 +126,20 @@ section! {
         ".size",
         "must be at least 1Gi: the log alone needs eight segments of 64 MiB",
         "!has(self.size) || !quantity(self.size).isLessThan(quantity('1Gi'))",
+    ), rule(
+        INVALID,
+        ".maxSize",
+        "must not be below size, because volumes never shrink: raise it, or leave it out so that nothing grows by itself",
+        "!has(self.maxSize) || !quantity(self.maxSize).isLessThan(quantity(has(self.size) ? self.size : '1Gi'))",
     )])))]
     pub struct Persistence {
         /// Size of one node's volume; the log may take 60 % of it. Default: by size (demo 10Gi, small 20Gi, medium 50Gi,
         /// large 100Gi). Change: volumes grow in place, then a rolling restart; they never shrink.
         size: Option<Size> = None,
+        /// Size up to which a volume grows by itself, by half whenever it is three quarters full. The storage class must
+        /// allow expansion. Default: none, nothing grows. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        max_size: Option<Size> = None,
         /// Storage class. Default: the cluster's default class. Change: immutable.
         #[schemars(length(min = 1, max = 253))]
         storage_class_name: Option<String> = None,

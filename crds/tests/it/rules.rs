@@ -156,6 +156,11 @@ const CLUSTER: &[Case] = &[
         "{persistence: {size: 1023Mi}}",
     ),
     created(
+        "spec.persistence.maxSize: must not be below size",
+        "{persistence: {size: 20Gi, maxSize: 20Gi}}",
+        "{persistence: {size: 20Gi, maxSize: 20G}}",
+    ),
+    created(
         "spec.autoscaling.maxReplicas: must be at least",
         "{autoscaling: {minReplicas: 12}}",
         "{autoscaling: {minReplicas: 13}}",

@@ -57,7 +57,12 @@ impl ControlPlane {
     }
 
     async fn start_for(dir: &Path, runtime: PodRuntime) -> anyhow::Result<Self> {
-        let [etcd, apiserver, controllers] = [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers].map(Tool::obtain);
+        // The two kinds of tests cover both ends of the supported versions.
+        let tools = match runtime {
+            PodRuntime::Processes => [Tool::Etcd, Tool::OldestApiserver, Tool::OldestControllers],
+            PodRuntime::Containers(_) => [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers],
+        };
+        let [etcd, apiserver, controllers] = tools.map(Tool::obtain);
         let (etcd, apiserver, controllers) = (etcd?, apiserver?, controllers?);
         let token = ADMINISTRATOR;
         let tokens = TOKENS.map(|(token, user, group)| format!("{token},{user},{user},{group}\n"));

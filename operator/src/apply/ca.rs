@@ -116,7 +116,7 @@ fn secret(
 ) -> Secret {
     let annotations = annotations.into_iter().map(|(key, text)| (key.to_owned(), text));
     let mut secret = opaque_secret(kept_metadata(cluster, name), data);
-    secret.metadata.annotations = Some(annotations.collect());
+    secret.metadata.annotations.get_or_insert_default().extend(annotations);
     secret.type_ = Some(kind.to_owned());
     secret
 }

@@ -84,16 +84,18 @@ async fn list(client: &Client, owner: &Owner) -> Result<Vec<PartialObjectMeta<Se
     Ok(found)
 }
 
-/// Removes the owner reference to this cluster, or to an earlier resource of the same name.
+/// Removes the owner reference to this cluster, or to an earlier resource of the same name, and protects the Secret from
+/// pruning.
 async fn release(client: &Client, owner: &Owner, secret: &ObjectMeta) -> Result<(), Error> {
     let owners = secret.owner_references.iter().flatten();
     let others: Vec<_> = owners.clone().filter(|owner| !ownership::is_cluster(owner)).collect();
-    if others.len() == owners.count() || !owner.owns(secret) {
+    let annotations = names::missing_unpruned(secret.annotations.as_ref());
+    if (others.len() == owners.count() && annotations.is_empty()) || !owner.owns(secret) {
         return Ok(());
     }
     let api = Api::<Secret>::namespaced(client.clone(), secret.namespace.as_deref().unwrap_or_default());
     let rest = (!others.is_empty()).then_some(others);
-    let patch = json!({"metadata": {"ownerReferences": rest, "uid": secret.uid}});
+    let patch = json!({"metadata": {"ownerReferences": rest, "annotations": annotations, "uid": secret.uid}});
     let patched = api
         .patch_metadata(
             secret.name.as_deref().unwrap_or_default(),

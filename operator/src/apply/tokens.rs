@@ -85,6 +85,10 @@ async fn put(api: &Api<Secret>, wanted: Secret, old: Option<Secret>) -> Result<(
             new.metadata.owner_references = wanted.metadata.owner_references;
             let labels = wanted.metadata.labels.unwrap_or_default();
             new.metadata.labels.get_or_insert_default().extend(labels);
+            if new.metadata.owner_references.is_none() {
+                let missing = names::missing_unpruned(new.metadata.annotations.as_ref());
+                new.annotations_mut().extend(missing);
+            }
             if new == old {
                 return Ok(());
             }

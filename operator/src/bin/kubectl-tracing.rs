@@ -25,6 +25,16 @@ use vivace_operator::plugin::{self, flush_wait};
 /// Default number of log lines per node.
 const TAIL: i64 = 100;
 
+/// Owns the fields that the plugin writes, and is named in a conflict of server-side apply.
+const FIELD_MANAGER: &str = "kubectl-tracing";
+
+fn patch_params() -> PatchParams {
+    PatchParams {
+        field_manager: Some(FIELD_MANAGER.to_owned()),
+        ..PatchParams::default()
+    }
+}
+
 #[derive(Debug, Parser)]
 #[command(
     name = "kubectl-tracing",
@@ -215,7 +225,7 @@ impl Session {
                     bail!("{pod} is no node of {cluster}");
                 }
                 let patch = json!({"metadata": {"annotations": {names::RETIRE: "true"}}});
-                pods.patch(&pod, &PatchParams::default(), &Patch::Merge(&patch)).await?;
+                pods.patch(&pod, &patch_params(), &Patch::Merge(&patch)).await?;
                 format!("{pod} is removed by the next scale-down: lower spec.replicas\n")
             }
             Command::Restart { cluster } => {
@@ -391,8 +401,14 @@ impl Session {
 
     async fn patch(&self, name: &str, patch: Value) -> anyhow::Result<()> {
         self.clusters
-            .patch(name, &PatchParams::default(), &Patch::Merge(&patch))
+            .patch(name, &patch_params(), &Patch::Merge(&patch))
             .await?;
+        if let Some(spec) = patch.get("spec") {
+            eprintln!(
+                "If {name} is applied from Git, write spec: {spec} there too. Otherwise Argo CD or Flux reverts this, and kubectl \
+                 apply --server-side reports a conflict with {FIELD_MANAGER} until it is run with --force-conflicts."
+            );
+        }
         Ok(())
     }
 
@@ -409,11 +425,11 @@ impl Session {
         let kind = ApiResource::erase::<TracingCluster>(&());
         let clusters = Api::<DynamicObject>::namespaced_with(self.client.clone(), &self.namespace, &kind);
         // A taken name or a missing permission should fail before the wait.
-        let dry_run = PostParams {
-            dry_run: true,
-            ..PostParams::default()
+        let params = |dry_run| PostParams {
+            dry_run,
+            field_manager: Some(FIELD_MANAGER.to_owned()),
         };
-        clusters.create(&dry_run, &copy).await?;
+        clusters.create(&params(true), &copy).await?;
 
         let skipped = no_wait.then(|| "--no-wait was given".to_owned());
         let mut problem = flush_wait::obstacle(&cluster).or(skipped);
@@ -424,7 +440,7 @@ impl Session {
             );
             problem = flush_wait::wait(&cluster, async || self.get(source).await).await?;
         }
-        clusters.create(&PostParams::default(), &copy).await?;
+        clusters.create(&params(false), &copy).await?;
         Ok(format!(
             "{name} copies the blocks of {source} and starts: kubectl wait trc/{name} --for=condition=Ready --timeout=1h\n{}",
             flush_wait::summary(source, problem.as_deref())

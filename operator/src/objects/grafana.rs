@@ -457,7 +457,11 @@ pub(super) fn build(
             format!("{}-{}-dashboards", cluster.namespace, cluster.name),
             labels,
         );
-        metadata.annotations = Some([("grafana_folder".to_owned(), dashboards.folder.clone())].into());
+        let folder = dashboards.folder.clone();
+        metadata
+            .annotations
+            .get_or_insert_default()
+            .insert("grafana_folder".to_owned(), folder);
         let key = format!("{}-{}.json", cluster.namespace, cluster.name);
         config_maps.push(config_map_of(metadata, [(key, dashboard::json(cluster))]));
     }
@@ -529,6 +533,7 @@ fn sidecar_metadata(cluster: &Cluster, name: String, labels: BTreeMap<String, St
     ObjectMeta {
         name: Some(name),
         owner_references: (namespace == cluster.namespace).then(|| vec![owner(cluster)]),
+        annotations: (namespace != cluster.namespace).then(names::unpruned),
         namespace: Some(namespace),
         labels: Some(all),
         ..ObjectMeta::default()

@@ -1,4 +1,4 @@
-//! The pod template of a node: liveness and readiness probes, anti-affinity, security context, volumes.
+//! The pod template of a node: liveness and readiness probes, security context, volumes.
 //!
 //! **Always holds:** the pod meets the restricted Pod Security Standard, with a read-only root. Liveness checks only
 //! the process, never Raft, the ring or the bucket, or an outage of the bucket would restart every node. The node
@@ -10,22 +10,20 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crds::cluster::access::AccessIssuer;
-use crds::cluster::placement::{HostAntiAffinity, PullPolicy};
+use crds::cluster::placement::PullPolicy;
 use crds::cluster::security::TlsMode;
 use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
 use k8s_openapi::api::core::v1::{
-    Affinity, Capabilities, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
-    HTTPGetAction, KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, NodeAffinity, NodeSelector,
-    NodeSelectorRequirement, NodeSelectorTerm, PodAffinityTerm, PodAntiAffinity, PodSecurityContext, PodSpec,
-    PodTemplateSpec, Probe, ProjectedVolumeSource, SeccompProfile, SecretVolumeSource, SecurityContext,
-    ServiceAccountTokenProjection, SleepAction, Volume, VolumeMount, VolumeProjection, WeightedPodAffinityTerm,
+    Capabilities, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
+    KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec, Probe,
+    ProjectedVolumeSource, SeccompProfile, SecretVolumeSource, SecurityContext, ServiceAccountTokenProjection,
+    SleepAction, Volume, VolumeMount, VolumeProjection,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
 
 use super::overlay::{self, Ignored};
-use super::{ObjectInputs, account, client_tls, config_map};
+use super::{ObjectInputs, account, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
 use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, TLS, ports};
@@ -46,6 +44,9 @@ pub(super) const PEER_TLS: &str = "tls";
 
 const CONFIG: &str = "/etc/vivace/config";
 const STORAGE_CA: &str = "/etc/vivace/storage-ca";
+const CA_FILE_VARIABLE: &str = "SSL_CERT_FILE";
+/// The folder of the public CAs in the image.
+const SYSTEM_CAS: &str = "/etc/ssl/certs";
 /// Volume with the CAs of token issuers, one file per issuer.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
@@ -60,14 +61,16 @@ pub(super) fn template(cluster: &Cluster, group: &Group, given: &ObjectInputs) -
         let hash = hash(&template);
         (template, hash, ignored)
     };
-    let ours = ours(cluster, group, given);
+    let released = ours(cluster, group, given);
+    let ours = with_system_cas(placement::place(released.clone(), cluster));
     // Pods of an earlier operator are not restarted for optional additions; the next template change brings them.
     let existing = given.pod_hashes.get(&names::set(&cluster.name, &group.name));
     let mut earlier = Vec::new();
     if !cluster.span_metrics.has_secrets {
-        earlier.push(without_receivers(ours.clone()));
-        earlier.push(with_ids(without_receivers(ours.clone())));
+        earlier.push(without_receivers(released.clone()));
+        earlier.push(with_ids(without_receivers(released.clone())));
     }
+    earlier.push(released);
     let mut earlier = earlier.into_iter().map(overlaid);
     let former = earlier.find(|(_, hash, _)| existing == Some(hash));
     let (mut template, hash, ignored) = former.unwrap_or_else(|| overlaid(ours));
@@ -98,6 +101,22 @@ fn issuer_ca_name(issuer: &AccessIssuer) -> String {
 /// The node's `--config` argument.
 pub(super) fn config_argument() -> String {
     format!("--config={CONFIG}/{}", config_map::FILE)
+}
+
+/// `SSL_CERT_FILE` alone replaces all trusted CAs by the store's; with `SSL_CERT_DIR` the image's are trusted too, for token
+/// issuers and remote write.
+fn with_system_cas(mut template: PodTemplateSpec) -> PodTemplateSpec {
+    let containers = template.spec.iter_mut().flat_map(|spec| &mut spec.containers);
+    for variables in containers.flat_map(|container| &mut container.env) {
+        if variables.iter().any(|variable| variable.name == CA_FILE_VARIABLE) {
+            variables.push(EnvVar {
+                name: "SSL_CERT_DIR".to_owned(),
+                value: Some(SYSTEM_CAS.to_owned()),
+                value_from: None,
+            });
+        }
+    }
+    template
 }
 
 /// The template of earlier operators, which mounted the remote-write Secret only if it was needed.
@@ -187,7 +206,7 @@ fn ours(cluster: &Cluster, group: &Group, given: &ObjectInputs) -> PodTemplateSp
                     })
                     .collect()
             }),
-            affinity: Some(affinity(cluster, group)),
+            affinity: Some(placement::affinity(cluster, group)),
             containers: vec![container(cluster, group)],
             volumes: Some(volumes(cluster)),
             ..PodSpec::default()
@@ -322,7 +341,7 @@ fn environment(cluster: &Cluster, group: &Group) -> Vec<EnvVar> {
         variables.extend(region.map(|region| plain("AWS_REGION", region)));
     }
     if cluster.spec.storage.tls.ca_config_map_ref.is_some() {
-        variables.push(plain("SSL_CERT_FILE", format!("{STORAGE_CA}/ca.crt")));
+        variables.push(plain(CA_FILE_VARIABLE, format!("{STORAGE_CA}/ca.crt")));
     }
     variables
 }
@@ -459,48 +478,4 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
         }),
         ..Volume::default()
     })
-}
-
-fn affinity(cluster: &Cluster, group: &Group) -> Affinity {
-    let topology = &cluster.spec.topology;
-    let node_affinity = group.zone.as_ref().map(|zone| NodeAffinity {
-        required_during_scheduling_ignored_during_execution: Some(NodeSelector {
-            node_selector_terms: vec![NodeSelectorTerm {
-                match_expressions: Some(vec![NodeSelectorRequirement {
-                    key: topology.zone_key.clone(),
-                    operator: "In".to_owned(),
-                    values: Some(vec![zone.clone()]),
-                }]),
-                match_fields: None,
-            }],
-        }),
-        preferred_during_scheduling_ignored_during_execution: None,
-    });
-    let apart = PodAffinityTerm {
-        topology_key: "kubernetes.io/hostname".to_owned(),
-        label_selector: Some(LabelSelector {
-            match_labels: Some(names::selector(&cluster.name)),
-            match_expressions: None,
-        }),
-        ..PodAffinityTerm::default()
-    };
-    let pod_anti_affinity = match topology.host_anti_affinity {
-        HostAntiAffinity::Required => Some(PodAntiAffinity {
-            required_during_scheduling_ignored_during_execution: Some(vec![apart]),
-            preferred_during_scheduling_ignored_during_execution: None,
-        }),
-        HostAntiAffinity::Preferred => Some(PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![WeightedPodAffinityTerm {
-                pod_affinity_term: apart,
-                weight: 100,
-            }]),
-            required_during_scheduling_ignored_during_execution: None,
-        }),
-        HostAntiAffinity::Disabled => None,
-    };
-    Affinity {
-        node_affinity,
-        pod_affinity: None,
-        pod_anti_affinity,
-    }
 }

@@ -25,6 +25,33 @@ const DNS: [i32; 2] = [53, 5353];
 /// Label of the operator's own pods, as the chart writes it.
 const OPERATOR: (&str, &str) = (names::NAME, "vivace-operator");
 const KUBERNETES_NAMESPACE: &str = "kubernetes.io/metadata.name";
+/// Istio's ambient mode tunnels every connection to this port of the target pod (HBONE).
+const ISTIO_TUNNEL: i32 = 15008;
+/// Istio's sidecars get their configuration and certificates at this port of istiod.
+const ISTIOD: i32 = 15012;
+/// In ambient mode the kubelet's probes come from these addresses.
+const ISTIO_PROBES: [&str; 2] = ["169.254.7.127/32", "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"];
+/// Label of the namespace of Linkerd's control plane.
+const LINKERD: (&str, &str) = ("linkerd.io/is-control-plane", "true");
+/// Metadata services: of the machine (all clouds), of EKS Pod Identity, of GKE; then the first two, and Google's, over IPv6.
+const METADATA: [&str; 6] = [
+    "169.254.169.254/32",
+    "169.254.170.23/32",
+    "169.254.169.252/32",
+    "fd00:ec2::254/128",
+    "fd00:ec2::23/128",
+    "fd20:ce::254/128",
+];
+
+fn block(cidr: &str) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        ip_block: Some(IPBlock {
+            cidr: cidr.to_owned(),
+            except: None,
+        }),
+        ..NetworkPolicyPeer::default()
+    }
+}
 
 fn selected(pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> LabelSelector {
     let pairs = pairs.into_iter().map(|(key, value)| (key.into(), value.into()));
@@ -79,6 +106,15 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
     let mut query_from = from(&wanted.query_from);
     if let Some(peers) = &mut query_from {
         peers.extend([own.clone(), operator.clone()]);
+        peers.extend(ISTIO_PROBES.map(block));
+    }
+    // The tunnel leads to every port, so it admits only peers that may both send and query.
+    let mut tunnel_from = match (&wanted.ingest_from[..], &wanted.query_from[..]) {
+        ([], only) | (only, []) => from(only),
+        (senders, readers) => Some(senders.iter().filter(|peer| readers.contains(peer)).cloned().collect()),
+    };
+    if let Some(peers) = &mut tunnel_from {
+        peers.extend([own.clone(), operator.clone()]);
     }
     let ports = |own: &[i32], others: Vec<Port>| {
         let others = others.into_iter().map(|other| NetworkPolicyPort {
@@ -87,7 +123,7 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
         });
         Some(own.iter().copied().map(port).chain(others).collect())
     };
-    let ingress = vec![
+    let mut ingress = vec![
         NetworkPolicyIngressRule {
             from: from(&wanted.ingest_from),
             ports: ports(&[names::OTLP_GRPC, names::OTLP_HTTP], ports::receiver_ports(cluster)),
@@ -104,7 +140,12 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
             from: Some(vec![operator]),
             ports: Some(vec![port(names::ADMIN)]),
         },
+        NetworkPolicyIngressRule {
+            from: tunnel_from,
+            ports: Some(vec![port(ISTIO_TUNNEL)]),
+        },
     ];
+    ingress.extend(wanted.extra_ingress.clone());
     Some(NetworkPolicy {
         metadata: metadata(cluster, &cluster.name),
         spec: Some(NetworkPolicySpec {
@@ -155,24 +196,23 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
         to: None,
         ports: Some(ports.into_iter().map(port).collect()),
     });
+    rules.push(NetworkPolicyEgressRule {
+        to: None,
+        ports: Some(vec![port(ISTIO_TUNNEL), port(ISTIOD)]),
+    });
+    rules.push(NetworkPolicyEgressRule {
+        to: Some(vec![NetworkPolicyPeer {
+            namespace_selector: Some(selected([LINKERD])),
+            ..NetworkPolicyPeer::default()
+        }]),
+        ports: None,
+    });
     let credentials = cluster.spec.storage.credentials.as_ref();
     let receivers = &cluster.spec.span_metrics.remote_write;
     let signs = receivers.iter().any(|receiver| receiver.sigv4.is_some());
     if signs || credentials.is_some_and(|credentials| credentials.mode != CredentialsMode::Static) {
-        // Metadata services: of the machine (all clouds), of EKS Pod Identity, of GKE.
-        let block = |cidr: &str| NetworkPolicyPeer {
-            ip_block: Some(IPBlock {
-                cidr: cidr.to_owned(),
-                except: None,
-            }),
-            ..NetworkPolicyPeer::default()
-        };
         rules.push(NetworkPolicyEgressRule {
-            to: Some(vec![
-                block("169.254.169.254/32"),
-                block("169.254.170.23/32"),
-                block("169.254.169.252/32"),
-            ]),
+            to: Some(METADATA.map(block).into()),
             ports: Some(vec![port(80), port(988)]),
         });
     }

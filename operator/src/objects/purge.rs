@@ -4,10 +4,10 @@
 //! The Job has no owner reference: it would be garbage-collected with the resource, which it must outlive for a while.
 
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, PodSpec, PodTemplateSpec, Volume};
+use k8s_openapi::api::core::v1::{Affinity, EmptyDirVolumeSource, PodSpec, PodTemplateSpec, ServiceAccount, Volume};
 use kube::core::ObjectMeta;
 
-use super::{ObjectInputs, client_tls, config_map, metadata, pod};
+use super::{ObjectInputs, account, client_tls, config_map, metadata, pod};
 use crate::cluster::Cluster;
 use crate::names;
 
@@ -15,7 +15,8 @@ use crate::names;
 const TRIES: i32 = 6;
 const DEADLINE_SECONDS: i64 = 24 * 3_600;
 
-/// Builds the Job. It mounts the nodes' ConfigMap, which must exist ([`settings()`]).
+/// Builds the Job. It mounts the nodes' ConfigMap and runs as their account, which must exist ([`settings()`],
+/// [`service_account`]).
 pub fn build(cluster: &Cluster) -> Job {
     let group = cluster
         .groups
@@ -49,27 +50,30 @@ pub fn build(cluster: &Cluster) -> Job {
         empty_dir: Some(EmptyDirVolumeSource::default()),
         ..Volume::default()
     });
-    let mut labels = names::labels(&cluster.name);
+    // The nodes' labels and annotations may be what gives a pod its cloud identity.
+    let mut pod = template.metadata.unwrap_or_default();
+    let labels = pod.labels.get_or_insert_default();
     labels.insert(names::COMPONENT.to_owned(), names::PURGE.to_owned());
-    let mut own = metadata(cluster, names::purge(&cluster.name));
-    own.owner_references = None;
-    own.labels = Some(labels.clone());
+    // A mesh's sidecar never ends, and neither would the Job.
+    labels.insert("sidecar.istio.io/inject".to_owned(), "false".to_owned());
+    let annotations = pod.annotations.get_or_insert_default();
+    annotations.retain(|key, _| !key.starts_with(crds::GROUP));
+    annotations.insert("linkerd.io/inject".to_owned(), "disabled".to_owned());
     Job {
-        metadata: own,
+        metadata: for_purge(metadata(cluster, names::purge(&cluster.name))),
         spec: Some(JobSpec {
             backoff_limit: Some(TRIES),
             active_deadline_seconds: Some(DEADLINE_SECONDS),
             template: PodTemplateSpec {
-                metadata: Some(ObjectMeta {
-                    labels: Some(labels),
-                    ..ObjectMeta::default()
-                }),
+                metadata: Some(pod),
                 spec: Some(PodSpec {
                     restart_policy: Some("OnFailure".to_owned()),
                     termination_grace_period_seconds: None,
                     containers,
                     volumes: Some(volumes),
-                    affinity: None,
+                    // Only the choice of machines stays, without the zone: there is no volume to follow.
+                    affinity: overlaid_node_affinity(cluster),
+                    topology_spread_constraints: None,
                     ..spec
                 }),
             },
@@ -77,6 +81,23 @@ pub fn build(cluster: &Cluster) -> Job {
         }),
         ..Job::default()
     }
+}
+
+fn overlaid_node_affinity(cluster: &Cluster) -> Option<Affinity> {
+    let written = cluster.spec.pod_template.spec.get("affinity")?.get("nodeAffinity")?;
+    Some(Affinity {
+        node_affinity: serde_json::from_value(written.clone()).ok(),
+        ..Affinity::default()
+    })
+}
+
+/// Marks an object as existing for the purge alone, and removes its owner.
+fn for_purge(mut metadata: ObjectMeta) -> ObjectMeta {
+    metadata.owner_references = None;
+    let labels = metadata.labels.get_or_insert_default();
+    labels.insert(names::COMPONENT.to_owned(), names::PURGE.to_owned());
+    metadata.annotations.get_or_insert_default().extend(names::unpruned());
+    metadata
 }
 
 /// Whether a volume holds certificates. The Job omits these: its pod accepts no connections, and their Secrets and
@@ -88,6 +109,13 @@ fn is_certificate(volume: &str) -> bool {
 /// The nodes' ConfigMap without an owner, to recreate it if the garbage collector has deleted it.
 pub fn settings(cluster: &Cluster) -> k8s_openapi::api::core::v1::ConfigMap {
     let mut map = config_map::build(cluster, &ObjectInputs::default());
-    map.metadata.owner_references = None;
+    map.metadata = for_purge(map.metadata);
     map
+}
+
+/// The nodes' ServiceAccount without an owner, for the same case; `None` if it is not the operator's.
+pub fn service_account(cluster: &Cluster) -> Option<ServiceAccount> {
+    let mut account = account::build(cluster)?;
+    account.metadata = for_purge(account.metadata);
+    Some(account)
 }

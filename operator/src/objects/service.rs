@@ -115,7 +115,11 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
             spec.load_balancer_class.clone_from(&exposed.load_balancer_class);
         }
     }
-    let nodes = [port("raft", names::PEER, H2C), port("http-admin", names::ADMIN, "http")];
+    // Both carry TLS, which Istio's sidecar refuses on a port that is declared as HTTP. The declaration overrides the name.
+    let nodes = [
+        port("raft", names::PEER, "tcp"),
+        port("http-admin", names::ADMIN, "tcp"),
+    ];
     let all = nodes.into_iter().chain(query_ports(cluster)).collect();
     let mut peers = service(cluster, &names::peers(&cluster.name), all);
     if let Some(spec) = &mut peers.spec {
@@ -126,7 +130,7 @@ pub(super) fn build(cluster: &Cluster) -> Vec<Service> {
     let ingest = with_protocols(cluster, ingest_ports(cluster), ports::receiver_ports(cluster));
     let mut ingest = service(cluster, &names::ingest(&cluster.name), ingest);
     if let Some(spec) = &mut ingest.spec {
-        // Kubernetes 1.33 does not accept the newer name of this value, PreferSameZone.
+        // Kubernetes up to 1.33 does not accept the newer name of this value, PreferSameZone.
         spec.traffic_distribution = cluster.prefers_same_zone.then(|| "PreferClose".to_owned());
     }
     let query = with_protocols(cluster, query_ports(cluster).into(), ports::query_ports(cluster));

@@ -49,6 +49,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         name: Some(grant.secret.clone()),
         namespace: Some(grant.namespace.clone()),
         labels: Some(labels),
+        annotations: grant.is_kept.then(names::unpruned),
         owner_references: (!grant.is_kept).then(|| vec![grant.owner.clone()]),
         ..ObjectMeta::default()
     };

@@ -232,6 +232,8 @@ pub struct ObservedClaim {
     pub is_lost: bool,
     /// The volume has grown; its file system grows when the pod restarts.
     pub is_resize_pending: bool,
+    /// The annotations against pruning that the claim lacks.
+    pub missing_annotations: BTreeMap<String, String>,
     pub is_terminating: bool,
     /// The id of the removed node that used this claim.
     pub retired: Option<String>,

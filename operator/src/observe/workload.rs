@@ -41,8 +41,9 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
     found_sets.items.retain(|set| owner.owns(&set.metadata));
     found_claims.items.retain(|claim| owner.owns(&claim.metadata));
     let volume_bytes = sizes::volume(cluster.spec).bytes().unwrap_or_default();
+    let may_grow = cluster.spec.persistence.max_size.is_some();
     let is_small = |claim: &&PersistentVolumeClaim| {
-        has_volume(claim) && requested(claim).is_some_and(|bytes| bytes < volume_bytes)
+        has_volume(claim) && (may_grow || requested(claim).is_some_and(|bytes| bytes < volume_bytes))
     };
     let expandable = match found_claims.items.iter().find(is_small) {
         Some(claim) => expandable(client, claim).await,
@@ -198,6 +199,7 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         is_lost: status.and_then(|status| status.phase.as_deref()) == Some("Lost"),
         is_resize_pending: conditions
             .any(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True"),
+        missing_annotations: names::missing_unpruned(claim.metadata.annotations.as_ref()),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         retired: annotation(names::RETIRED),
         retired_at: annotation(names::RETIRED_AT).and_then(|at| at.parse().ok()),

@@ -26,6 +26,7 @@ mod health;
 mod objects;
 mod raft;
 mod storage;
+mod volumes;
 
 /// Longest message of a condition.
 const MESSAGE_MAX: usize = 1_000;
@@ -162,6 +163,7 @@ pub(super) fn conditions_of(
     health.set_bootstrapped(conditions);
     raft_conditions(conditions, view);
     health.set_storage_ready(conditions);
+    volumes::condition(conditions, cluster, observed, applied);
     certificates_condition(conditions, cluster, observed, applied);
     grafana_condition(conditions, applied);
     refused_condition(conditions, applied);

@@ -11,6 +11,7 @@ fn environment() -> Environment {
         node_image: "registry:5000/vivace/vivace:0.4.1@sha256:0".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
+        architecture: None,
     }
 }
 

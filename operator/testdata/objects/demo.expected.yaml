@@ -260,12 +260,12 @@ spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
   ports:
-  - appProtocol: kubernetes.io/h2c
+  - appProtocol: tcp
     name: raft
     port: 7946
     protocol: TCP
     targetPort: raft
-  - appProtocol: http
+  - appProtocol: tcp
     name: http-admin
     port: 3300
     protocol: TCP
@@ -324,6 +324,15 @@ spec:
   - ports:
     - port: 443
       protocol: TCP
+  - ports:
+    - port: 15008
+      protocol: TCP
+    - port: 15012
+      protocol: TCP
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          linkerd.io/is-control-plane: "true"
   ingress:
   - ports:
     - port: 4317
@@ -353,6 +362,9 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 3300
+      protocol: TCP
+  - ports:
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:
@@ -409,17 +421,6 @@ spec:
         tracing.vivace.dev/cluster: demo
         tracing.vivace.dev/zone: node
     spec:
-      affinity:
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - podAffinityTerm:
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/component: storage
-                  app.kubernetes.io/instance: demo
-                  app.kubernetes.io/name: tracing
-              topologyKey: kubernetes.io/hostname
-            weight: 100
       automountServiceAccountToken: false
       containers:
       - args:
@@ -494,6 +495,9 @@ spec:
           name: span-metrics
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -502,6 +506,15 @@ spec:
           type: RuntimeDefault
       serviceAccountName: demo
       terminationGracePeriodSeconds: 300
+      topologySpreadConstraints:
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/component: storage
+            app.kubernetes.io/instance: demo
+            app.kubernetes.io/name: tracing
+        maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
       volumes:
       - configMap:
           defaultMode: 288

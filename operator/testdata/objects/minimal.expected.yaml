@@ -230,12 +230,12 @@ spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
   ports:
-  - appProtocol: kubernetes.io/h2c
+  - appProtocol: tcp
     name: raft
     port: 7946
     protocol: TCP
     targetPort: raft
-  - appProtocol: http
+  - appProtocol: tcp
     name: http-admin
     port: 3300
     protocol: TCP
@@ -321,6 +321,15 @@ spec:
   - ports:
     - port: 443
       protocol: TCP
+  - ports:
+    - port: 15008
+      protocol: TCP
+    - port: 15012
+      protocol: TCP
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          linkerd.io/is-control-plane: "true"
   ingress:
   - ports:
     - port: 4317
@@ -350,6 +359,9 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 3300
+      protocol: TCP
+  - ports:
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:
@@ -510,6 +522,9 @@ spec:
           name: span-metrics
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch

@@ -278,12 +278,12 @@ spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
   ports:
-  - appProtocol: kubernetes.io/h2c
+  - appProtocol: tcp
     name: raft
     port: 7946
     protocol: TCP
     targetPort: raft
-  - appProtocol: http
+  - appProtocol: tcp
     name: http-admin
     port: 3300
     protocol: TCP
@@ -369,6 +369,15 @@ spec:
   - ports:
     - port: 443
       protocol: TCP
+  - ports:
+    - port: 15008
+      protocol: TCP
+    - port: 15012
+      protocol: TCP
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          linkerd.io/is-control-plane: "true"
   ingress:
   - ports:
     - port: 4317
@@ -398,6 +407,9 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 3300
+      protocol: TCP
+  - ports:
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:
@@ -482,6 +494,8 @@ spec:
           value: $(VIVACE_NODE_NAME).main-peers.tracing.svc:7946
         - name: SSL_CERT_FILE
           value: /etc/vivace/storage-ca/ca.crt
+        - name: SSL_CERT_DIR
+          value: /etc/ssl/certs
         - name: RUST_LOG
           value: debug
         image: registry.example.com/vivace/vivace:0.4.1
@@ -571,6 +585,9 @@ spec:
       - image: sidecar:1
         name: sidecar
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       priorityClassName: high
       securityContext:
         fsGroup: 10001

@@ -330,12 +330,12 @@ spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
   ports:
-  - appProtocol: kubernetes.io/h2c
+  - appProtocol: tcp
     name: raft
     port: 7946
     protocol: TCP
     targetPort: raft
-  - appProtocol: http
+  - appProtocol: tcp
     name: http-admin
     port: 3300
     protocol: TCP
@@ -426,6 +426,15 @@ spec:
     - port: 9090
       protocol: TCP
   - ports:
+    - port: 15008
+      protocol: TCP
+    - port: 15012
+      protocol: TCP
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          linkerd.io/is-control-plane: "true"
+  - ports:
     - port: 80
       protocol: TCP
     - port: 988
@@ -437,6 +446,12 @@ spec:
         cidr: 169.254.170.23/32
     - ipBlock:
         cidr: 169.254.169.252/32
+    - ipBlock:
+        cidr: fd00:ec2::254/128
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+    - ipBlock:
+        cidr: fd20:ce::254/128
   ingress:
   - ports:
     - port: 4317
@@ -466,6 +481,9 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 3300
+      protocol: TCP
+  - ports:
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:
@@ -626,6 +644,9 @@ spec:
           name: span-metrics
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch

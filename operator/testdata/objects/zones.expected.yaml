@@ -271,12 +271,12 @@ spec:
   clusterIP: None
   ipFamilyPolicy: PreferDualStack
   ports:
-  - appProtocol: kubernetes.io/h2c
+  - appProtocol: tcp
     name: raft
     port: 7946
     protocol: TCP
     targetPort: raft
-  - appProtocol: http
+  - appProtocol: tcp
     name: http-admin
     port: 3300
     protocol: TCP
@@ -363,6 +363,15 @@ spec:
     - port: 443
       protocol: TCP
   - ports:
+    - port: 15008
+      protocol: TCP
+    - port: 15012
+      protocol: TCP
+  - to:
+    - namespaceSelector:
+        matchLabels:
+          linkerd.io/is-control-plane: "true"
+  - ports:
     - port: 80
       protocol: TCP
     - port: 988
@@ -374,6 +383,12 @@ spec:
         cidr: 169.254.170.23/32
     - ipBlock:
         cidr: 169.254.169.252/32
+    - ipBlock:
+        cidr: fd00:ec2::254/128
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+    - ipBlock:
+        cidr: fd20:ce::254/128
   ingress:
   - from:
     - namespaceSelector:
@@ -399,6 +414,10 @@ spec:
       podSelector:
         matchLabels:
           app.kubernetes.io/name: vivace-operator
+    - ipBlock:
+        cidr: 169.254.7.127/32
+    - ipBlock:
+        cidr: fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128
     ports:
     - port: 3200
       protocol: TCP
@@ -422,6 +441,21 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 3300
+      protocol: TCP
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: storage
+          app.kubernetes.io/instance: main
+          app.kubernetes.io/name: tracing
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: vivace-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/name: vivace-operator
+    ports:
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:
@@ -596,6 +630,9 @@ spec:
           name: token
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -812,6 +849,9 @@ spec:
           name: token
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
@@ -1028,6 +1068,9 @@ spec:
           name: token
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        kubernetes.io/arch: amd64
+        kubernetes.io/os: linux
       securityContext:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch

@@ -30,7 +30,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("name_conflicts", "cluster names objects observe ownership refusal validate"),
     ("plan", "admin cluster ledger names objects observe quantity token version x509"),
     ("apply", "admin api cluster context ledger names objects observe ownership plan quantity refusal x509"),
-    ("status", "admin api apply cluster context ledger names objects observe ownership plan refusal version"),
+    ("status", "admin api apply cluster context ledger names objects observe ownership plan quantity refusal version"),
     // Callers of the steps.
     ("deletion", "api apply cluster names objects ownership refusal status validate"),
     ("orphans", "api apply context observe status"),

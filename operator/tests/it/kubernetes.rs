@@ -189,7 +189,7 @@ impl Store {
                 false => self.create(key, sent),
             };
         }
-        if key.3.is_empty() && self.forbidden.contains(&key.2) {
+        if (key.3.is_empty() || *method == Method::PATCH) && self.forbidden.contains(&key.2) {
             return refusal(StatusCode::FORBIDDEN, "denied");
         }
         if key.3.is_empty() {
@@ -323,7 +323,7 @@ impl Kubernetes {
         Arc::clone(&self.context)
     }
 
-    /// Forbids listing these resources, and allows all others.
+    /// Forbids listing and patching these resources, and allows all others.
     pub(crate) fn forbid(&self, resources: &[&str]) {
         let resources = resources.iter().map(|resource| (*resource).to_owned());
         self.store.lock().unwrap().forbidden = resources.collect();

@@ -28,6 +28,7 @@ pub(crate) fn environment() -> Environment {
         node_image: "registry.example.com/vivace/vivace:0.4.1".to_owned(),
         namespace: "vivace-system".to_owned(),
         assigns_ids: false,
+        architecture: Some("amd64".to_owned()),
     }
 }
 
@@ -299,6 +300,7 @@ fn check_earlier_template(has_ids: bool) {
     let annotations = template.metadata.as_mut().unwrap().annotations.as_mut().unwrap();
     annotations.retain(|name, _| name.ends_with("/settings"));
     let pod = template.spec.as_mut().unwrap();
+    pod.node_selector = None;
     pod.volumes
         .as_mut()
         .unwrap()

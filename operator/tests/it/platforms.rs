@@ -7,8 +7,9 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 use vivace_operator::cluster::{Environment, Lookups};
+use vivace_operator::names;
 use vivace_operator::objects::endpoint::StorePods;
-use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build};
+use vivace_operator::objects::{DiscoveredKinds, ObjectInputs, Objects, build, purge};
 use vivace_operator::validate::validate;
 
 use crate::kubernetes::Kubernetes;
@@ -61,7 +62,7 @@ fn egress_allows_the_object_stores_pod_ports() {
         built("", &given, &environment()).network_policy.unwrap()
     };
     let policy = egress(StorePods::Ports([9000].into()));
-    assert_eq!(ports(&policy), [53, 80, 443, 5353, 9000].into());
+    assert_eq!(ports(&policy), [53, 80, 443, 5353, 9000, 15008, 15012].into());
     // If the store's Service cannot be read, its whole namespace is allowed.
     let policy = egress(StorePods::Unseen {
         namespace: "store".to_owned(),
@@ -92,7 +93,7 @@ async fn egress_allows_a_token_issuers_pod_ports() {
     kubernetes.runs("a", "main", 5).await;
     let policy = kubernetes.get("networking.k8s.io/v1/a/networkpolicies/main").unwrap();
     let policy: NetworkPolicy = serde_json::from_value(policy).unwrap();
-    assert_eq!(ports(&policy), [53, 443, 5353, 8443].into());
+    assert_eq!(ports(&policy), [53, 443, 5353, 8443, 15008, 15012].into());
 }
 
 #[test]
@@ -187,4 +188,133 @@ fn an_ingress_admits_requests_as_large_as_nodes_accept() {
         let ingress = built(&more, &ObjectInputs::default(), &environment()).ingress.unwrap();
         assert_eq!(ingress.metadata.annotations.unwrap()[LIMIT], expected, "{more}");
     }
+}
+
+fn pod_of(more: &str, given: &ObjectInputs) -> serde_json::Value {
+    json!(built(more, given, &environment()).stateful_sets[0])["spec"]["template"]["spec"].take()
+}
+
+#[test]
+fn pods_run_on_the_images_architecture_unless_the_user_knows_better() {
+    let affinity = "{nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: \
+                    [{key: kubernetes.io/arch, operator: Exists}]}]}}}";
+    for (more, architecture) in [
+        (String::new(), json!("amd64")),
+        (
+            ", podTemplate: {spec: {nodeSelector: {kubernetes.io/arch: arm64}}}".to_owned(),
+            json!("arm64"),
+        ),
+        (
+            format!(", podTemplate: {{spec: {{affinity: {affinity}}}}}"),
+            json!(null),
+        ),
+        (", image: {repository: example.com/own}".to_owned(), json!(null)),
+    ] {
+        let pod = pod_of(&more, &ObjectInputs::default());
+        assert_eq!(pod["nodeSelector"]["kubernetes.io/arch"], architecture, "{more}");
+    }
+}
+
+#[test]
+fn pods_below_half_a_cpu_are_spread_without_anti_affinity() {
+    for (more, is_small) in [
+        (", size: demo", true),
+        (", resources: {requests: {cpu: 499m}}", true),
+        (", resources: {requests: {cpu: 500m}}", false),
+    ] {
+        let pod = pod_of(more, &ObjectInputs::default());
+        let found = (
+            pod["affinity"]["podAntiAffinity"].is_null(),
+            pod["topologySpreadConstraints"].is_array(),
+        );
+        assert_eq!(found, (is_small, is_small), "{more}");
+    }
+}
+
+#[test]
+fn the_stores_ca_is_trusted_beside_the_public_ones() {
+    let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: S3, s3: {bucket: traces}, \
+                credentials: {mode: NodeIdentity}, tls: {caConfigMapRef: {name: ca, key: ca.crt}}}}}";
+    let cluster = validate(
+        &serde_saphyr::from_str(text).unwrap(),
+        &Lookups::default(),
+        &environment(),
+    )
+    .unwrap();
+    let set = json!(build(&cluster, &ObjectInputs::default()).stateful_sets[0]);
+    let variables = set["spec"]["template"]["spec"]["containers"][0]["env"]
+        .as_array()
+        .unwrap();
+    assert!(
+        variables.contains(&json!({"name": "SSL_CERT_DIR", "value": "/etc/ssl/certs"})),
+        "{variables:?}"
+    );
+}
+
+#[test]
+fn the_ports_between_nodes_are_not_declared_as_http() {
+    let services = built("", &ObjectInputs::default(), &environment()).services;
+    let ports = services
+        .iter()
+        .flat_map(|service| service.spec.iter().flat_map(|spec| spec.ports.iter().flatten()));
+    let between_nodes = ports.filter(|port| [names::PEER, names::ADMIN].contains(&port.port));
+    assert_eq!(
+        between_nodes
+            .map(|port| port.app_protocol.as_deref())
+            .collect::<Vec<_>>(),
+        [Some("tcp"); 2]
+    );
+}
+
+#[test]
+fn the_ambient_tunnel_admits_nobody_whom_a_port_refuses() {
+    let [a, b] = ["a", "b"].map(|app| json!({"podSelector": {"matchLabels": {"app": app}}}));
+    let extra = json!({"ports": [{"port": 15020}]});
+    for (senders, readers, admitted) in [
+        (vec![], vec![], None),
+        (vec![], vec![&a], Some(vec![&a])),
+        (vec![&a, &b], vec![&b], Some(vec![&b])),
+        (vec![&a], vec![&b], Some(vec![])),
+    ] {
+        let wanted = json!({"ingestFrom": senders, "queryFrom": readers, "extraIngress": [extra]});
+        let policy = json!(
+            built(
+                &format!(", exposure: {{networkPolicy: {wanted}}}"),
+                &ObjectInputs::default(),
+                &environment()
+            )
+            .network_policy
+        );
+        let rules = policy["spec"]["ingress"].as_array().unwrap();
+        let tunnel = rules.iter().find(|rule| rule["ports"][0]["port"] == 15008).unwrap();
+        // The last two are the nodes and the operator.
+        let from = tunnel["from"]
+            .as_array()
+            .map(|peers| peers[..peers.len() - 2].iter().collect::<Vec<_>>());
+        assert_eq!((from, rules.last()), (admitted, Some(&extra)));
+        assert_eq!(rules[1].to_string().contains("169.254.7.127/32"), !readers.is_empty());
+    }
+}
+
+#[test]
+fn the_purge_job_has_the_nodes_identity_and_machines_and_no_sidecar() {
+    let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {storage: {type: Azure, azure: {account: acc, \
+                container: traces}, credentials: {mode: WorkloadIdentity, azureClientId: id}}}}";
+    let cluster = validate(
+        &serde_saphyr::from_str(text).unwrap(),
+        &Lookups::default(),
+        &environment(),
+    )
+    .unwrap();
+    let pod = json!(purge::build(&cluster))["spec"]["template"].take();
+    let labels = [
+        "azure.workload.identity/use",
+        "sidecar.istio.io/inject",
+        "app.kubernetes.io/component",
+    ];
+    assert_eq!(
+        labels.map(|key| pod["metadata"]["labels"][key].as_str()),
+        ["true", "false", "purge"].map(Some)
+    );
+    assert_eq!(pod["spec"]["nodeSelector"]["kubernetes.io/arch"], "amd64");
 }

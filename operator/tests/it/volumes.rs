@@ -1,9 +1,16 @@
-//! Volume resizing: the order of steps, and the capacity that nodes assume meanwhile.
+//! Volume resizing: the order of steps, and the capacity that nodes assume meanwhile; automatic growth.
 
 use crds::cluster::status::OperationKind;
+use serde_json::json;
+use vivace_operator::admin::Volume;
+use vivace_operator::apply::apply;
 use vivace_operator::objects::build;
-use vivace_operator::plan::{PlannedAction, decide};
+use vivace_operator::observe::state::Observed;
+use vivace_operator::plan::growth::{self, Growth};
+use vivace_operator::plan::{PlannedAction, decide, plan};
+use vivace_operator::{names, status};
 
+use crate::kubernetes::Kubernetes;
 use crate::objects::{hash_of, input, validated};
 use crate::sim::converged;
 
@@ -46,4 +53,113 @@ fn the_wal_quota_follows_the_existing_volume() {
     assert!(small.0 < 10 << 30 && large.0 > 50 << 30);
     // A local disk may be larger than requested, which changes nothing.
     assert_eq!(of("10Gi", Some(900 << 30)), small);
+}
+
+const GIB: u64 = 1 << 30;
+
+/// Gives the first pod's claim and file system these sizes in GiB, and the other nodes empty volumes. Returns the claim's name.
+fn fill(observed: &mut Observed, [requested, capacity, total, used]: [u64; 4]) -> String {
+    for (number, node) in observed.nodes.values_mut().enumerate() {
+        let volume = Volume {
+            used_bytes: if number == 0 { used * GIB } else { 0 },
+            total_bytes: total * GIB,
+        };
+        node.view
+            .iter_mut()
+            .flat_map(|view| &mut view.members)
+            .for_each(|member| member.volume = Some(volume));
+    }
+    let name = names::claim(observed.nodes.keys().next().unwrap());
+    let claim = observed.claims.get_mut(&name).unwrap();
+    (claim.requested_bytes, claim.capacity_bytes) = (requested * GIB, Some(capacity * GIB));
+    name
+}
+
+#[test]
+fn a_volume_grows_one_step_at_a_time_up_to_the_maximum() {
+    let (mut cluster, hashes, mut observed) = converged();
+    assert_eq!(cluster.volume_bytes, 20 * GIB);
+    fill(&mut observed, [20, 20, 20, 20]);
+    assert_eq!(growth::of(&cluster, &observed), []);
+    cluster.spec.persistence.max_size = Some(crds::Size::new("50Gi"));
+    for (sizes, expected) in [
+        ([20, 20, 20, 14], Growth::HasRoom),
+        ([20, 20, 20, 15], Growth::Due(30 * GIB)),
+        ([30, 20, 20, 19], Growth::Growing),
+        ([30, 30, 20, 19], Growth::FileSystemPending),
+        ([30, 30, 29, 19], Growth::HasRoom),
+        ([30, 30, 29, 22], Growth::Due(45 * GIB)),
+        ([45, 45, 44, 40], Growth::Due(50 * GIB)),
+        ([50, 50, 49, 40], Growth::AtMaximum),
+        ([60, 60, 59, 1], Growth::AboveMaximum),
+        // The provider has rounded up.
+        ([20, 32, 31, 30], Growth::Due(48 * GIB)),
+        ([20, 20, 900, 800], Growth::Shared),
+    ] {
+        fill(&mut observed, sizes);
+        let found: Vec<Growth> = growth::of(&cluster, &observed).iter().map(|one| one.growth).collect();
+        assert!(
+            found[0] == expected && found[1..].iter().all(|other| *other == Growth::HasRoom),
+            "{sizes:?}: {found:?}"
+        );
+        let decision = decide(&cluster, &observed, &hashes);
+        assert_eq!(
+            (decision.saved.operation.kind, decision.stalled),
+            (OperationKind::None, None),
+            "{sizes:?}"
+        );
+    }
+    observed.nodes.clear();
+    assert!(
+        growth::of(&cluster, &observed)
+            .iter()
+            .all(|one| one.growth == Growth::Unknown)
+    );
+}
+
+#[tokio::test]
+async fn growth_changes_the_claim_alone_and_its_obstacles_name_the_remedy() {
+    let (mut cluster, _, mut observed) = converged();
+    let name = fill(&mut observed, [20, 20, 20, 19]);
+    let path = format!("v1/{}/persistentvolumeclaims/{name}", cluster.namespace);
+    let resource =
+        serde_saphyr::from_str("{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}")
+            .unwrap();
+    let before = plan(&cluster, &observed, &mut || unreachable!()).unwrap().objects;
+    for (max_size, expandable, expected, size) in [
+        ("10Gi", None, "MaxSizeTooSmall: raise spec.persistence.maxSize", None),
+        ("20Gi", None, "AtMaxSize: raise that", None),
+        ("1Ti", Some(false), "NotExpandable: allowVolumeExpansion", None),
+        ("1Ti", Some(true), "Growing: grows to 30Gi", Some("30Gi")),
+        ("2Ti", Some(true), "GrowthRefused: may not grow to 30Gi", None),
+    ] {
+        (cluster.spec.persistence.max_size, observed.expandable) = (Some(crds::Size::new(max_size)), expandable);
+        let kubernetes = Kubernetes::new().await;
+        kubernetes.put(
+            &path,
+            json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {}, "spec": {}}),
+        );
+        let version = kubernetes.get(&path).unwrap()["metadata"]["resourceVersion"].take();
+        observed.claims.get_mut(&name).unwrap().version = version.as_str().unwrap().to_owned();
+        if max_size == "2Ti" {
+            kubernetes.forbid(&["persistentvolumeclaims"]);
+        }
+        let plan = plan(&cluster, &observed, &mut || unreachable!()).unwrap();
+        let applied = Box::pin(apply(kubernetes.context(), &plan)).await.unwrap();
+        let conditions = status::after_apply(&resource, &plan, &applied).conditions;
+        let found = conditions
+            .iter()
+            .find(|condition| condition.type_ == "VolumesCanGrow")
+            .unwrap();
+        let (reason, remedy) = expected.split_once(": ").unwrap();
+        assert!(found.reason == reason && found.message.contains(remedy), "{found:?}");
+        assert_eq!(
+            kubernetes.get(&path).unwrap()["spec"]["resources"]["requests"]["storage"].as_str(),
+            size
+        );
+        assert_eq!(
+            (&plan.objects.stateful_sets, &plan.objects.config_maps),
+            (&before.stateful_sets, &before.config_maps)
+        );
+    }
 }

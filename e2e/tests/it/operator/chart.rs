@@ -14,7 +14,7 @@ use super::Harness;
 pub(super) fn template(helm: &Path, release: [&str; 2], values: &[&str]) -> Result<Vec<Value>, String> {
     let [name, namespace] = release;
     let output = Command::new(helm)
-        .args(["template", name, ".", "-n", namespace, "--kube-version", "1.36.0"])
+        .args(["template", name, ".", "-n", namespace, "--kube-version", "1.31.0"])
         .args(values.iter().flat_map(|value| ["--set", value]))
         .current_dir(charts())
         .output()

@@ -33,6 +33,11 @@ pub(super) async fn commands_work(harness: &Harness) {
     stdout_of(&["pause", "main"]);
     harness.wait("main", "Paused", "True").await;
     stdout_of(&["retention", "main", "4d"]);
+    let managers = harness.cluster("main").await["metadata"]["managedFields"].to_string();
+    assert!(
+        managers.contains("kubectl-tracing") && !managers.contains("unknown"),
+        "{managers}"
+    );
     stdout_of(&["resume", "main"]);
     harness
         .kube

@@ -31,6 +31,7 @@ fn cluster(annotations: &str) -> Cluster {
         node_image: "vivace:0.1.0".to_owned(),
         namespace: "operators".to_owned(),
         assigns_ids: false,
+        architecture: None,
     };
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }

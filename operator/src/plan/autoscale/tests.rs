@@ -18,6 +18,7 @@ fn cluster() -> Cluster {
         node_image: "vivace:0.1.0".to_owned(),
         namespace: "operators".to_owned(),
         assigns_ids: false,
+        architecture: None,
     };
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }

@@ -39,6 +39,7 @@ impl FakeCluster {
                 uid: claim.uid.to_string(),
                 version: String::new(),
                 has_volume: true,
+                missing_annotations: BTreeMap::new(),
                 pending: None,
                 requested_bytes: claim.bytes,
                 capacity_bytes: Some(claim.bytes),

@@ -1,0 +1,62 @@
+//! The writes to volume claims that disrupt nothing: automatic growth, and the annotations against pruning, which a
+//! StatefulSet's immutable claim template cannot bring.
+//!
+//! **Always holds:** a refusal does not keep other objects from being written.
+
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::Client;
+use kube::api::{Api, Patch};
+use serde_json::json;
+
+use crate::api::patch_params;
+use crate::cluster::Cluster;
+use crate::observe::state::Observed;
+use crate::plan::growth::{self, ClaimGrowth, Growth};
+use crate::quantity;
+use crate::refusal::{message, tolerate};
+
+/// Returns why a claim may not grow, if the API server refuses that.
+pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observed) -> Option<String> {
+    let api = Api::<PersistentVolumeClaim>::namespaced(client.clone(), &cluster.namespace);
+    // A claim that has changed or vanished is seen by the next run.
+    let patch = async |name: &str, patch: serde_json::Value| {
+        tolerate(
+            &[404, 409],
+            api.patch(name, &patch_params(), &Patch::Merge(patch)).await,
+        )
+    };
+    let mut refusal = None;
+    for ClaimGrowth { name, claim, growth } in growth::of(cluster, observed) {
+        let Growth::Due(bytes) = growth else { continue };
+        let size = quantity::written(bytes);
+        let grown = json!({
+            "metadata": {"resourceVersion": claim.version},
+            "spec": {"resources": {"requests": {"storage": size}}},
+        });
+        match patch(&name, grown).await {
+            Ok(_) => tracing::info!(
+                cluster = cluster.name,
+                namespace = cluster.namespace,
+                claim = name,
+                size,
+                "grows"
+            ),
+            Err(error) => refusal = Some(format!("{name} may not grow to {size}: {}", message(&error))),
+        }
+    }
+    // An unbound claim holds nothing, and may be recreated on the condition that it has not changed.
+    let bound = observed
+        .claims
+        .iter()
+        .filter(|(_, claim)| claim.has_volume && !claim.is_terminating);
+    for (name, claim) in bound {
+        if claim.missing_annotations.is_empty() {
+            continue;
+        }
+        let annotated = json!({"metadata": {"uid": claim.uid, "annotations": claim.missing_annotations}});
+        if let Err(error) = patch(name, annotated).await {
+            tracing::warn!(claim = name, error = message(&error), "cannot annotate a volume claim");
+        }
+    }
+    refusal
+}

@@ -1,0 +1,104 @@
+//! Automatic volume expansion up to `spec.persistence.maxSize`. Pure.
+//!
+//! Each claim grows by its own node's report. The claims are the only state: the spec, the StatefulSets and the nodes'
+//! settings stay as they are, so GitOps sees no drift and no pod restarts. Growth disrupts nothing, so it takes no lock and
+//! goes on while an operation waits. **Always holds:** a claim takes its next step only after the file system has
+//! followed the last one. Not here: a change of `spec.persistence.size` (`resize`).
+
+use crate::admin::{NodeStatus, Volume};
+use crate::cluster::Cluster;
+use crate::names;
+use crate::observe::state::{Observed, ObservedClaim};
+
+/// A volume grows from this usage on.
+const FULL_PERCENT: u128 = 75;
+/// A file system has followed its volume if it has this share of it; the rest is its metadata and reserve.
+const FOLLOWED_PERCENT: u128 = 80;
+const GIB: u64 = 1 << 30;
+
+/// The state of one volume, from the least to the most urgent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Growth {
+    HasRoom,
+    /// The node does not answer, or is too old to report its volume.
+    Unknown,
+    /// The claim is to request so many bytes now.
+    Due(u64),
+    /// The storage provider is working on the last request.
+    Growing,
+    /// The volume has grown, and its file system has not.
+    FileSystemPending,
+    /// The storage class does not let the volume grow, though it has room now.
+    NotExpandable,
+    /// `maxSize` is below the volume's size.
+    AboveMaximum,
+    /// The full file system is far larger than the claim, such as a machine's disk.
+    Shared,
+    /// Full, and at `maxSize`.
+    AtMaximum,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClaimGrowth<'a> {
+    pub name: String,
+    pub claim: &'a ObservedClaim,
+    pub growth: Growth,
+}
+
+/// The state of each pod's volume; empty without `maxSize`.
+pub fn of<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<ClaimGrowth<'a>> {
+    let max_size = cluster.spec.persistence.max_size.as_ref();
+    let Some(bytes_max) = max_size.and_then(|size| size.bytes().ok()) else {
+        return Vec::new();
+    };
+    let claims = observed.pods.keys().filter_map(|pod| {
+        let name = names::claim(pod);
+        let claim = observed.claims.get(&name)?;
+        let is_live = claim.has_volume && !claim.is_lost && !claim.is_terminating && claim.retired.is_none();
+        let volume = observed
+            .nodes
+            .get(pod)
+            .and_then(NodeStatus::own_member)
+            .and_then(|member| member.volume);
+        let growth = match growth(claim, volume, cluster.volume_bytes, bytes_max) {
+            Growth::HasRoom | Growth::Unknown | Growth::Due(_) if observed.expandable == Some(false) => {
+                Growth::NotExpandable
+            }
+            growth => growth,
+        };
+        is_live.then_some(ClaimGrowth { name, claim, growth })
+    });
+    claims.collect()
+}
+
+fn growth(claim: &ObservedClaim, volume: Option<Volume>, spec_bytes: u64, bytes_max: u64) -> Growth {
+    let (requested, capacity) = (claim.requested_bytes, claim.capacity_bytes.unwrap_or(0));
+    if requested > bytes_max {
+        return Growth::AboveMaximum;
+    } else if claim.is_resize_pending {
+        return Growth::FileSystemPending;
+    } else if capacity < requested {
+        return Growth::Growing;
+    }
+    let Some(Volume {
+        used_bytes,
+        total_bytes,
+    }) = volume
+    else {
+        return Growth::Unknown;
+    };
+    let reaches = |part: u64, whole: u64, percent| u128::from(part) * 100 >= u128::from(whole) * percent;
+    if !reaches(used_bytes, total_bytes, FULL_PERCENT) {
+        Growth::HasRoom
+    } else if total_bytes / 2 > capacity {
+        Growth::Shared
+    } else if capacity >= bytes_max {
+        Growth::AtMaximum
+    } else if requested > spec_bytes && !reaches(total_bytes, requested, FOLLOWED_PERCENT) {
+        Growth::FileSystemPending
+    } else {
+        // Providers limit how often a volume may change, so the steps are large.
+        let grown = capacity.saturating_add(capacity / 2).div_ceil(GIB).saturating_mul(GIB);
+        Growth::Due(grown.min(bytes_max))
+    }
+}
