@@ -63,6 +63,8 @@ export function open(root, state, context) {
   const requests = withKinds(spans, INCOMING);
   /** The spans that the charts count: on home a request is a trace, however many services it passes. Summaries know no roots. */
   let charted = isAll && allowed(window) === window ? ROOTS : requests;
+  /** The same for errors. While no root fails, those of the services below are shown. */
+  let failing = charted;
   const by = isAll ? SERVICE : 'name';
   /** Reasons why answers of this refresh are partial. @type {string[]} */
   let lacks = [];
@@ -79,7 +81,7 @@ export function open(root, state, context) {
   function card(label, format, condition) {
     const head = el('h2', label);
     const { element, show } = lineChart(`${label} over time`, format, (from, to, value) =>
-      go({ q: withFilter(charted, condition(value)), ...between(from, to) }),
+      go({ q: withFilter(label === 'Errors' ? failing : charted, condition(value)), ...between(from, to) }),
     );
     cards.append(el('section.card', head, element));
     return { head, show };
@@ -153,11 +155,13 @@ export function open(root, state, context) {
       noted(queryMetrics(`${requests} | quantile_over_time(duration, .95) by (${by})`, tableRange.params)),
     ]);
     const incoming = roots?.series ?? ofKinds(rates.series, INCOMING);
-    const [failed, failedCalls] = [failedShare(incoming, charted), errorShare(rates.series, spans, OUTGOING)].map((one) => el('strong', one));
+    failing = total(failedOf(incoming)) > 0 ? charted : requests;
+    const judged = failing === charted ? incoming : ofKinds(rates.series, INCOMING);
+    const [failed, failedCalls] = [failedShare(judged, failing), errorShare(rates.series, spans, OUTGOING)].map((one) => el('strong', one));
     replace(rate.head, isAll && !roots ? 'Requests to all services ' : 'Requests ', el('strong', perSecond(total(incoming))));
     refresh(errors.head, 'Errors ', failed, '  Failed calls ', failedCalls);
     rate.show([{ name: '', points: sum(incoming, rates.ends.length), class: 'accent' }], rates.ends);
-    errors.show([{ name: '', points: sum(failedOf(incoming), rates.ends.length), class: 'failed' }], rates.ends);
+    errors.show([{ name: '', points: sum(failedOf(judged), rates.ends.length), class: 'failed' }], rates.ends);
 
     const { series, ends } = ofOperations || rates;
     const p95 = valuesBy(slow.series, keyOf(by));
