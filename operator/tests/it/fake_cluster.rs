@@ -1,6 +1,6 @@
 //! A model of Kubernetes and the nodes for testing the plan: API objects, StatefulSets that create pods, disks, a ring,
 //! the bucket's owner. It advances step by step and checks the operator's actions. The founder forms the ring if the
-//! bucket has no owner, empty nodes join, the ring assigns votes and moves shards; a node that has not joined does not
+//! bucket has no owner, empty nodes join, the ring assigns votes and opens generations of shards; a node that has not joined does not
 //! answer, and a node refuses a command that would lose data.
 //!
 //! A harmful action is not refused but recorded as a [`Violation`], so that a seeded bug shows. An action is checked
@@ -126,7 +126,6 @@ struct RingMember {
     role: Role,
     state: MemberState,
     lag: u64,
-    wal: u64,
 }
 
 impl RingMember {
@@ -136,9 +135,31 @@ impl RingMember {
     }
 }
 
-/// A shard's replicas: the member of each, and whether the replica is complete.
+/// One generation of a shard. Its members never change: a shard moves by opening the next generation.
 #[derive(Debug, Clone)]
-struct Replicas(BTreeMap<RaftId, bool>);
+struct Generation {
+    /// The member of each replica, and whether the replica is complete.
+    replicas: BTreeMap<RaftId, bool>,
+    /// The generation is replaced, and stays until it is flushed.
+    is_sealed: bool,
+}
+
+impl Generation {
+    fn on(members: impl IntoIterator<Item = RaftId>) -> Self {
+        Self {
+            replicas: members.into_iter().map(|id| (id, true)).collect(),
+            is_sealed: false,
+        }
+    }
+
+    fn has_majority(&self, alive: &BTreeSet<RaftId>) -> bool {
+        let live = self
+            .replicas
+            .iter()
+            .filter(|(id, is_complete)| **is_complete && alive.contains(id));
+        live.count() * 2 > self.replicas.len()
+    }
+}
 
 #[derive(Debug, Clone, Default)]
 struct Ring {
@@ -147,7 +168,7 @@ struct Ring {
     index: u64,
     leader: Option<RaftId>,
     members: Vec<RingMember>,
-    shards: Vec<Replicas>,
+    generations: Vec<Generation>,
     format: u32,
 }
 
@@ -308,38 +329,50 @@ impl FakeCluster {
     }
 
     /// The number of a shard's complete replicas on existing disks, not counting the disk `without`.
-    fn complete_replicas(&self, replicas: &Replicas, without: Option<u64>) -> usize {
+    fn complete_replicas(&self, generation: &Generation, without: Option<u64>) -> usize {
         let on_disk = |id: &RaftId| {
             let member = self.member(*id);
             member.is_some_and(|member| self.disks.contains_key(&member.disk) && Some(member.disk) != without)
         };
-        replicas
-            .0
+        generation
+            .replicas
             .iter()
             .filter(|(id, is_complete)| **is_complete && on_disk(id))
             .count()
     }
 
+    /// The number of generations, sealed ones too, of which the member has a replica.
+    fn copies(&self, id: RaftId) -> u32 {
+        let held = self
+            .ring
+            .generations
+            .iter()
+            .filter(|generation| generation.replicas.contains_key(&id));
+        u32::try_from(held.count()).unwrap()
+    }
+
     fn shards(&self) -> Shards {
-        let mut shards = Shards {
-            total: u32::try_from(self.ring.shards.len()).unwrap(),
-            ..Shards::default()
-        };
-        for replicas in &self.ring.shards {
+        let mut shards = Shards::default();
+        for generation in &self.ring.generations {
+            if generation.is_sealed {
+                shards.moving += 1;
+                continue;
+            }
+            shards.total += 1;
             let alive = |id: &RaftId| self.member(*id).is_some_and(|member| self.is_alive(member));
-            let live = replicas
-                .0
+            let live = generation
+                .replicas
                 .iter()
                 .filter(|(id, is_complete)| **is_complete && alive(id))
                 .count();
             let want = self.replication;
             match live {
-                _ if live * 2 <= want => shards.unavailable += 1,
-                _ if live < want || replicas.0.values().any(|is_complete| !is_complete) => shards.under_replicated += 1,
+                _ if live * 2 <= generation.replicas.len() => shards.unavailable += 1,
+                _ if live < want || generation.replicas.values().any(|is_complete| !is_complete) => {
+                    shards.under_replicated += 1
+                }
                 _ => shards.healthy += 1,
             }
-            let leaving = |id: &RaftId| self.member(*id).is_some_and(RingMember::is_departing);
-            shards.moving += u32::from(replicas.0.keys().any(leaving));
         }
         shards
     }

@@ -117,7 +117,7 @@ impl FakeCluster {
         match command {
             Command::Remove { member: id, lost } if leads => {
                 let id = *id;
-                let has_copies = self.ring.shards.iter().any(|replicas| replicas.0.contains_key(&id));
+                let has_copies = self.copies(id) > 0;
                 let Some(member) = self.member(id) else { return };
                 let is_drained = member.state == MemberState::Leaving && !has_copies && member.role == Role::Learner;
                 if *lost && !self.is_alive(member) {

@@ -3,7 +3,7 @@
 use vivace_operator::admin::{RaftId, Role};
 use vivace_operator::names;
 
-use super::{Disk, FakeCluster, Replicas, RingMember};
+use super::{Disk, FakeCluster, Generation, RingMember};
 
 impl FakeCluster {
     /// A pod is killed or its machine drained.
@@ -105,20 +105,20 @@ impl FakeCluster {
             .filter(|member| member.role == Role::Voter)
             .collect();
         let left = voters.iter().copied().filter(is_left).count();
-        let is_kept = |replicas: &Replicas| {
+        let is_kept = |generation: &Generation| {
             let on = |id: &RaftId| {
                 self.member(*id)
                     .is_some_and(|member| member.disk != disk && stays(member.disk))
             };
-            replicas
-                .0
+            generation
+                .replicas
                 .iter()
                 .filter(|(id, is_complete)| **is_complete && on(id))
                 .count()
                 * 2
-                > replicas.0.len()
+                > generation.replicas.len()
         };
-        self.members_on(disk) == 0 || (left * 2 > voters.len() && self.ring.shards.iter().all(is_kept))
+        self.members_on(disk) == 0 || (left * 2 > voters.len() && self.ring.generations.iter().all(is_kept))
     }
 
     /// Whether the ring and every shard keep a majority without this pod, and without its claim if that is terminating.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use vivace_operator::admin::{Command, DrainMode, Role};
 use vivace_operator::plan::PlannedAction;
 
-use super::{Claim, FakeCluster, Replicas, RingMember, Violation};
+use super::{Claim, FakeCluster, Generation, RingMember, Violation};
 
 impl FakeCluster {
     /// The invariants that this action would violate now.
@@ -39,9 +39,9 @@ impl FakeCluster {
                     violations.insert(Violation::GivenUpTooEarly);
                 }
                 if let Some(found) = found
-                    && self.ring.shards.iter().any(|replicas| {
-                        self.complete_replicas(replicas, None) > 0
-                            && self.complete_replicas(replicas, Some(found.disk)) == 0
+                    && self.ring.generations.iter().any(|generation| {
+                        self.complete_replicas(generation, None) > 0
+                            && self.complete_replicas(generation, Some(found.disk)) == 0
                     })
                 {
                     violations.insert(Violation::DataLost);
@@ -76,12 +76,12 @@ impl FakeCluster {
                     if *lost && self.pod_disk(&member.pod) == Some(member.disk) {
                         violations.insert(Violation::GivenUpTooEarly);
                     }
-                    let is_last = |replicas: &Replicas| {
-                        replicas.0.get(id) == Some(&true)
+                    let is_last = |generation: &Generation| {
+                        generation.replicas.get(id) == Some(&true)
                             && self.disks.contains_key(&member.disk)
-                            && self.complete_replicas(replicas, Some(member.disk)) == 0
+                            && self.complete_replicas(generation, Some(member.disk)) == 0
                     };
-                    if self.ring.shards.iter().any(is_last) || (member.wal > 0 && self.is_alive(member)) {
+                    if self.ring.generations.iter().any(is_last) || (self.copies(*id) > 0 && self.is_alive(member)) {
                         violations.insert(Violation::DataLost);
                     }
                 }
@@ -109,15 +109,15 @@ impl FakeCluster {
     /// Whether a shard or the ring has a majority with the node in this pod, and none without it.
     fn is_needed_for_majority(&self, pod: &str) -> bool {
         let is_here = |member: &RingMember| self.is_alive(member) && member.pod != pod;
-        let owned = self.ring.shards.iter().any(|replicas| {
+        let owned = self.ring.generations.iter().any(|generation| {
             let live = |is_counted: &dyn Fn(&RingMember) -> bool| {
-                let complete = replicas.0.iter().filter(|(_, is_complete)| **is_complete);
+                let complete = generation.replicas.iter().filter(|(_, is_complete)| **is_complete);
                 complete
                     .filter(|(id, _)| self.member(**id).is_some_and(is_counted))
                     .count()
             };
             let (with, without) = (live(&|member| self.is_alive(member)), live(&is_here));
-            with * 2 > self.replication && without * 2 <= self.replication
+            with * 2 > generation.replicas.len() && without * 2 <= generation.replicas.len()
         });
         let voters: Vec<&RingMember> = self
             .ring

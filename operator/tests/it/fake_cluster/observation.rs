@@ -11,6 +11,9 @@ use vivace_operator::observe::state::{ExternalState, Observed, ObservedClaim, Ob
 
 use super::{Claim, FakeCluster, incarnation};
 
+/// A node reports its whole log until it holds no replica.
+const WAL_BYTES: u64 = 4 << 20;
+
 impl FakeCluster {
     pub(crate) fn observe(&self) -> Observed {
         let pods = self.pods.iter().map(|(name, pod)| {
@@ -126,23 +129,18 @@ impl FakeCluster {
             state: member.state,
             reachable: self.is_alive(member),
             lag: member.lag,
-            shards: u32::try_from(
-                self.ring
-                    .shards
-                    .iter()
-                    .filter(|replicas| replicas.0.contains_key(&member.id))
-                    .count(),
-            )
-            .unwrap(),
+            shards: self.copies(member.id),
             shards_behind: u32::try_from(
                 self.ring
-                    .shards
+                    .generations
                     .iter()
-                    .filter(|replicas| replicas.0.get(&member.id) == Some(&false))
+                    .filter(|generation| generation.replicas.get(&member.id) == Some(&false))
                     .count(),
             )
             .unwrap(),
-            wal_bytes: self.is_alive(member).then_some(member.wal),
+            wal_bytes: self
+                .is_alive(member)
+                .then(|| if self.copies(member.id) > 0 { WAL_BYTES } else { 0 }),
             uploads: self.is_alive(member).then_some(0),
             volume: None,
         });

@@ -6,7 +6,7 @@ use jiff::SignedDuration;
 use vivace_operator::admin::{LAG_MAX, MemberState, RaftId, Role};
 use vivace_operator::names;
 
-use super::{Claim, Disk, FakeCluster, Pod, Replicas, Ring, RingMember, votes};
+use super::{Claim, Disk, FakeCluster, Generation, Pod, Ring, RingMember, votes};
 
 impl FakeCluster {
     /// Advances Kubernetes and the nodes by one step.
@@ -34,9 +34,9 @@ impl FakeCluster {
                     && self.is_caught_up(member)
                     && self
                         .ring
-                        .shards
+                        .generations
                         .iter()
-                        .all(|replicas| replicas.0.get(&member.id) != Some(&false))
+                        .all(|generation| generation.replicas.get(&member.id) != Some(&false))
             });
             if is_gone || (self.is_ready(&pod) && is_complete) {
                 self.disrupted = None;
@@ -160,7 +160,6 @@ impl FakeCluster {
                 role,
                 state,
                 lag,
-                wal: 0,
             };
             let is_rebuild = self.is_rebuild_approved && self.cannot_find_cluster(&pod);
             if self.owner.is_none() || is_rebuild {
@@ -175,7 +174,7 @@ impl FakeCluster {
                     index: 1,
                     leader: Some(id),
                     members: vec![member(Role::Voter, MemberState::Active, 0)],
-                    shards: (0..self.shard_count).map(|_| Replicas([(id, true)].into())).collect(),
+                    generations: (0..self.shard_count).map(|_| Generation::on([id])).collect(),
                     format: 1,
                 };
             } else if self.has_quorum() {
@@ -226,16 +225,11 @@ impl FakeCluster {
                 if member.state == MemberState::Joining && member.lag < LAG_MAX {
                     member.state = MemberState::Active;
                 }
-                match member.state {
-                    MemberState::Active => member.wal = 64 << 20,
-                    MemberState::Leaving => member.wal = member.wal.saturating_sub(40 << 20),
-                    _ => {}
-                }
             } else {
                 member.lag = (member.lag + 20).min(1_000);
             }
         }
-        self.tick_shards(&alive);
+        self.tick_generations(&alive);
         self.tick_members();
     }
 
@@ -257,82 +251,73 @@ impl FakeCluster {
                 member.role = if votes { Role::Voter } else { Role::Learner };
             }
         }
-        let shards = &self.ring.shards;
+        let shards = &self.ring.generations;
         self.ring.members.retain(|member| {
-            let is_named = shards.iter().any(|replicas| replicas.0.contains_key(&member.id));
+            let is_named = shards
+                .iter()
+                .any(|generation| generation.replicas.contains_key(&member.id));
             member.state != MemberState::Lost || is_named || member.role == Role::Voter
         });
     }
 
-    /// First every shard with a majority accepts spans, which its unavailable replicas miss. Then at most one shard
-    /// gets a missing replica, completes one, or drops the replica of a leaving member.
-    fn tick_shards(&mut self, alive: &BTreeSet<RaftId>) {
-        let wanted = self.replication;
-        for replicas in &mut self.ring.shards {
-            let live = replicas
-                .0
-                .iter()
-                .filter(|(id, is_complete)| **is_complete && alive.contains(id))
-                .count();
-            if live * 2 > wanted.min(replicas.0.len()) {
-                for (id, is_complete) in &mut replicas.0 {
-                    *is_complete &= alive.contains(id);
-                }
+    /// First every current generation with a majority accepts spans, which its unavailable replicas miss. Then replicas
+    /// catch up, a sealed generation is flushed and retired, or a shard gets its next generation: one of these at a time.
+    fn tick_generations(&mut self, alive: &BTreeSet<RaftId>) {
+        let generations = &mut self.ring.generations;
+        for generation in generations
+            .iter_mut()
+            .filter(|generation| !generation.is_sealed && generation.has_majority(alive))
+        {
+            for (id, is_complete) in &mut generation.replicas {
+                *is_complete &= alive.contains(id);
             }
         }
-        let eligible: Vec<RaftId> = self
-            .ring
-            .members
-            .iter()
-            .filter(|member| member.state == MemberState::Active && alive.contains(&member.id))
-            .map(|member| member.id)
-            .collect();
-        let leaving: BTreeSet<RaftId> = self
-            .ring
-            .members
-            .iter()
-            .filter(|member| member.is_departing())
-            .map(|member| member.id)
-            .collect();
-        let load =
-            |shards: &[Replicas], id: RaftId| shards.iter().filter(|replicas| replicas.0.contains_key(&id)).count();
-        for index in 0..self.ring.shards.len() {
-            let replicas = self.ring.shards[index].clone();
-            let has_source = replicas
-                .0
-                .iter()
-                .any(|(id, is_complete)| *is_complete && alive.contains(id));
-            if let Some(behind) = replicas
-                .0
-                .iter()
-                .find(|(id, is_complete)| !**is_complete && alive.contains(id))
-                .map(|(id, _)| *id)
-            {
-                if has_source {
-                    self.ring.shards[index].0.insert(behind, true);
-                    return;
-                }
-                continue;
-            }
-            let staying = replicas.0.keys().filter(|id| !leaving.contains(id)).count();
-            if staying < self.replication && has_source {
-                let free = eligible.iter().filter(|id| !replicas.0.contains_key(id));
-                if let Some(next) = free.min_by_key(|id| load(&self.ring.shards, **id)).copied() {
-                    self.ring.shards[index].0.insert(next, false);
-                    return;
-                }
-            }
-            let complete = replicas
-                .0
-                .iter()
-                .filter(|(id, is_complete)| **is_complete && !leaving.contains(id))
-                .count();
-            if complete >= self.replication.min(eligible.len())
-                && let Some(leaver) = replicas.0.keys().find(|id| leaving.contains(id)).copied()
-            {
-                self.ring.shards[index].0.remove(&leaver);
+        for generation in &mut *generations {
+            let mut live: Vec<&mut bool> = generation
+                .replicas
+                .iter_mut()
+                .filter(|(id, _)| alive.contains(id))
+                .map(|(_, is_complete)| is_complete)
+                .collect();
+            if live.iter().any(|is_complete| **is_complete) && live.iter().any(|is_complete| !**is_complete) {
+                live.iter_mut().for_each(|is_complete| **is_complete = true);
                 return;
             }
         }
+        let flushed = generations
+            .iter()
+            .position(|generation| generation.is_sealed && generation.has_majority(alive));
+        if let Some(index) = flushed.filter(|_| !self.is_bucket_unavailable) {
+            generations.remove(index);
+            return;
+        }
+        let mut moves = self.ring.generations.iter().enumerate();
+        if let Some((index, next)) =
+            moves.find_map(|(index, generation)| Some((index, self.successor(generation, alive)?)))
+        {
+            self.ring.generations[index].is_sealed = true;
+            self.ring.generations.push(next);
+        }
+    }
+
+    /// The next generation of a shard that lacks replicas, has one on a departing member, or can give one to an idle member.
+    fn successor(&self, current: &Generation, alive: &BTreeSet<RaftId>) -> Option<Generation> {
+        let active = self
+            .ring
+            .members
+            .iter()
+            .filter(|member| member.state == MemberState::Active);
+        let holds = |id: &RaftId| current.replicas.contains_key(id);
+        let mut candidates: Vec<RaftId> = active
+            .map(|member| member.id)
+            .filter(|id| holds(id) || alive.contains(id))
+            .collect();
+        let has_spare = current
+            .replicas
+            .keys()
+            .all(|id| self.copies(*id) > 1 && alive.contains(id));
+        candidates.sort_by_key(|id| (!(has_spare && self.copies(*id) == 0), !holds(id), self.copies(*id)));
+        let members = candidates.get(..self.replication).filter(|_| !current.is_sealed)?;
+        (!members.iter().all(holds)).then(|| Generation::on(members.iter().copied()))
     }
 }
