@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use admin_protocol::{Member, NodeStatus};
+use admin_protocol::{Command, Member, NodeStatus};
 use model::{Clock as _, TenantId};
 use serde_json::{Value, json};
 use server::backend::Backend;
@@ -27,7 +27,7 @@ impl AdminNode {
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let mut settings = settings::parse(
-            "{listen: {admin: '127.0.0.1:0'}, shards: {count: 2}, span_metrics: {defaults: {processors: [span-metrics]}}}",
+            "{listen: {admin: '127.0.0.1:0'}, shards: {count: 2}, flush: {tail_age: 1s}, span_metrics: {defaults: {processors: [span-metrics]}}}",
         )
         .unwrap();
         settings.node.data_dir = folder.path().to_owned();
@@ -100,6 +100,45 @@ async fn the_status_has_the_ring_the_tenants_and_the_load() {
         "{status:#}"
     );
     admin.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spans_that_outlive_a_shortened_retention_are_reported() {
+    let admin = AdminNode::new().await;
+    let five_hours_ago = SystemClock::new().unix_nanos() - 5 * 3_600_000_000_000;
+    let request = Templates::new(7).copy(0, 0, five_hours_ago);
+    let ingest = admin
+        .backend
+        .ingest
+        .ingest(TenantId::single(), request[5..].to_vec().into());
+    assert!(ingest.await.unwrap().accepted_spans > 0);
+    for (retention, is_overdue) in [("2h", true), ("6h", false)] {
+        let command = json!({"command": "setLimits", "limits": {"defaults": {"retention": retention}}});
+        assert_eq!(admin.post_command(&command).await.0, 200);
+        cluster::until("the report follows the retention", async || {
+            admin.status().await["retention"]["overdue"]["single-tenant"].is_string() == is_overdue
+        })
+        .await;
+    }
+    admin.close().await;
+}
+
+/// The query port may be open to every client.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_query_port_takes_only_the_finalize_of_a_node_without_an_admin_port() {
+    for (text, takes_finalize) in [("{}", true), ("{listen: {admin: '127.0.0.1:0'}}", false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut settings = settings::parse(text).unwrap();
+        settings.node.data_dir = folder.path().to_owned();
+        let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
+        let objects = server::object_store_client::open(&context.settings).unwrap();
+        let backend = Node::open(context, objects).await.unwrap().backend();
+        let finalized = backend.admin.command(Command::Finalize { format: 2 }).await;
+        assert_eq!(finalized.is_ok(), takes_finalize, "{finalized:?}");
+        let limits = Box::default();
+        assert!(backend.admin.command(Command::SetLimits { limits }).await.is_err());
+        (backend.close)().await;
+    }
 }
 
 /// The operator polls every node, and would otherwise read n² members.

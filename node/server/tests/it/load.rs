@@ -129,3 +129,19 @@ async fn a_refused_connection_is_reported_at_the_first_retry() {
     };
     assert!(reason.contains("refused"), "{reason}");
 }
+
+#[tokio::test]
+async fn connections_that_reach_their_age_cost_no_retry() {
+    let server = open("{listen: {connection_age_max: 1s}, limits: {defaults: {ingest_rate: 1GB}}}").await;
+    for protocol in [Protocol::Grpc, Protocol::Http] {
+        let busy = Plan {
+            until: LoadEnd::Elapsed(Duration::from_secs(2)),
+            rate: Some(30_000.0),
+            ..plan(&server, protocol, 0)
+        };
+        server.recorder.taken.lock().clear();
+        let report = send(&server, &busy).await;
+        assert_eq!((report.spans_failed, report.retries), (0, 0));
+        assert_eq!(server.taken().len() as u64, report.requests);
+    }
+}

@@ -222,30 +222,39 @@ impl Link {
                 };
             }
         };
-        let sent = async {
-            let mut channel = self.channel.lock().await;
-            let open = match channel.take().filter(|open| !open.is_closed()) {
-                Some(open) => open,
-                None => self.open().await?,
-            };
-            match channel.insert(open) {
-                // HTTP/1.1 has one request in flight, so the lock is held until the response is read.
-                Channel::Http1(sender) => {
-                    sender.ready().await?;
-                    let response = sender.send_request(request).await?;
-                    read_http(response).await
-                }
-                Channel::Http2(sender) => {
-                    let mut sender = sender.clone();
-                    drop(channel);
-                    sender.ready().await?;
-                    let response = sender.send_request(request).await?;
-                    read_grpc(response).await
-                }
-            }
+        let mut sent = self.exchange(request.clone()).await;
+        // A node ends old connections, and hyper then drops the requests that it has not begun to send.
+        let is_unsent = |error: &hyper::Error| error.is_canceled() || error.is_closed();
+        if sent
+            .as_ref()
+            .is_err_and(|error| error.downcast_ref().is_some_and(is_unsent))
+        {
+            sent = self.exchange(request).await;
+        }
+        sent.unwrap_or_else(|error| Outcome::retryable(format!("{error:#}")))
+    }
+
+    async fn exchange(&self, request: Request<Full<Bytes>>) -> anyhow::Result<Outcome> {
+        let mut channel = self.channel.lock().await;
+        let open = match channel.take().filter(|open| !open.is_closed()) {
+            Some(open) => open,
+            None => self.open().await?,
         };
-        sent.await
-            .unwrap_or_else(|error| Outcome::retryable(format!("{error:#}")))
+        match channel.insert(open) {
+            // HTTP/1.1 has one request in flight, so the lock is held until the response is read.
+            Channel::Http1(sender) => {
+                sender.ready().await?;
+                let response = sender.send_request(request).await?;
+                read_http(response).await
+            }
+            Channel::Http2(sender) => {
+                let mut sender = sender.clone();
+                drop(channel);
+                sender.ready().await?;
+                let response = sender.send_request(request).await?;
+                read_grpc(response).await
+            }
+        }
     }
 
     fn request(&self, body: Bytes) -> Result<Request<Full<Bytes>>, http::Error> {
