@@ -4318,7 +4318,7 @@ spec:
                       maxLength: 1024
                       type: string
                     walBytes:
-                      description: Bytes of log that are not in the bucket yet.
+                      description: Bytes of log that are not in the bucket yet, rounded up.
                       format: int64
                       type: integer
                     zone:
@@ -4404,7 +4404,7 @@ spec:
                 description: The Raft group for cluster membership.
                 properties:
                   commitIndex:
-                    description: Raft commit index.
+                    description: Raft commit index when the status was last written.
                     format: int64
                     type: integer
                   leader:
@@ -4588,7 +4588,7 @@ spec:
                 description: The bucket.
                 properties:
                   lastProbe:
-                    description: When a node last checked the bucket.
+                    description: When a node last checked the bucket; at most an hour behind.
                     format: date-time
                     type: string
                   usedBytes:

@@ -31,6 +31,7 @@ use crate::api::patch_params;
 use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply};
+use crate::cluster::sizes::NodeCounts;
 use crate::cluster::{Cluster, Problem};
 use crate::context::Context;
 use crate::deletion;
@@ -231,7 +232,7 @@ fn requeue_after(plan: &Plan<'_>, applied: &Applied<'_>) -> Duration {
 }
 
 /// In mode External an autoscaler sets the node count through /scale, which cannot be read while `replicas` is unset.
-/// So the minimum is written once: our only write to a spec. Returns whether it wrote.
+/// So the current count is written once: our only write to a spec. Returns whether it wrote.
 async fn seed_replicas(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, kube::Error> {
     let scaling = &resource.spec.autoscaling;
     if scaling.mode != AutoscalingMode::External || resource.spec.replicas.is_some() {
@@ -239,7 +240,7 @@ async fn seed_replicas(api: &Api<TracingCluster>, resource: &TracingCluster) -> 
     }
     let patch = json!({
         "metadata": {"resourceVersion": resource.resource_version()},
-        "spec": {"replicas": scaling.min_replicas},
+        "spec": {"replicas": NodeCounts::of(resource).replicas},
     });
     let params = patch_params();
     let patched = api.patch(&resource.name_any(), &params, &Patch::Merge(&patch)).await;

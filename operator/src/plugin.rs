@@ -65,10 +65,11 @@ pub fn status(cluster: &TracingCluster) -> String {
         facts.push(fact("Queries", or_dash(endpoints.query.clone())));
     }
     let mut conditions = status.conditions.clone();
-    // Reconciling, Stalled, Paused and Hibernated are present only while true; any other condition is a problem when
+    // These conditions are present only while true; any other condition is a problem when
     // False.
-    let is_problem =
-        |kind: &str, is_true: bool| is_true == ["Reconciling", "Stalled", "Paused", "Hibernated"].contains(&kind);
+    let is_problem = |kind: &str, is_true: bool| {
+        is_true == ["Reconciling", "Stalled", "Paused", "Hibernated", "ScalingLimited"].contains(&kind)
+    };
     conditions.sort_by_key(|condition| !is_problem(&condition.type_, condition.status == "True"));
     let header = ["CONDITION", "STATUS", "REASON", "MESSAGE"];
     let mut rows = vec![header.map(str::to_owned)];

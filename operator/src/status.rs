@@ -16,6 +16,7 @@ mod conditions;
 mod erasure;
 mod hibernation;
 mod numbers;
+mod readings;
 mod span_metrics;
 mod usage;
 
@@ -127,6 +128,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
+    readings::update(&mut status, &before, &view);
     status
 }
 

@@ -169,7 +169,7 @@ part! {
         leader: Option<String>,
         /// Its term.
         term: Option<i64>,
-        /// Raft commit index.
+        /// Raft commit index when the status was last written.
         commit_index: Option<i64>,
         /// Pods that vote.
         voters: Vec<String>,
@@ -265,7 +265,7 @@ part! {
         lag: Option<i64>,
         /// Shards it holds.
         shards: Option<i32>,
-        /// Bytes of log that are not in the bucket yet.
+        /// Bytes of log that are not in the bucket yet, rounded up.
         wal_bytes: Option<i64>,
         /// Its volume claim.
         pvc: Option<String>,
@@ -410,7 +410,7 @@ part! {
 part! {
     /// The bucket.
     pub struct StorageStatus {
-        /// When a node last checked the bucket.
+        /// When a node last checked the bucket; at most an hour behind.
         last_probe: Option<Time>,
         /// Bytes under the prefix: those of usage, and those that wait for their deletion.
         used_bytes: Option<i64>,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::json;
-use vivace_e2e::client::{Otlp, Reply};
+use vivace_e2e::client::{Otlp, Reply, Tempo};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::Node;
 use vivace_e2e::spans::Workload;
@@ -125,7 +125,15 @@ async fn a_full_disk_refuses_writes_and_loses_nothing() {
     run.assert_nothing_lost(&node, "after a crash on a full disk").await;
     run.send_until_refused(&node).await;
 
+    // The notice needs no traffic, neither to appear nor to go.
+    let tempo = Tempo::new(&node.http_url(), None).unwrap();
+    let has_notice = async || {
+        let page = tempo.get("/status", "*/*").await.unwrap().text().await.unwrap();
+        page.contains("\nwrites: spans are refused, because the volume")
+    };
+    eventually("a notice", 60, has_notice).await;
     disk.free_space();
+    eventually("no notice", 60, async || !has_notice().await).await;
     eventually("writes are accepted again", 60, async || {
         run.send(&node).await == Reply::Accepted
     })

@@ -14,6 +14,7 @@ mod operator_killer;
 mod plugin;
 mod receivers;
 mod reconcile;
+mod status_fields;
 mod usage;
 
 use std::collections::BTreeSet;

@@ -61,6 +61,23 @@ fn context<'a>(machine: &Machine, logs: &'a (dyn Fn() -> String + Sync)) -> Scen
     }
 }
 
+/// An S3 server that pods can reach.
+async fn start_s3() -> S3Server {
+    let options = S3Options {
+        listen: (HOST_ADDRESS, 0).into(),
+        ..S3Options::default()
+    };
+    S3Server::start(options).await.unwrap()
+}
+
+fn context_with_s3<'a>(machine: &Machine, s3: &S3Server, logs: &'a (dyn Fn() -> String + Sync)) -> ScenarioContext<'a> {
+    ScenarioContext {
+        store: json!({"bucket": s3.bucket(), "endpoint": s3.endpoint(), "forcePathStyle": true}),
+        keys: [ACCESS_KEY, SECRET_KEY],
+        ..context(machine, logs)
+    }
+}
+
 fn logs(machine: &Machine) -> String {
     machine.logs("tracing-system", "vivace-operator") + &machine.logs("default", "main-node")
 }
@@ -73,18 +90,21 @@ async fn the_operator_upgrades_the_last_release_under_load() {
     let machine = start(&scratch).await;
     machine.import(&former).await.unwrap();
     // Not MinIO, whose connection resets can keep the last release from starting.
-    let options = S3Options {
-        listen: (HOST_ADDRESS, 0).into(),
-        ..S3Options::default()
-    };
-    let s3 = S3Server::start(options).await.unwrap();
+    let s3 = start_s3().await;
     let logs = || logs(&machine);
-    let context = ScenarioContext {
-        store: json!({"bucket": s3.bucket(), "endpoint": s3.endpoint(), "forcePathStyle": true}),
-        keys: [ACCESS_KEY, SECRET_KEY],
-        ..context(&machine, &logs)
-    };
+    let context = context_with_s3(&machine, &s3, &logs);
+    context.run_single_node_upgrade_scenario().await;
     context.run_upgrade_scenario().await;
+    machine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes; full tier"]
+async fn nodes_follow_a_load_that_rises_tenfold_and_falls() {
+    let scratch = Scratch::new("real_node-autoscaling").unwrap();
+    let machine = start(&scratch).await;
+    let (s3, logs) = (start_s3().await, || logs(&machine));
+    Box::pin(context_with_s3(&machine, &s3, &logs).run_autoscaling_scenario()).await;
     machine.stop().await.unwrap();
 }
 

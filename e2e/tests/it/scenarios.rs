@@ -3,6 +3,7 @@
 //!
 //! [`ScenarioContext`] acts as a user with kubectl, and as clients of the Services of the cluster "main".
 
+mod autoscaling;
 mod deletion;
 mod idle;
 mod lifecycle;

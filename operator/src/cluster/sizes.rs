@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::placement::{ClusterSize, Resources};
+use crds::cluster::security::TlsMode;
 use crds::{Size, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -90,34 +91,41 @@ impl NodeCounts {
         let recommended = status
             .and_then(|status| u32::try_from(status.autoscaling.as_ref()?.desired_replicas).ok())
             .filter(|desired| *desired > 0);
-        let replicas = replicas(spec, recommended, sizes.replicas);
+        let pods = pods(resource);
+        let replicas = replicas(spec, recommended.unwrap_or(pods), sizes.replicas);
         let count = |number: i32| u32::try_from(number).unwrap_or(1);
         let replication_factor = spec.replication_factor.map_or(sizes.replication_factor, count);
         // An even number of voters tolerates no more failures than one voter less.
         let odd_replicas = replicas - u32::from(replicas.is_multiple_of(2));
         let voters = spec.raft.voters.map_or(sizes.voters.min(odd_replicas), count);
-        let pods: i32 = status
-            .iter()
-            .flat_map(|status| &status.groups)
-            .map(|group| group.pods)
-            .sum();
+        // A standalone node could grow only by a restart, at the moment when it is overloaded.
+        let scaling = &spec.autoscaling;
+        let may_grow =
+            scaling.mode == AutoscalingMode::Operator && scaling.max_replicas > 1 && spec.tls.mode != TlsMode::Disabled;
         Self {
             replicas,
             replication_factor,
             voters,
-            is_single: replicas == 1 && replication_factor == 1 && voters == 1 && pods <= 1,
+            is_single: replicas == 1 && replication_factor == 1 && voters == 1 && pods <= 1 && !may_grow,
         }
     }
 }
 
-/// The desired node count, at least 1. `desired` is the autoscaler's last recommendation.
-fn replicas(spec: &TracingClusterSpec, desired: Option<u32>, by_size: u32) -> u32 {
+/// The pods that the status records; 0 for a new cluster.
+fn pods(resource: &TracingCluster) -> u32 {
+    let groups = resource.status.iter().flat_map(|status| &status.groups);
+    groups.filter_map(|group| u32::try_from(group.pods).ok()).sum()
+}
+
+/// The desired node count, at least 1. An autoscaler starts from `current`: its last recommendation, or the pods.
+fn replicas(spec: &TracingClusterSpec, current: u32, by_size: u32) -> u32 {
     let at_least = |number: i32| u32::try_from(number).unwrap_or(1).max(1);
     let scaling = &spec.autoscaling;
     let (least, most) = (at_least(scaling.min_replicas), at_least(scaling.max_replicas));
+    let current = current.clamp(least, most.max(least));
     match scaling.mode {
         AutoscalingMode::Disabled => spec.replicas.map_or(by_size, at_least),
-        AutoscalingMode::External => spec.replicas.map_or(least, at_least),
-        AutoscalingMode::Operator => desired.unwrap_or(least).clamp(least, most.max(least)),
+        AutoscalingMode::External => spec.replicas.map_or(current, at_least),
+        AutoscalingMode::Operator => current,
     }
 }

@@ -44,7 +44,7 @@ pub struct SavedState {
     pub restarted_at: Option<String>,
     /// The version whose formats are enabled.
     pub finalized_version: Option<String>,
-    /// The autoscaler's state; `None` if the operator never autoscaled this cluster.
+    /// The autoscaler's state; `None` unless the operator autoscales this cluster.
     pub autoscaling: Option<AutoscalingStatus>,
 }
 

@@ -1,262 +1,304 @@
 //! Autoscaling in mode Operator: the number of nodes for the current load. Pure.
 //!
-//! The recommendation is stored in the status, never in the spec. **Always holds:** nothing is decided while an
-//! operation runs, while fewer than 80 % of the nodes report fresh signals, or within a cooldown. A scale-up needs a
-//! higher recommendation throughout its stabilization window (rejected spans count at once). A scale-down goes one
-//! step, and needs a lower recommendation throughout a longer window and a projected load clearly below the target.
-//! Equal recommendations are merged, so that a quiet cluster's status does not change.
+//! The recommendation is stored in the status, never in the spec. **Always holds:**
+//! - The autoscaler begins with the pods that exist.
+//! - A scale-up needs a higher recommendation throughout its stabilization window (rejected spans count at once), fresh
+//!   signals of 80 % of the nodes, and new nodes that can start: the bucket is usable, and no earlier pod still waits.
+//! - A scale-down goes one step. It needs a lower recommendation throughout a longer window, in which no node's signals
+//!   were missing, and a projected load clearly below the target.
+//! - Pods that never joined hold no data. They are taken back as soon as the load no longer needs them.
+//! - Equal recommendations are merged, so that a quiet cluster's status does not change.
+
+mod history;
+mod load;
 
 use crds::Period;
-use crds::cluster::autoscaling::{AutoscalingMode, Targets};
-use crds::cluster::status::{AutoscalingStatus, OperationKind, Recommendation, SignalStatus};
-use jiff::{SignedDuration, Timestamp};
+use crds::cluster::autoscaling::AutoscalingMode;
+use crds::cluster::status::{AutoscalingStatus, OperationKind};
+use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::cluster::Cluster;
-use crate::observe::state::Observed;
+use self::load::Load;
+use super::{ClusterView, Slot};
+use crate::admin::{SCALE_OUT_LEVEL, StorageView};
 
-/// Load signals older than this are ignored.
-const FRESH_SECONDS: u64 = 45;
-/// Tolerance around the target, in percent.
-const DEAD_BAND: u64 = 10;
-/// Highest projected load of the remaining nodes after a scale-down, in percent of the target.
-const PROJECTED_MAX: u64 = 80;
-/// Maximum number of recommendations kept in the status.
-const RECOMMENDATIONS_MAX: usize = 64;
+/// A new pod may be unschedulable for this long while its volume is made.
+const START_GRACE: SignedDuration = SignedDuration::from_secs(30);
 
-/// One signal: name, load per node, target.
-type Signal = (&'static str, u64, u64);
+/// The autoscaler's decision.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Scaling {
+    pub status: AutoscalingStatus,
+    /// The reason of the condition `ScalingLimited`, if the nodes cannot follow the load. The message is in `status`.
+    pub limit: Option<&'static str>,
+}
 
-/// The current recommendation; `None` unless the operator does the autoscaling.
-pub fn decide(cluster: &Cluster, observed: &Observed) -> Option<AutoscalingStatus> {
-    let scaling = &cluster.spec.autoscaling;
-    if scaling.mode != AutoscalingMode::Operator {
+/// The current recommendation; `None` unless the operator does the autoscaling and knows the cluster's pods.
+pub(super) fn decide(view: &ClusterView<'_>) -> Option<Scaling> {
+    if view.cluster.spec.autoscaling.mode != AutoscalingMode::Operator || view.slots().is_empty() {
         return None;
     }
-    let count = |number: i32| u64::try_from(number).unwrap_or(1).max(1);
-    let min_nodes = count(scaling.min_replicas).max(u64::from(cluster.floor()));
-    let max_nodes = count(scaling.max_replicas).max(min_nodes);
-    let now = observed.now;
-    let mut state = observed.saved.autoscaling.clone().unwrap_or_default();
-    let known = u64::try_from(state.desired_replicas).unwrap_or_default();
-    let nodes = if known == 0 { u64::from(cluster.replicas) } else { known }.clamp(min_nodes, max_nodes);
-    state.desired_replicas = replicas(nodes);
-    let pods = u64::from(observed.saved.pods());
-    if observed.saved.operation.kind != OperationKind::None || pods != nodes {
-        state.reason = Some("nodes are being added, removed or restarted".to_owned());
-        return Some(state);
-    }
-    let (signals, refused, fresh) = signals(cluster, observed);
-    if fresh * 5 < nodes * 4 {
-        state.reason = Some(format!("{fresh} of {nodes} nodes report fresh load signals"));
-        return Some(state);
-    }
-    let recommended = signals
-        .iter()
-        .map(|(_, load, target)| recommended(nodes, *load, *target))
-        .max()
-        .unwrap_or(nodes);
-    let recommended = if refused {
-        recommended.max(nodes + 1)
-    } else {
-        recommended
-    }
-    .clamp(min_nodes, max_nodes);
-    record(
-        &mut state.recommendations,
-        recommended,
-        now,
-        longest(&scaling.scale_up.stabilization, &scaling.scale_down.stabilization),
-    );
-    let before = std::mem::take(&mut state.signals);
-    state.signals = signals
-        .iter()
-        .map(|(name, load, target)| SignalStatus {
-            name: (*name).to_owned(),
-            current: number(damped_load(
-                *load,
-                *target,
-                before.iter().find(|signal| signal.name == *name),
-            )),
-            target: number(*target),
-        })
-        .collect();
+    let mut autoscaler = Autoscaler::new(view);
+    let limit = autoscaler.run();
+    let mut status = autoscaler.status;
+    status.desired_replicas = i32::try_from(autoscaler.desired).unwrap_or(i32::MAX);
+    Some(Scaling { status, limit })
+}
 
-    let since = |time: &Option<Time>| time.as_ref().map(|time| now.duration_since(time.0));
-    let has_cooled = |cooldown: &Period, last: Option<SignedDuration>| last.is_none_or(|last| last >= length(cooldown));
-    let up = &scaling.scale_up;
-    // Recommendations from before the first observation are unknown.
-    let covers = |window: SignedDuration, history: &[Recommendation]| {
-        let first = history.first().and_then(|first| first.at.as_ref());
-        first.is_some_and(|at| now.duration_since(at.0) >= window)
-    };
-    let sustained = if covers(length(&up.stabilization), &state.recommendations) {
-        within(&state.recommendations, now, length(&up.stabilization))
-            .min()
-            .unwrap_or(nodes)
-    } else {
-        nodes
-    };
-    let wants_up = if refused { recommended } else { sustained };
-    if wants_up > nodes && has_cooled(&up.cooldown, since(&state.last_scale_up_time)) {
-        let next = wants_up.min(nodes + count(up.max_step)).min(max_nodes);
-        state.desired_replicas = replicas(next);
-        state.last_scale_time = Some(Time(now));
-        state.last_scale_up_time = Some(Time(now));
-        state.reason = Some(if refused {
-            "nodes refuse spans".to_owned()
+/// The state of one decision.
+struct Autoscaler<'a> {
+    view: &'a ClusterView<'a>,
+    status: AutoscalingStatus,
+    desired: u64,
+    min: u64,
+    max: u64,
+    pods: u64,
+    /// The pods whose node has not joined.
+    waiting: Vec<&'a Slot>,
+    /// The number of the other pods.
+    serving: u64,
+}
+
+impl<'a> Autoscaler<'a> {
+    fn new(view: &'a ClusterView<'a>) -> Self {
+        let (cluster, scaling) = (view.cluster, &view.cluster.spec.autoscaling);
+        let min = count(scaling.min_replicas).max(u64::from(cluster.floor()));
+        let max = if cluster.is_single {
+            min
         } else {
-            format!("the load needs {wants_up} nodes")
-        });
-        return Some(state);
+            count(scaling.max_replicas).max(min)
+        };
+        let status = view.observed.saved.autoscaling.clone().unwrap_or_default();
+        let pods = view.slots().len() as u64;
+        let known = u64::try_from(status.desired_replicas).ok().filter(|known| *known > 0);
+        let waiting: Vec<&Slot> = view.slots().iter().filter(|slot| view.is_waiting(&slot.pod)).collect();
+        Self {
+            view,
+            status,
+            desired: known.unwrap_or(pods).clamp(min, max),
+            min,
+            max,
+            pods,
+            serving: pods - waiting.len() as u64,
+            waiting,
+        }
     }
-    let down = &scaling.scale_down;
-    let window = length(&down.stabilization);
-    let is_covered = covers(window, &state.recommendations);
-    let highest = within(&state.recommendations, now, window).max().unwrap_or(nodes);
-    let next = nodes.saturating_sub(count(down.max_step)).max(highest).max(min_nodes);
-    let fits = signals
-        .iter()
-        .all(|(_, load, target)| load * nodes * 100 <= target * PROJECTED_MAX * next);
-    let has_settled = since(&state.last_scale_up_time).is_none_or(|last| last >= window);
-    if down.enabled
-        && is_covered
-        && next < nodes
-        && fits
-        && has_settled
-        && has_cooled(&down.cooldown, since(&state.last_scale_time))
-    {
-        state.desired_replicas = replicas(next);
-        state.last_scale_time = Some(Time(now));
-        state.reason = Some(format!(
+
+    /// Updates the desired count and its reason, and returns the limit that holds it.
+    fn run(&mut self) -> Option<&'static str> {
+        let (view, operation) = (self.view, self.view.observed.saved.operation.kind);
+        if ![OperationKind::None, OperationKind::ScaleUp, OperationKind::ScaleDown].contains(&operation) {
+            self.status.reason = Some("nodes are being started, restarted or replaced".to_owned());
+            return None;
+        }
+        // Time in which the load is unknown, or says nothing about the nodes needed, supports no change.
+        let unchanged = self.desired.min(self.serving).max(self.min);
+        let load = Load::measure(view, self.serving);
+        let shortfall = (load.reporting < self.serving)
+            .then(|| format!("{} of {} nodes report fresh load signals", load.reporting, self.serving));
+        if load.reporting * 5 < self.serving * 4 || view.ring().is_none() {
+            self.record(unchanged, unchanged);
+            self.status.reason = shortfall.or_else(|| Some("no leader with a quorum answered".to_owned()));
+            return Some("SignalsMissing");
+        }
+        self.status.signals = load.status(&self.status.signals);
+        let mut nodes = view.observed.nodes.values();
+        if nodes.any(|node| matches!(node.storage, StorageView::Unusable { .. })) {
+            self.record(unchanged, unchanged);
+            let why = "the bucket is unusable, so new nodes could not start and old ones not drain: see StorageReady";
+            self.status.reason = self.take_back().or_else(|| Some(why.to_owned()));
+            return Some("StorageUnusable");
+        }
+        let needed = load.needed_nodes();
+        let recommended = needed.clamp(self.min, self.max);
+        self.record(
+            recommended,
+            if shortfall.is_some() {
+                recommended.max(unchanged)
+            } else {
+                recommended
+            },
+        );
+        let mut decided = self.scale_up(&load, recommended);
+        if decided.is_none() && shortfall.is_none() {
+            decided = self.take_back().or_else(|| self.scale_down(&load));
+        }
+        if decided.is_some() {
+            self.status.reason = decided;
+            return None;
+        }
+        let limit = self.limit(needed).or(shortfall.map(|why| ("SignalsMissing", why)));
+        let is_moving = self.desired != self.serving || operation != OperationKind::None;
+        match &limit {
+            Some((_, why)) => self.status.reason = Some(why.clone()),
+            // The reason of the last decision stays until that is carried out.
+            None if is_moving && self.status.last_scale_time.is_some() => {}
+            None => self.status.reason = Some(self.why_unchanged(&load, needed)),
+        }
+        limit.map(|(reason, _)| reason)
+    }
+
+    fn record(&mut self, low: u64, high: u64) {
+        let scaling = &self.view.cluster.spec.autoscaling;
+        let kept = length(&scaling.scale_up.stabilization).max(length(&scaling.scale_down.stabilization));
+        history::record(
+            &mut self.status.recommendations,
+            low,
+            high,
+            self.view.observed.now,
+            kept,
+        );
+    }
+
+    /// The lowest and the highest recommendation in a window; `None` if the history is shorter.
+    fn range(&self, window: &Period) -> Option<(u64, u64)> {
+        history::range(&self.status.recommendations, self.view.observed.now, length(window))
+    }
+
+    fn has_passed(&self, wait: SignedDuration, since: Option<&Time>) -> bool {
+        since.is_none_or(|since| self.view.observed.now.duration_since(since.0) >= wait)
+    }
+
+    fn change_to(&mut self, nodes: u64) {
+        let now = Some(Time(self.view.observed.now));
+        if nodes > self.desired {
+            self.status.last_scale_up_time.clone_from(&now);
+        }
+        (self.desired, self.status.last_scale_time) = (nodes, now);
+    }
+
+    /// Like the next two steps, returns the reason if it changed the desired count.
+    fn scale_up(&mut self, load: &Load, recommended: u64) -> Option<String> {
+        let up = &self.view.cluster.spec.autoscaling.scale_up;
+        let wanted = if load.is_shed {
+            recommended
+        } else {
+            self.range(&up.stabilization)?.0
+        };
+        let has_cooled = self.has_passed(length(&up.cooldown), self.status.last_scale_up_time.as_ref());
+        if wanted <= self.desired || self.serving < self.desired || !has_cooled {
+            return None;
+        }
+        self.change_to(wanted.min(self.desired + count(up.max_step)).min(self.max));
+        Some(match load.is_shed {
+            true => "nodes refuse spans".to_owned(),
+            false => format!("the load needs {wanted} nodes"),
+        })
+    }
+
+    /// Gives up pods that have not joined. A StatefulSet can only lose its last pods.
+    fn take_back(&mut self) -> Option<String> {
+        let (_, highest) = self.range(&self.view.cluster.spec.autoscaling.scale_up.stabilization)?;
+        let is_last = |slot: &&&Slot| {
+            let mut others = self.view.slots().iter().filter(|other| other.group == slot.group);
+            others.all(|other| other.ordinal <= slot.ordinal || self.waiting.contains(&other))
+        };
+        let removable = self.waiting.iter().filter(is_last).count() as u64;
+        let next = (self.pods - removable).max(highest).max(self.min);
+        if next >= self.desired {
+            return None;
+        }
+        let cause = self.start_failure().map(|cause| format!("; {cause}"));
+        let why = format!(
+            "{} pods that did not start are taken back{}",
+            self.desired - next,
+            cause.unwrap_or_default()
+        );
+        self.change_to(next);
+        Some(why)
+    }
+
+    fn scale_down(&mut self, load: &Load) -> Option<String> {
+        let down = &self.view.cluster.spec.autoscaling.scale_down;
+        let (_, highest) = self.range(&down.stabilization)?;
+        let next = self
+            .desired
+            .saturating_sub(count(down.max_step))
+            .max(highest)
+            .max(self.min);
+        let has_waited = self.has_passed(length(&down.stabilization), self.status.last_scale_up_time.as_ref())
+            && self.has_passed(length(&down.cooldown), self.status.last_scale_time.as_ref());
+        let is_removing = self.pods > self.desired;
+        if !down.enabled || is_removing || next >= self.desired || !load.fits(next) || !has_waited {
+            return None;
+        }
+        self.change_to(next);
+        Some(format!(
             "the load needed at most {highest} nodes for {}",
             down.stabilization.0
-        ));
-        return Some(state);
+        ))
     }
-    state.reason = Some("the load is on target".to_owned());
-    Some(state)
-}
 
-/// A load in tenths of its target. Hysteresis: the reported value stays until the load is half a tenth outside it, so
-/// noise causes no status update.
-fn damped_load(load: u64, target: u64, before: Option<&SignalStatus>) -> u64 {
-    let target = target.max(1);
-    let known = before
-        .filter(|signal| signal.target == number(target))
-        .and_then(|signal| u64::try_from(signal.current).ok());
-    // All values are multiplied by 20, to compare twentieths of the target as integers.
-    let is_near = |known: &u64| load * 20 + target >= known * 20 && load * 20 < known * 20 + 3 * target;
-    match known.filter(is_near) {
-        Some(known) => known,
-        None => load * 10 / target * target / 10,
+    /// The first pod that has not joined and has a known cause, with that cause.
+    fn start_failure(&self) -> Option<String> {
+        let cause = |slot: &&Slot| Some(format!("{}: {}", slot.pod, self.view.not_running_reason(slot)?));
+        self.waiting.iter().find_map(cause)
+    }
+
+    /// The limit that keeps the nodes from following the load: a condition's reason and its message.
+    fn limit(&self, needed: u64) -> Option<(&'static str, String)> {
+        let (cluster, ring) = (self.view.cluster, self.view.ring()?);
+        let is_late = self.has_passed(START_GRACE, self.status.last_scale_time.as_ref());
+        if let Some(cause) = self.start_failure().filter(|_| is_late && self.serving < self.desired) {
+            let why = format!(
+                "{} of {} nodes run, and no more are added; {cause}",
+                self.serving, self.desired
+            );
+            return Some(("PodsNotStarted", why));
+        }
+        if needed > self.max && self.desired == self.max {
+            let is_capped = cluster.is_single && cluster.spec.autoscaling.max_replicas > 1;
+            return Some(match is_capped {
+                true => (
+                    "TlsDisabled",
+                    format!("the load needs {needed} nodes, which need TLS: set spec.tls.mode"),
+                ),
+                false => (
+                    "MaxReplicas",
+                    format!(
+                        "the load needs {needed} nodes, and maxReplicas is {}: raise it",
+                        self.max
+                    ),
+                ),
+            });
+        }
+        let remedy = match (ring.format >= SCALE_OUT_LEVEL, cluster.settings.shards.follow_nodes) {
+            (true, true) => return None,
+            (true, false) => "remove shards.follow_nodes from spec.config",
+            (false, _) => "upgrade and finalize the cluster",
+        };
+        let (shards, nodes) = (u64::from(ring.shards.total), self.serving);
+        (shards < nodes).then(|| {
+            (
+                "TooFewShards",
+                format!("{shards} shards leave some of {nodes} nodes idle: {remedy}"),
+            )
+        })
+    }
+
+    fn why_unchanged(&self, load: &Load, needed: u64) -> String {
+        let is_below = needed < self.desired && load.fits(self.desired - 1);
+        let why = if needed > self.desired {
+            "above target: waiting for scaleUp's stabilization and cooldown"
+        } else if !is_below {
+            "on target"
+        } else if self.desired == self.min {
+            "below target, and the minimum of nodes is reached"
+        } else if self.view.cluster.spec.autoscaling.scale_down.enabled {
+            "below target: waiting for scaleDown's stabilization and cooldown"
+        } else {
+            "below target, and scaleDown is disabled"
+        };
+        format!("the load is {why}")
     }
 }
 
-fn replicas(nodes: u64) -> i32 {
-    i32::try_from(nodes).unwrap_or(i32::MAX)
-}
-
-fn number(value: u64) -> i64 {
-    i64::try_from(value).unwrap_or(i64::MAX)
+fn count(number: i32) -> u64 {
+    u64::try_from(number).unwrap_or(1).max(1)
 }
 
 fn length(period: &Period) -> SignedDuration {
     SignedDuration::try_from(period.duration().unwrap_or_default()).unwrap_or(SignedDuration::MAX)
-}
-
-fn longest(a: &Period, b: &Period) -> SignedDuration {
-    length(a).max(length(b))
-}
-
-/// The node count that brings one signal to its target.
-fn recommended(nodes: u64, load: u64, target: u64) -> u64 {
-    let target = target.max(1);
-    let is_near = load * 100 <= target * (100 + DEAD_BAND) && load * 100 >= target * (100 - DEAD_BAND);
-    if is_near {
-        nodes
-    } else {
-        (nodes * load).div_ceil(target).max(1)
-    }
-}
-
-/// The mean load per node for each signal, whether any node rejects spans, and the number of nodes with fresh signals.
-fn signals(cluster: &Cluster, observed: &Observed) -> (Vec<Signal>, bool, u64) {
-    let fresh: Vec<_> = observed
-        .nodes
-        .values()
-        .filter_map(|node| node.signals)
-        .filter(|signals| signals.age_seconds <= FRESH_SECONDS)
-        .collect();
-    let nodes = u64::try_from(fresh.len()).unwrap_or(u64::MAX);
-    let mean = |of: fn(&crate::admin::Signals) -> u64| fresh.iter().map(of).sum::<u64>() / nodes.max(1);
-    let targets = cluster.spec.autoscaling.targets.clone().unwrap_or_else(Targets::usual);
-    let per_cent = |target: Option<i32>| target.and_then(|target| u64::try_from(target).ok());
-    let mut signals = Vec::new();
-    if let Some(target) = targets
-        .ingest_bytes_per_second
-        .as_ref()
-        .and_then(|size| size.bytes().ok())
-    {
-        signals.push(("ingest", mean(|node| node.ingest_bytes_per_second), target));
-    }
-    if let Some(target) = per_cent(targets.cpu_utilization) {
-        signals.push((
-            "cpu",
-            mean(|node| node.cpu_millis) * 100 / cluster.cpu_millis.max(1),
-            target,
-        ));
-    }
-    if let Some(target) = per_cent(targets.memory_utilization) {
-        signals.push((
-            "memory",
-            mean(|node| node.memory_bytes) * 100 / cluster.memory_bytes.max(1),
-            target,
-        ));
-    }
-    if let Some(target) = per_cent(targets.disk_utilization) {
-        signals.push(("disk", mean(|node| node.wal_percent), target));
-    }
-    if let Some(target) = per_cent(targets.query_queue_depth) {
-        signals.push(("queries", mean(|node| node.query_queue), target));
-    }
-    let refused = fresh.iter().any(|node| node.rejected_spans_per_second > 0);
-    (signals, refused, nodes)
-}
-
-/// Records the current recommendation; each entry holds until the next one begins.
-fn record(history: &mut Vec<Recommendation>, recommended: u64, now: Timestamp, window: SignedDuration) {
-    let recommended = replicas(recommended);
-    if history.last().is_none_or(|last| last.high != recommended) {
-        history.push(Recommendation {
-            at: Some(Time(now)),
-            low: recommended,
-            high: recommended,
-        });
-    }
-    // Keep the entry that is in effect at the start of the window.
-    let is_old = |entry: &Recommendation| entry.at.as_ref().is_none_or(|at| now.duration_since(at.0) > window);
-    while history.len() > 1 && is_old(&history[1]) {
-        history.remove(0);
-    }
-    // Merge the two oldest entries into one that covers both.
-    while history.len() > RECOMMENDATIONS_MAX {
-        let second = history.remove(1);
-        history[0].low = history[0].low.min(second.low);
-        history[0].high = history[0].high.max(second.high);
-    }
-}
-
-/// The recommendations in effect at any time in the window.
-fn within(history: &[Recommendation], now: Timestamp, window: SignedDuration) -> impl DoubleEndedIterator<Item = u64> {
-    let begin = history
-        .iter()
-        .rposition(|entry| entry.at.as_ref().is_some_and(|at| now.duration_since(at.0) >= window))
-        .unwrap_or(0);
-    history[begin..]
-        .iter()
-        .flat_map(|entry| [entry.low, entry.high])
-        .map(|value| u64::try_from(value).unwrap_or(1))
 }
 
 #[cfg(test)]

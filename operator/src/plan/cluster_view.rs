@@ -6,14 +6,13 @@
 
 use std::collections::BTreeMap;
 
-use crds::cluster::status::AutoscalingStatus;
 use jiff::Timestamp;
 
 use crate::admin::{Member, NodeStatus, RaftId, RingView, Role};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
-use crate::plan::autoscale;
+use crate::plan::autoscale::{self, Scaling};
 
 /// Hash of the pod template by group.
 pub type Hashes = BTreeMap<String, String>;
@@ -34,7 +33,8 @@ pub struct ClusterView<'a> {
     pub observed: &'a Observed,
     /// Desired node count over all groups, from the spec or the autoscaler.
     pub replicas: u32,
-    autoscaling: Option<AutoscalingStatus>,
+    /// `None` unless the operator does the autoscaling.
+    pub scaling: Option<Scaling>,
     hashes: &'a Hashes,
     slots: Vec<Slot>,
     ring: Option<&'a RingView>,
@@ -53,19 +53,21 @@ impl<'a> ClusterView<'a> {
                 });
             }
         }
-        let autoscaling = autoscale::decide(cluster, observed);
-        let by_load = autoscaling.as_ref().map(|scaling| scaling.desired_replicas);
-        Self {
+        let mut view = Self {
             ring: ring(cluster, observed),
-            replicas: by_load
-                .and_then(|nodes| u32::try_from(nodes).ok())
-                .unwrap_or(cluster.replicas),
-            autoscaling,
+            replicas: cluster.replicas,
+            scaling: None,
             cluster,
             observed,
             hashes,
             slots,
-        }
+        };
+        view.scaling = autoscale::decide(&view);
+        let by_load = view.scaling.as_ref().map(|scaling| scaling.status.desired_replicas);
+        view.replicas = by_load
+            .and_then(|nodes| u32::try_from(nodes).ok())
+            .unwrap_or(view.replicas);
+        view
     }
 
     /// The desired pods, ordered by group and ordinal.
@@ -165,6 +167,11 @@ impl<'a> ClusterView<'a> {
         self.members().any(|member| member.pod == pod)
     }
 
+    /// Whether the ring is known, and the pod's node has not joined it.
+    pub(super) fn is_waiting(&self, pod: &str) -> bool {
+        self.ring.is_some() && self.node(pod).is_none() && !self.has_member_in(pod)
+    }
+
     pub fn member(&self, id: RaftId) -> Option<&'a Member> {
         self.members().find(|member| member.raft_id == id)
     }
@@ -231,9 +238,7 @@ impl<'a> ClusterView<'a> {
         saved.lost_since = lost;
         saved.shards = saved.shards.or(self.cluster.shards);
         saved.finalized_version = saved.finalized_version.or_else(|| self.version_at_enabled_level());
-        if self.autoscaling.is_some() {
-            saved.autoscaling.clone_from(&self.autoscaling);
-        }
+        saved.autoscaling = self.scaling.as_ref().map(|scaling| scaling.status.clone());
         saved
     }
 

@@ -134,17 +134,23 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     Due::begin_on(OperationKind::ScaleDown, target, message)
 }
 
-/// The pod to remove: the last pod of the largest group. On a tie, a pod with the `retire` annotation wins, then the
-/// last group.
+/// The pod to remove: the last pod of a group if it has not joined, otherwise that of the largest group. On a tie, a pod
+/// with the `retire` annotation wins, then the last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
     let groups = &view.observed.saved.groups;
-    let sizes = view.cluster.groups.iter().filter_map(|group| groups.get(&group.name));
-    let most = *sizes.max()?;
     let last = view
         .slots()
         .iter()
-        .filter(|slot| groups.get(&slot.group) == Some(&most) && slot.ordinal + 1 == most);
-    last.max_by_key(|slot| view.pod(&slot.pod).is_some_and(|pod| pod.is_retire_wanted))
+        .filter(|slot| groups.get(&slot.group) == Some(&(slot.ordinal + 1)));
+    last.max_by_key(|slot| {
+        let is_retire_wanted = view.pod(&slot.pod).is_some_and(|pod| pod.is_retire_wanted);
+        // Every zone keeps a pod.
+        (
+            slot.ordinal > 0 && view.is_waiting(&slot.pod),
+            slot.ordinal,
+            is_retire_wanted,
+        )
+    })
 }
 
 pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {

@@ -228,7 +228,7 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
                         },
                     );
                 }
-                Some(Drain::Restart) if view.observed.step_age() < HAND_OVER_MAX => {
+                Some(Drain::Restart) if view.observed.step_age() < HAND_OVER_MAX && view.members().count() > 1 => {
                     return Next::Wait("Drain", format!("{} transfers its leaderships", slot.pod));
                 }
                 _ => {}

@@ -25,8 +25,10 @@ mod client_tls;
 mod health;
 mod objects;
 mod raft;
+pub(super) mod retention;
 mod storage;
 mod volumes;
+pub(super) mod writes;
 
 /// Longest message of a condition.
 const MESSAGE_MAX: usize = 1_000;
@@ -158,6 +160,7 @@ pub(super) fn conditions_of(
     let health = Health::new(view, decision, applied);
     health.set_ready(conditions);
     health.set_available(conditions);
+    writes::condition(conditions, observed, None);
     health.set_stalled_or_reconciling(conditions);
     paused_condition(conditions, cluster);
     health.set_bootstrapped(conditions);
@@ -168,6 +171,7 @@ pub(super) fn conditions_of(
     grafana_condition(conditions, applied);
     refused_condition(conditions, applied);
     tenants_condition(conditions, cluster, observed);
+    retention::condition(conditions, observed, None);
     erasure::condition(conditions, cluster, observed, None);
     access_condition(conditions, cluster, applied.access());
     client_tls_condition(conditions, cluster, observed);
@@ -191,6 +195,16 @@ fn autoscaling_condition(conditions: &mut Conditions<'_>, view: &ClusterView<'_>
     if mode != AutoscalingMode::Disabled {
         let message = format!("{} nodes are wanted", view.replicas);
         conditions.set("AutoscalingActive", true, &format!("{mode:?}"), message);
+    }
+    if let Some(scaling) = &view.scaling
+        && let Some(limit) = scaling.limit
+    {
+        conditions.set(
+            "ScalingLimited",
+            true,
+            limit,
+            scaling.status.reason.clone().unwrap_or_default(),
+        );
     }
 }
 

@@ -125,6 +125,14 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
         let message = format!("every node runs version {new}; it was {old}");
         reported.push(event(false, "VersionChanged", "Observe", &message));
     }
+    if let (Some(old), Some(new)) = (&before.autoscaling, &after.autoscaling)
+        && old.desired_replicas != new.desired_replicas
+    {
+        let (from, to, why) = (old.desired_replicas, new.desired_replicas, new.reason.as_deref());
+        let message = format!("from {from} to {to} nodes: {}", why.unwrap_or_default());
+        // Events of the same action would be merged into the first.
+        reported.push(event(false, "Autoscaled", &format!("Scale{from}To{to}"), &message));
+    }
     reported.extend(members(before, after));
     let (old, new) = (by_type(&before.conditions), by_type(&after.conditions));
     for (kind, condition) in &new {
@@ -151,6 +159,8 @@ pub fn between(before: &TracingClusterStatus, after: &TracingClusterStatus) -> V
                 (true, reason, "Observe")
             }
             "AccessProtected" if reason == OPEN_TO_OUTSIDE => (true, reason, "Observe"),
+            "WritesAccepted" | "RetentionMet" if is_false => (true, reason, "Observe"),
+            "ScalingLimited" if reason != "SignalsMissing" => (true, reason, "Plan"),
             "Ready" if is_true => (false, "Ready", "Observe"),
             _ => continue,
         };

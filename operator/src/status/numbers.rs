@@ -214,7 +214,7 @@ pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, no
     status.raft = Some(RaftStatus {
         leader: view.leader().map(str::to_owned),
         term: Some(saturating_i64(ring.term)),
-        // The commit index changes with every entry; the term is enough for comparison.
+        // Set by `readings`.
         commit_index: None,
         learners: number(ring.members.len() - voters.len()),
         voters,

@@ -16,6 +16,7 @@ use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::access::AccessState;
+use crate::status::conditions::{retention, writes};
 use crate::status::{Conditions, erasure, rollouts, span_metrics, synced, usage};
 
 /// Whether nodes accept the tenant's tokens and its other identities; `None` without access control.
@@ -131,6 +132,8 @@ pub fn of_tenant(
             } else {
                 conditions.keep("DatasourceReady");
             }
+            writes::condition(&mut conditions, observed, Some(&verdict.tenant_id));
+            retention::condition(&mut conditions, observed, Some(&verdict.tenant_id));
             span_metrics::tenant_condition(&mut conditions, cluster, observed, &verdict.tenant_id);
             metrics = span_metrics::tenant_status(observed, &verdict.tenant_id, before.span_metrics.as_ref());
             let workloads = &tenant.spec.rollouts.workloads;

@@ -85,6 +85,7 @@ fn size_presets_supply_the_defaults() {
         assert_eq!(found, (replicas, factor, voters, memory), "{spec}");
     }
     assert!(valid("size: demo").is_single);
+    assert!(!valid("size: demo, autoscaling: {mode: Operator, minReplicas: 1}").is_single);
     assert!(!valid("replicas: 2, replicationFactor: 1").is_single);
 }
 
@@ -116,7 +117,12 @@ fn the_autoscaling_mode_selects_the_source_of_replicas() {
     assert_eq!(replicas("autoscaling: {mode: Operator}", "{}"), 3);
     assert_eq!(replicas("autoscaling: {mode: Operator}", autoscaled), 7);
     assert_eq!(replicas("autoscaling: {mode: Operator, maxReplicas: 5}", autoscaled), 5);
-    assert_eq!(replicas("autoscaling: {mode: External, minReplicas: 4}", autoscaled), 4);
+    assert_eq!(replicas("autoscaling: {mode: External, minReplicas: 4}", autoscaled), 7);
+    assert_eq!(replicas("autoscaling: {mode: External, minReplicas: 4}", "{}"), 4);
+    for mode in ["Operator", "External"] {
+        let running = "{groups: [{name: node, pods: 5}]}";
+        assert_eq!(replicas(&format!("autoscaling: {{mode: {mode}}}"), running), 5);
+    }
     assert_eq!(replicas("autoscaling: {mode: External}, replicas: 9", autoscaled), 9);
 }
 

@@ -52,6 +52,23 @@ fn level_two_is_enabled_once_every_node_supports_it() {
 }
 
 #[test]
+fn a_single_node_is_finalized_too() {
+    let (mut cluster, hashes, mut observed) = converged();
+    set_levels(&mut observed, 2, 1);
+    let (pod, mut node) = observed.nodes.pop_first().unwrap();
+    let view = node.view.as_mut().unwrap();
+    view.members.retain(|member| member.pod == pod);
+    (view.leader, view.has_quorum) = (node.raft_id, true);
+    observed.pods.retain(|name, _| *name == pod);
+    observed.claims.retain(|name, _| *name == names::claim(&pod));
+    observed.sets.values_mut().for_each(|set| set.replicas = 1);
+    observed.saved.groups.values_mut().for_each(|pods| *pods = 1);
+    observed.nodes = [(pod, node)].into();
+    (cluster.is_single, cluster.replicas) = (true, 1);
+    assert_eq!(finalized_level(&decide(&cluster, &observed, &hashes)), Some(2));
+}
+
+#[test]
 fn a_cluster_that_began_at_level_two_is_not_rolled_back() {
     for (enabled, is_refused) in [(2, true), (1, false)] {
         let (mut cluster, mut hashes, mut observed) = converged();

@@ -21,6 +21,7 @@ mod ownership;
 mod platforms;
 mod protocols;
 mod recreated;
+mod refusals;
 mod rollouts;
 mod sim;
 mod span_metrics;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::json;
+use vivace_e2e::kube::condition;
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::spans::Workload;
 
@@ -12,6 +13,34 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const FORMER_VERSION: &str = "0.1.0";
 
 impl ScenarioContext<'_> {
+    /// Upgrades and finalizes a single node, which the operator reads from its status pages until then.
+    pub(crate) async fn run_single_node_upgrade_scenario(&self) {
+        let mut manifests = lifecycle::manifests(self);
+        let spec = &mut manifests.last_mut().unwrap()["spec"];
+        spec["size"] = json!("demo");
+        spec["version"] = json!(FORMER_VERSION);
+        spec["image"] = json!({"tag": "former"});
+        let ledger = Arc::new(Ledger::new(Workload::starting_now(15), [(0, TENANT.to_owned())]));
+        self.deploy_and_verify("one node of the last release", &manifests, &ledger)
+            .await;
+        self.change(json!({"spec": {"limits": {"maxTraceBytes": "7Mi"}}})).await;
+        for status in ["False", "True"] {
+            self.wait("the new limit", |cluster| {
+                condition(cluster, "TenantsSynced").0 == status
+            })
+            .await;
+        }
+        let load = self.load(&ledger).await;
+        self.change(json!({"spec": {"version": VERSION, "image": {"tag": "next"}}}))
+            .await;
+        self.wait("the finalize", |cluster| cluster["status"]["formatVersion"] == 2)
+            .await;
+        self.ready().await;
+        load.check("the single node is upgraded and finalized").await;
+        self.end(&ledger, load).await;
+        self.delete("DeleteAll").await;
+    }
+
     /// Needs the images "vivace:former" and "vivace:next".
     pub(crate) async fn run_upgrade_scenario(&self) {
         let mut manifests = lifecycle::manifests(self);
@@ -30,6 +59,9 @@ impl ScenarioContext<'_> {
                 assert_eq!(pod["spec"]["containers"][0]["image"], format!("vivace:{tag}"));
             }
             assert_ne!(found["status"]["finalizedVersion"], VERSION);
+            assert_eq!(found["status"]["shards"], 8);
+            let mut members = found["status"]["members"].as_array().unwrap().iter();
+            assert!(members.all(|member| member["walBytes"].as_u64() > Some(0)), "{found:#}");
             load.check(&format!("the nodes run vivace:{tag}")).await;
         }
         self.change(json!({"metadata": {"annotations": {"tracing.vivace.dev/finalize": VERSION}}}))

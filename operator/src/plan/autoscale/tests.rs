@@ -1,12 +1,20 @@
 //! Tests of the autoscaler's node count under a load that changes over time.
 
 use crds::TracingCluster;
+use crds::cluster::status::SignalStatus;
+use jiff::Timestamp;
 
+use super::load::damped_load;
 use super::*;
-use crate::admin::{Signals, standalone_like};
-use crate::cluster::{Environment, Lookups};
-use crate::observe::state::SavedState;
+use crate::admin::{Member, NodeStatus, RaftId, RingView, Shards, Signals, StorageProblem, standalone_like};
+use crate::cluster::{Cluster, Environment, Lookups};
+use crate::observe::state::{Observed, ObservedSet, SavedState};
+use crate::plan::Hashes;
 use crate::validate::validate;
+
+fn decide(cluster: &Cluster, observed: &Observed) -> Option<Scaling> {
+    ClusterView::new(cluster, observed, &Hashes::new()).scaling
+}
 
 fn cluster() -> Cluster {
     let text = "{apiVersion: x, kind: y, metadata: {name: main, namespace: tracing}, spec: {autoscaling: {mode: Operator, \
@@ -23,21 +31,34 @@ fn cluster() -> Cluster {
     validate(&resource, &Lookups::default(), &environment).unwrap()
 }
 
-/// A cluster that scales to the recommended node count immediately.
+/// A cluster that gets the recommended pods immediately.
 struct Scenario {
     cluster: Cluster,
+    pods: u32,
+    /// Further pods are refused.
+    quota: u32,
+    /// Changes what the operator observes.
+    fault: fn(&mut Observed),
     scaling: Option<AutoscalingStatus>,
+    limit: Option<&'static str>,
     now: Timestamp,
     changes: Vec<i32>,
+    /// The reason of the last change.
+    why: String,
 }
 
 impl Scenario {
     fn new() -> Self {
         Self {
             cluster: cluster(),
+            pods: 3,
+            quota: u32::MAX,
+            fault: |_| {},
             scaling: None,
+            limit: None,
             now: "2026-11-22T00:00:00Z".parse().unwrap(),
             changes: Vec::new(),
+            why: String::new(),
         }
     }
 
@@ -45,35 +66,72 @@ impl Scenario {
     fn run(&mut self, load: impl Fn(u32) -> u64, minutes: u32) {
         for step in 0..minutes * 4 {
             self.now += SignedDuration::from_secs(15);
-            let nodes = self.scaling.as_ref().map_or(3, |scaling| scaling.desired_replicas);
-            let observed = self.observed(u32::try_from(nodes).unwrap(), load(step), 0);
-            let recommendation = decide(&self.cluster, &observed).unwrap();
-            if recommendation.desired_replicas != nodes {
-                self.changes.push(recommendation.desired_replicas);
+            let Scaling { status, limit } = decide(&self.cluster, &self.observed(load(step), 0)).unwrap();
+            let pods = u32::try_from(status.desired_replicas).unwrap();
+            if pods != self.pods {
+                self.changes.push(status.desired_replicas);
+                self.why = status.reason.clone().unwrap();
             }
-            self.scaling = Some(recommendation);
+            (self.pods, self.scaling, self.limit) = (pods, Some(status), limit);
         }
     }
 
-    fn observed(&self, nodes: u32, load: u64, refused: u64) -> Observed {
-        let status = |index: u32| {
+    fn reason(&self) -> &str {
+        self.scaling.as_ref().unwrap().reason.as_deref().unwrap()
+    }
+
+    fn observed(&self, load: u64, refused: u64) -> Observed {
+        let nodes = self.pods.min(self.quota);
+        let member = |index: u32| Member {
+            raft_id: RaftId(index.into()),
+            pod: format!("main-node-{index}"),
+            ..Member::default()
+        };
+        let status = |member: Member| {
             let signals = Signals {
                 ingest_bytes_per_second: load / u64::from(nodes),
                 rejected_spans_per_second: refused,
                 ..Signals::default()
             };
-            (format!("main-node-{index}"), standalone_like(signals))
+            let status = NodeStatus {
+                raft_id: Some(member.raft_id),
+                ..standalone_like(signals)
+            };
+            (member.pod, status)
         };
-        Observed {
+        let set = ObservedSet {
+            uid: String::new(),
+            created_at: None,
+            replicas: self.pods,
+            template_bytes: None,
+            pod_hash: None,
+            is_terminating: false,
+            refusal: Some("no room".to_owned()),
+        };
+        let mut observed = Observed {
             now: self.now,
             saved: SavedState {
-                groups: [("node".to_owned(), nodes)].into(),
+                groups: [("node".to_owned(), self.pods)].into(),
                 autoscaling: self.scaling.clone(),
                 ..SavedState::default()
             },
-            nodes: (0..nodes).map(status).collect(),
+            sets: [("main-node".to_owned(), set)].into(),
+            nodes: (0..nodes).map(member).map(status).collect(),
             ..Observed::default()
-        }
+        };
+        observed.nodes.get_mut("main-node-0").unwrap().view = Some(RingView {
+            leader: Some(RaftId(0)),
+            has_quorum: true,
+            format: SCALE_OUT_LEVEL,
+            members: (0..nodes).map(member).collect(),
+            shards: Shards {
+                total: 2,
+                ..Shards::default()
+            },
+            ..RingView::default()
+        });
+        (self.fault)(&mut observed);
+        observed
     }
 }
 
@@ -113,26 +171,115 @@ fn an_oscillating_load_does_not_cause_flapping() {
 #[test]
 fn refused_spans_count_at_once_and_bounds_hold() {
     let scenario = Scenario::new();
-    let recommendation = decide(&scenario.cluster, &scenario.observed(3, 100, 1)).unwrap();
-    assert_eq!(recommendation.desired_replicas, 4);
+    let recommendation = decide(&scenario.cluster, &scenario.observed(100, 1)).unwrap();
+    assert_eq!(recommendation.status.desired_replicas, 4);
     let mut scenario = Scenario::new();
     scenario.run(|_| 1_000_000, 60);
     assert_eq!(scenario.changes, [6, 9]);
+    assert_eq!(scenario.limit, Some("MaxReplicas"));
+    assert_eq!(
+        scenario.reason(),
+        "the load needs 1000 nodes, and maxReplicas is 9: raise it"
+    );
 }
 
 #[test]
-fn nothing_is_decided_without_fresh_signals() {
-    let scenario = Scenario::new();
-    let mut observed = scenario.observed(5, 100_000, 9);
-    observed.saved.groups = [("node".to_owned(), 3)].into();
-    for node in observed.nodes.values_mut() {
-        node.signals = node.signals.map(|signals| Signals {
-            age_seconds: 46,
-            ..signals
-        });
+fn missing_or_stale_signals_never_scale_down() {
+    let faults: [fn(&mut Observed); 3] = [
+        |observed| drop(observed.nodes.remove("main-node-5")),
+        |observed| observed.nodes.clear(),
+        |observed| {
+            let signals = observed.nodes.values_mut().flat_map(|node| &mut node.signals);
+            signals.for_each(|signals| signals.age_seconds = 46);
+        },
+    ];
+    for fault in faults {
+        let mut scenario = Scenario {
+            pods: 6,
+            ..Scenario::new()
+        };
+        scenario.run(|_| 0, 1);
+        scenario.fault = fault;
+        scenario.run(|_| 0, 120);
+        assert_eq!(scenario.limit, Some("SignalsMissing"));
+        // The time without signals is no part of the stabilization window.
+        scenario.fault = |_| {};
+        scenario.run(|_| 0, 29);
+        assert_eq!(scenario.changes, [] as [i32; 0]);
+        scenario.run(|_| 0, 2);
+        assert_eq!(scenario.changes, [5]);
     }
-    let recommendation = decide(&scenario.cluster, &observed).unwrap();
-    assert_eq!(recommendation.desired_replicas, 3);
+}
+
+#[test]
+fn the_autoscaler_begins_with_the_nodes_that_run() {
+    let mut scenario = Scenario {
+        pods: 7,
+        ..Scenario::new()
+    };
+    scenario.cluster.spec.autoscaling.scale_down.enabled = false;
+    scenario.run(|_| 0, 120);
+    assert_eq!(scenario.changes, [] as [i32; 0]);
+    assert_eq!(scenario.reason(), "the load is below target, and scaleDown is disabled");
+    // A recommendation does not outlive its mode.
+    scenario.cluster.spec.autoscaling.mode = AutoscalingMode::Disabled;
+    let decision = crate::plan::decide(&scenario.cluster, &scenario.observed(0, 0), &Hashes::new());
+    assert_eq!(decision.saved.autoscaling, None);
+}
+
+#[test]
+fn pods_that_do_not_start_are_taken_back_when_the_load_has_gone() {
+    let mut scenario = Scenario {
+        quota: 4,
+        ..Scenario::new()
+    };
+    scenario.cluster.spec.autoscaling.scale_down.enabled = false;
+    scenario.run(|_| 9_000, 60);
+    assert_eq!(
+        (&scenario.changes[..], scenario.limit),
+        (&[6][..], Some("PodsNotStarted"))
+    );
+    assert!(
+        scenario.reason().ends_with("main-node-4: no room"),
+        "{}",
+        scenario.reason()
+    );
+    scenario.run(|_| 0, 2);
+    assert_eq!((&scenario.changes[..], scenario.limit), (&[6, 4][..], None));
+    assert_eq!(
+        scenario.why,
+        "2 pods that did not start are taken back; main-node-4: no room"
+    );
+}
+
+#[test]
+fn no_node_is_added_while_the_bucket_is_unusable() {
+    let mut scenario = Scenario::new();
+    scenario.fault = |observed| {
+        observed.nodes.get_mut("main-node-1").unwrap().storage = StorageView::Unusable {
+            problem: StorageProblem::Unreachable,
+            message: String::new(),
+        };
+    };
+    scenario.run(|_| 9_000, 30);
+    let shedding = decide(&scenario.cluster, &scenario.observed(9_000, 5)).unwrap();
+    assert_eq!(
+        (shedding.status.desired_replicas, shedding.limit),
+        (3, Some("StorageUnusable"))
+    );
+    scenario.fault = |_| {};
+    scenario.run(|_| 9_000, 2);
+    assert_eq!(scenario.changes, [6]);
+}
+
+#[test]
+fn nodes_beyond_a_fixed_number_of_shards_are_reported() {
+    let mut scenario = Scenario::new();
+    scenario.run(|_| 3_000, 1);
+    assert_eq!((scenario.reason(), scenario.limit), ("the load is on target", None));
+    scenario.cluster.settings.shards.follow_nodes = false;
+    scenario.run(|_| 3_000, 1);
+    assert_eq!(scenario.limit, Some("TooFewShards"));
 }
 
 #[test]
@@ -144,7 +291,7 @@ fn small_load_changes_do_not_change_the_status() {
         reported.push(current);
         before = Some(SignalStatus {
             name: "ingest".to_owned(),
-            current: number(current),
+            current: i64::try_from(current).unwrap(),
             target: 1_000,
         });
     }

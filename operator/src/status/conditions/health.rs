@@ -4,7 +4,7 @@
 use crds::cluster::status::OperationKind;
 
 use super::storage::{NOT_CHECKED, storage_condition};
-use super::{Conditions, UNSEEN, certificates};
+use super::{Conditions, UNSEEN, certificates, writes};
 use crate::apply::Applied;
 use crate::ownership;
 use crate::plan::{ClusterView, Decision, Stall};
@@ -17,6 +17,8 @@ pub(super) struct Health<'a> {
     /// No operation runs or is due. Updates that the spec holds back do not count.
     is_settled: bool,
     is_available: bool,
+    /// Reason and message of a refusal that stops all writes, although the nodes run.
+    outage: Option<(String, String)>,
     /// Why availability is unknown: a leader that the operator cannot reach may still serve clients.
     unseen: Option<String>,
     stall: Option<Stall>,
@@ -33,7 +35,9 @@ impl<'a> Health<'a> {
         let slots = || view.slots().iter();
         let ready_pods = slots().filter(|slot| view.is_pod_ready(&slot.pod)).count();
         let has_all_shards = view.cluster.is_single || view.ring().is_some_and(|ring| ring.shards.unavailable == 0);
-        let is_available = has_all_shards && ready_pods > 0;
+        let is_running = has_all_shards && ready_pods > 0;
+        let outage = writes::outage(view).filter(|_| is_running);
+        let is_available = is_running && outage.is_none();
         let is_current = view.is_settled() || (decision.held.is_some() && view.unsettled().is_none());
         let failed = slots().find_map(|slot| Some((&slot.pod, view.not_running_reason(slot)?)));
         // A name conflict takes precedence: clients that use the name reach a foreign object.
@@ -47,6 +51,7 @@ impl<'a> Health<'a> {
             ready_pods,
             is_settled: is_current && decision.saved.operation.kind == OperationKind::None && !decision.is_due,
             is_available,
+            outage,
             unseen: view.ring_unknown_reason().filter(|_| !is_available),
             stall: name_conflict.or_else(|| decision.stalled.clone()),
             storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
@@ -85,6 +90,8 @@ impl<'a> Health<'a> {
             conditions.set_unknown("Ready", UNSEEN, message);
         } else if !has_storage && (self.is_settled || *storage_reason != NOT_CHECKED) {
             conditions.set("Ready", false, storage_reason, storage_message);
+        } else if let Some((reason, message)) = &self.outage {
+            conditions.set("Ready", false, reason, message);
         } else if let Some((false, reason, message)) = self.certificates.as_ref().filter(|_| !self.is_available) {
             conditions.set("Ready", false, reason, message);
         } else if !self.decision.saved.bootstrapped {
@@ -109,6 +116,14 @@ impl<'a> Health<'a> {
             );
         } else if let Some(message) = &self.unseen {
             conditions.set_unknown("Available", UNSEEN, message);
+        } else if let Some((reason, message)) = &self.outage {
+            // In words of its own, so that it is not replaced by a reference to `WritesAccepted`.
+            conditions.set(
+                "Available",
+                false,
+                reason,
+                format!("only queries are answered; {message}"),
+            );
         } else {
             conditions.set("Available", false, "NotServing", self.waiting_for());
         }
@@ -163,6 +178,7 @@ impl<'a> Health<'a> {
             OperationKind::Resize => "Resizing",
             OperationKind::RotateCA => "RotatingCA",
             OperationKind::None if self.is_ready() => "Running",
+            OperationKind::None if self.outage.is_some() => "Degraded",
             OperationKind::None if self.is_settled && self.is_available => "Degraded",
             OperationKind::None if self.is_available => "Progressing",
             OperationKind::None if self.unseen.is_some() => "Unknown",

@@ -1,0 +1,34 @@
+//! The condition `RetentionMet` of a cluster and of a tenant; present only while spans outlive their retention. Pure.
+
+use super::Conditions;
+use crate::observe::state::Observed;
+
+const RETENTION_MET: &str = "RetentionMet";
+
+/// Sets the condition for one tenant or, with `None`, for the whole cluster.
+pub(in crate::status) fn condition(conditions: &mut Conditions<'_>, observed: &Observed, tenant: Option<&str>) {
+    let Some(report) = observed.nodes.values().find_map(|node| node.retention.as_ref()) else {
+        // Only the ring's leader reports.
+        return conditions.keep(RETENTION_MET);
+    };
+    let oldest = match tenant {
+        Some(tenant) => report.overdue.get_key_value(tenant),
+        None => report.overdue.iter().min_by_key(|(_, end)| **end),
+    };
+    let Some((id, end)) = oldest else { return };
+    let (reason, why) = match (&report.cause, tenant) {
+        (None, _) => (
+            "Behind",
+            "the next runs of retention delete them, or the leader's /status says why not",
+        ),
+        (Some(cause), None) => ("DeletionDelayed", cause.as_str()),
+        // The cause may name another tenant.
+        (Some(_), Some(_)) => (
+            "DeletionDelayed",
+            "a safeguard delays their deletion, by default for a day; the cluster's condition has the cause",
+        ),
+    };
+    let message =
+        format!("spans of tenant {id} from {end} are past their retention, and still stored and served: {why}");
+    conditions.set(RETENTION_MET, false, reason, message);
+}
