@@ -11,7 +11,6 @@ pub mod caches;
 pub mod chunk;
 pub mod compare;
 pub mod context;
-pub mod erased_services;
 pub mod error;
 pub mod executor;
 pub mod fair_scheduler;

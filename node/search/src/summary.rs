@@ -11,6 +11,7 @@
 //! reported.
 
 mod day_sum;
+mod erased_services;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,10 +25,9 @@ use query::metrics::summary::SummaryPipeline;
 use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
 
 pub use self::day_sum::DaySums;
-pub(crate) use self::day_sum::table_of;
 use self::day_sum::{Binning, DayKey, DaySum};
+pub use self::erased_services::ErasedServices;
 use crate::context::QueryContext;
-use crate::erased_services::ErasedServices;
 use crate::error::{Result, unreadable};
 use crate::metrics_query::{MetricsAnswer, measure};
 use crate::snapshot::{Snapshot, rfc3339};

@@ -150,7 +150,7 @@ fn number(series: &mut BTreeMap<GroupKey, u32>, key: GroupKey) -> u32 {
 }
 
 /// Builds a table with one synthetic span per group, on which the query's filter and grouping can run.
-pub(crate) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
+pub(super) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
     let mut table = SpanTable::new();
     let scope = table.intern_scope(None, b"");
     for (id, group) in (1_u64..).zip(groups) {

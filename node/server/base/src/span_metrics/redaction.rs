@@ -14,7 +14,7 @@ use model::{SpanTable, ValueRef};
 use query::TraceSelector;
 use query::budget::Budget;
 use search::chunk::TableChunk;
-use search::erased_services::ErasedServices;
+use search::summary::ErasedServices;
 
 /// The span name under which the spans of erased traces are counted.
 const REDACTED: &[u8] = b"<erased>";

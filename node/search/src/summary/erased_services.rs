@@ -4,8 +4,8 @@ use block::summary::{Group, Service};
 use query::TraceSelector;
 use query::budget::Budget;
 
+use super::day_sum::table_of;
 use crate::chunk::TableChunk;
-use crate::summary::table_of;
 
 /// The queries of `erase` that read nothing but the service's name.
 #[derive(Debug, Clone, Default)]
