@@ -188,6 +188,72 @@ async fn a_finding_about_a_version_shows_a_request_of_each_side() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium"]
+async fn home_and_map_name_the_cause_of_a_delay() {
+    let (node, browser, _fixture) = open_node("ui::changes", json!({}), Options::default()).await;
+    let (start, mut web, mut pay) = (now() - 300_000 * MILLI, Vec::new(), Vec::new());
+    for request in 0..290_u64 {
+        let (start, delay) = (start + request * 1_000 * MILLI, if request < 200 { 0 } else { 1_000 });
+        // Ids of 64 bits, and a name that must stay text.
+        let of_trace = |span| Span {
+            trace_id: [0, u64::MAX - request].map(u64::to_be_bytes).concat(),
+            ..span
+        };
+        let call = |id, (key, peer)| Span {
+            kind: SpanKind::Client as i32,
+            attributes: vec![text(key, peer), text("grpc.error_message", "no such host")],
+            ..of_trace(span((id, 1), "call", start, (1, 9 + delay * u64::from(id == 2))))
+        };
+        let mut refused = call(4, ("net.peer.name", "cart"));
+        refused.status = Some(Status {
+            code: StatusCode::Error as i32,
+            message: String::new(),
+        });
+        let root = of_trace(span((1, 0), "<b>Buy</b>", start, (0, 10 + delay)));
+        web.extend([root, call(2, ("server.address", "pay")), refused]);
+        pay.push(Span {
+            kind: SpanKind::Server as i32,
+            ..of_trace(span((3, 2), "Charge", start, (2 + delay, 8 + delay)))
+        });
+    }
+    let resource_spans = vec![of_service("web", web), of_service("pay", pay)];
+    let mut otlp = Otlp::grpc(&node.otlp_grpc_url(), None).unwrap();
+    assert_eq!(
+        otlp.export(ExportTraceServiceRequest { resource_spans }).await,
+        Reply::Accepted
+    );
+
+    visit(&node, &browser, "").await;
+    let cause = text_of(
+        &browser,
+        ".cause",
+        "calls from web to pay spend 1002 ms on the way instead of 2",
+    )
+    .await;
+    assert!(cause.starts_with("Since ") && cause.contains("<b>Buy</b>"), "{cause}");
+    let group = text_of(&browser, ".error-groups tbody", "no such host").await;
+    assert!(group.contains("ffffff"), "{group}");
+    let rate = text_of(&browser, ".card strong", "/s").await;
+    assert!(rate.trim_end_matches(" /s").parse::<f64>().unwrap() < 1.1, "{rate}");
+    assert_eq!(browser.run(LOW_CONTRAST_TEXTS, &[]).await.unwrap(), json!([]));
+
+    press(&browser, ".cause a", "On the map").await;
+    text_of(&browser, ".blamed", "pay").await;
+    assert_eq!(
+        value(&browser, "document.querySelectorAll('.affected').length").await,
+        1
+    );
+    assert!(text_of(&browser, ".calls tr", "pay").await.ends_with(" s"));
+    text_of(&browser, ".calls tr", "cart outside").await;
+
+    // A drag over a curve fixes the window.
+    let second = start / (1_000 * MILLI);
+    visit(&node, &browser, &format!("start={}&end={}", second + 100, second + 190)).await;
+    text_of(&browser, ".changes", "Nothing changed in").await;
+    browser.end().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
 async fn slowest_lists_cover_the_selected_requests_in_the_whole_window() {
     let (node, browser, _fixture) = open_shop("ui::slow", Options::default()).await;
     // One old, long trace has most of the spans, and many quick requests of the same operation.
