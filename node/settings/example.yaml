@@ -333,3 +333,4 @@ log:
   level: info # or directives: info,shard=debug
   format: text # or json
   repeats_per_minute: 20 # lines of one kind
+  # queries_slower_than: 0s # the query log: a JSON line on stdout for each query that takes this long; absent: none

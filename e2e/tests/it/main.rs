@@ -49,6 +49,7 @@ mod node_on_stores;
 mod operator;
 mod prometheus;
 mod query_command;
+mod query_log;
 mod real_node;
 mod rebuild;
 mod s3;

@@ -121,6 +121,9 @@ section! {
         format: LogFormat = LogFormat::Text,
         /// Lines of one kind per minute; further ones are counted and summed up.
         repeats_per_minute: u32 = 20,
+        /// Queries that take this long or longer get a JSON line on stdout; 0s for all. Absent: none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        queries_slower_than: Option<Period> = None,
     }
 }
 

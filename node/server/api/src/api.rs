@@ -22,6 +22,7 @@ mod partial;
 pub(crate) mod ports;
 mod pruning;
 mod queries;
+mod query_log;
 mod query_queue;
 mod retention;
 pub(crate) mod route;
@@ -272,6 +273,7 @@ impl Api {
         {
             return Err(mcp::forbidden_origin());
         }
+        self.note_requester(roles, &mut head.headers, client).await;
         Ok(())
     }
 

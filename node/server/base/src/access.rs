@@ -321,6 +321,20 @@ impl Access {
         !is_anonymous && grant.is_ok_and(|(grant, _)| !grant.has_expired(now))
     }
 
+    /// The grant that a request's credential has for `roles`, and the subject of a JWT or certificate.
+    pub async fn identify(
+        &self,
+        roles: &[Role],
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Option<(String, Option<String>)> {
+        let policy = self.policy.load_full()?;
+        let presented = credential::presented_token(headers, &policy.token_headers);
+        let found = verify_token(&policy, (presented, headers, client), roles, self.now()).await;
+        let (grant, identity) = found.ok()?;
+        Some((grant.name.clone(), identity.map(|identity| identity.subject.clone())))
+    }
+
     /// Authenticates the request, checks its roles and applies `check_tenant` to its grant. Returns whether the
     /// credential is ambient, and the result of `check_tenant`. Returns `None` if the grant does not matter: the mode
     /// is `open`, or the mode is `observe` and the request names its tenant or would be denied.

@@ -5,13 +5,15 @@
 //! errors. Flagger reads only the status, so the parameter `ok` turns verdicts into 409.
 
 use ::http::{HeaderMap, HeaderValue, StatusCode};
+use query::source::TimeRange;
 
 use super::answer::EncodedAnswer;
 use super::params::{Params, parse_changes, parse_compare, refuse};
 use super::queries::Timeout;
+use super::query_log::Asked;
 use super::{Api, status};
 use crate::api_error::{ApiError, Kind};
-use crate::backend::querier::{CompareAnswer, CompareQuery, budget_limits};
+use crate::backend::querier::{CompareAnswer, CompareQuery, Compared, budget_limits};
 
 impl Api {
     /// `body` is empty, or the payload of a Flagger webhook.
@@ -26,6 +28,10 @@ impl Api {
         let canary =
             canary.map_err(|_| refuse("invalid body: JSON with the name and namespace of a Canary is expected"))?;
         let params = parse_compare(params, canary, &self.rules(&caller.limits))?;
+        let asked = match &params.compared {
+            Compared::Rollout(rollout) => Asked::new("rollout", rollout.service.clone(), Some(rollout.window)),
+            Compared::Selection(of) => Asked::new("selection", Some(of.search.text().to_owned()), Some(of.window)),
+        };
         let query = CompareQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -35,7 +41,7 @@ impl Api {
             requests_max: self.settings.query.compare_requests_max as usize,
         };
         let answer = match self
-            .run_queued(&caller, Timeout::Metrics, self.querier.compare(query))
+            .run_queued(&caller, Timeout::Metrics, asked, self.querier.compare(query))
             .await
         {
             Err(error) if error.kind == Kind::Unavailable => incomplete(&error),
@@ -55,6 +61,12 @@ impl Api {
     pub(super) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
         let (question, thresholds) = parse_changes(params, &self.rules(&caller.limits))?;
+        let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
+            start_unix_nanos,
+            end_unix_nanos: question.end_unix_nanos,
+        });
+        let text = question.search.as_ref().map(|search| search.text().to_owned());
+        let asked = Asked::new("changes", text, window);
         let query = CompareQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -64,10 +76,12 @@ impl Api {
             requests_max: comparison::changes::REQUESTS_MAX,
         };
         let running = self.querier.changes(query);
-        json(&match self.run_queued(&caller, Timeout::Metrics, running).await {
-            Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
-            other => other?,
-        })
+        json(
+            &match self.run_queued(&caller, Timeout::Metrics, asked, running).await {
+                Err(error) if error.kind == Kind::Unavailable => incomplete(&error).into(),
+                other => other?,
+            },
+        )
     }
 }
 

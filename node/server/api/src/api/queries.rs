@@ -15,6 +15,7 @@ use super::Api;
 use super::answer::{fixed_values, service};
 use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
 use super::partial::Audience;
+use super::query_log::{Asked, Requester};
 use super::{consistency, trace_size};
 use crate::api::pruning::{Pruned, Pruning};
 use crate::api_error::{ApiError, Kind};
@@ -48,6 +49,7 @@ pub(super) struct Caller {
     pub(super) limits: Limits,
     pub(super) consistency: Consistency,
     pub(super) audience: Audience,
+    pub(super) requester: Requester,
 }
 
 /// Which of the settings' timeouts applies to a query.
@@ -69,6 +71,7 @@ impl Api {
             limits,
             consistency: consistency::of(headers)?,
             audience: Audience::of(headers),
+            requester: Requester::of(headers),
         })
     }
 
@@ -133,6 +136,8 @@ impl Api {
         trace_id: TraceId,
         params: TraceParams,
     ) -> Result<TraceAnswer, ApiError> {
+        let asked = Asked::new("trace", Some(trace_id.to_string()), params.window);
+        let asked = asked.with_stats(|answer: &TraceAnswer| &answer.stats);
         let query = TraceQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -143,7 +148,7 @@ impl Api {
             pick: params.pick,
         };
         let mut answer = self
-            .run_queued(caller, Timeout::Trace, self.querier.trace_by_id(query))
+            .run_queued(caller, Timeout::Trace, asked, self.querier.trace_by_id(query))
             .await?;
         answer.trace = service::named(answer.trace)
             .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
@@ -156,13 +161,15 @@ impl Api {
         plan: Arc<SearchPlan>,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
+        let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
+        let asked = asked.with_stats(|answer: &SearchAnswer| &answer.stats);
         let query = SearchQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits: budget_limits(&caller.limits),
             plan,
         };
-        self.run_queued(caller, Timeout::Search, self.querier.search(query, on_progress))
+        self.run_queued(caller, Timeout::Search, asked, self.querier.search(query, on_progress))
             .await
     }
 
@@ -175,6 +182,8 @@ impl Api {
     ) -> Result<MetricsAnswer, ApiError> {
         let mut limits = budget_limits(&caller.limits);
         limits.series_max = series_max as usize;
+        let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
+        let asked = asked.with_stats(|answer: &MetricsAnswer| &answer.stats);
         let query = MetricsQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -182,7 +191,12 @@ impl Api {
             plan,
         };
         let answer = self
-            .run_queued(caller, Timeout::Metrics, self.querier.metrics(query, on_progress))
+            .run_queued(
+                caller,
+                Timeout::Metrics,
+                asked,
+                self.querier.metrics(query, on_progress),
+            )
             .await?;
         caller.audience.adapt(answer, series_max)
     }
@@ -210,6 +224,8 @@ impl Api {
             TagScope::All => None,
             TagScope::Only(scope) => Some(scope),
         };
+        let asked = Asked::new("tags", Some(params.query.clone()), params.window);
+        let asked = asked.with_stats(|answer: &TagsAnswer| &answer.stats);
         let query = TagsQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -220,7 +236,7 @@ impl Api {
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(caller, Timeout::Search, self.querier.tags(query, on_progress))
+        self.run_queued(caller, Timeout::Search, asked, self.querier.tags(query, on_progress))
             .await
     }
 
@@ -240,6 +256,9 @@ impl Api {
                 ..ValuesAnswer::default()
             });
         }
+        let text = format!("{field} {}", params.query).trim_end().to_owned();
+        let asked = Asked::new("tag-values", Some(text), params.window);
+        let asked = asked.with_stats(|answer: &ValuesAnswer| &answer.stats);
         let query = ValuesQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -251,8 +270,13 @@ impl Api {
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
             time_max: self.settings.query.tag_timeout.duration(),
         };
-        self.run_queued(caller, Timeout::Search, self.querier.tag_values(query, on_progress))
-            .await
+        self.run_queued(
+            caller,
+            Timeout::Search,
+            asked,
+            self.querier.tag_values(query, on_progress),
+        )
+        .await
     }
 
     /// Waits for a permit and then for the result. `timeout`, or the tenant's `query_time_max` if shorter, covers both.
@@ -260,6 +284,7 @@ impl Api {
         &self,
         caller: &Caller,
         timeout: Timeout,
+        asked: Asked<T>,
         work: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let Some(tenant) = caller.tenants.first() else {
@@ -279,9 +304,14 @@ impl Api {
             let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
             work.await
         };
-        tokio::time::timeout(time, served)
+        let entry = self.begin_entry(caller, asked);
+        let result = tokio::time::timeout(time, served)
             .await
-            .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))))
+            .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))));
+        if let Some(entry) = entry {
+            entry.finish(&result);
+        }
+        result
     }
 
     pub(super) fn rules<'a>(&'a self, limits: &'a Limits) -> Rules<'a> {

@@ -7,6 +7,7 @@ use settings::retention_rules::RetentionRules;
 use super::answer::EncodedAnswer;
 use super::params::refuse;
 use super::queries::Timeout;
+use super::query_log::Asked;
 use super::{Api, status};
 use crate::api_error::ApiError;
 use crate::context::reload::check_rules;
@@ -26,8 +27,15 @@ impl Api {
             (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
         let checked = settings.validate().and_then(|()| check_rules(&settings));
         checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
+        // The rules are left out: one for `erase` may quote a secret.
+        let asked = Asked::new("retention-trial", None, None);
         let trial = self
-            .run_queued(&caller, Timeout::Metrics, self.querier.try_rules(tenant.clone(), rules))
+            .run_queued(
+                &caller,
+                Timeout::Metrics,
+                asked,
+                self.querier.try_rules(tenant.clone(), rules),
+            )
             .await?;
         Ok(status::text(&trial.to_string()))
     }

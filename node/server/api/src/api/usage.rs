@@ -7,6 +7,7 @@ use super::Api;
 use super::answer::EncodedAnswer;
 use super::params::{Params, refuse};
 use super::queries::Timeout;
+use super::query_log::Asked;
 use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::{Consistency, UsageQuery};
 
@@ -25,7 +26,9 @@ impl Api {
         });
         encode(
             &self
-                .run_queued(&caller, Timeout::Metrics, async { Ok(report.await) })
+                .run_queued(&caller, Timeout::Metrics, Asked::new("usage", None, None), async {
+                    Ok(report.await)
+                })
                 .await?,
         )
     }
