@@ -19,9 +19,9 @@ test CRATE:
 explore CASES="2000":
     PROPTEST_CASES={{CASES}} cargo test --workspace
 
-# the custom resources' YAML, from their types
+# the custom resources' YAML and reference, from their types
 crds:
-    cargo run -p vivace-crds --bin crdgen -- crds/yaml charts/vivace/files/crds
+    cargo run -p vivace-crds --bin crdgen -- crds/yaml charts/vivace/files/crds docs/reference/resources.md
 
 # the operator's single-file install, from the chart
 install-yaml:

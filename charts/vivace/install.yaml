@@ -413,6 +413,7 @@ data:
       ]
     }
     
+
 ---
 # Source: vivace/templates/crds.yaml
 apiVersion: apiextensions.k8s.io/v1
@@ -4318,7 +4319,8 @@ spec:
                       maxLength: 1024
                       type: string
                     walBytes:
-                      description: Bytes of log that are not in the bucket yet, rounded up.
+                      description: Bytes of log that are not in the bucket yet, rounded
+                        up.
                       format: int64
                       type: integer
                     zone:
@@ -4588,7 +4590,8 @@ spec:
                 description: The bucket.
                 properties:
                   lastProbe:
-                    description: When a node last checked the bucket; at most an hour behind.
+                    description: When a node last checked the bucket; at most an hour
+                      behind.
                     format: date-time
                     type: string
                   usedBytes:
@@ -5516,6 +5519,7 @@ spec:
     storage: true
     subresources:
       status: {}
+
 ---
 # Source: vivace/templates/rbac.yaml
 # Read access to cluster-scoped resources.
@@ -5668,6 +5672,7 @@ rules:
   - apiGroups: [tracing.vivace.dev]
     resources: [tracingclusters, tracingclusters/scale]
     verbs: [create, update, patch, delete, deletecollection]
+
 ---
 # Source: vivace/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

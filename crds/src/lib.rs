@@ -15,6 +15,7 @@ pub mod admission;
 pub mod cluster;
 mod definition;
 mod quantity;
+pub mod reference;
 mod rule;
 mod section;
 pub mod tenant;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::Value;
 use vivace_crds::admission::Admission;
-use vivace_crds::{TracingCluster, crd_yaml, definitions};
+use vivace_crds::{TracingCluster, crd_yaml, definitions, reference};
 
 /// A platform team's first manifest.
 const MINIMAL: &str = include_str!("../../../charts/vivace/examples/minimal.yaml");
@@ -43,6 +43,13 @@ fn checked_in_yaml_matches_the_types() {
             assert!(checked_in == yaml, "{name} is out of date: run `just crds`");
         }
     }
+}
+
+#[test]
+fn the_manual_has_every_field() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(reference::PATH);
+    let is_current = std::fs::read_to_string(path).unwrap() == reference::page();
+    assert!(is_current, "{} is out of date: run `just crds`", reference::PATH);
 }
 
 #[test]

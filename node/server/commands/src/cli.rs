@@ -203,6 +203,9 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
 }
 
 #[cfg(test)]
+mod reference;
+
+#[cfg(test)]
 mod tests {
     //! Tests of the settings that result from command-line flags.
 
