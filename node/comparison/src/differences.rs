@@ -305,7 +305,7 @@ impl<'a, 'r> Test<'a, 'r> {
 
     /// Fisher's test only counts, so a handful of requests is never significant, however slow. But even in a tail so
     /// heavy that it has no mean (Pareto, index 1), a time beyond all old ones is k times as long with probability 1/k.
-    /// That is not used for a slow tail, which may be a rare second mode that the old requests happen to lack.
+    /// The bound is not applied to a slow tail, which may be a rare second mode that the old requests happen to lack.
     fn chance_of_excess(&self, lasting: f32, limit: f32) -> f64 {
         let largest = self.values[self.table.old_rows()].iter().copied().fold(limit, f32::max);
         f64::from(largest / lasting).min(1.0).powi(SLICES_MIN as i32)

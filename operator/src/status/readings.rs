@@ -1,6 +1,6 @@
 //! The status fields that change all the time: `raft.commitIndex` and `storage.lastProbe`. Pure.
 //!
-//! They are updated when the status is written anyway, and otherwise once an hour.
+//! Both fields are updated when the status is written anyway, and otherwise once an hour.
 
 use crds::TracingClusterStatus;
 use jiff::SignedDuration;

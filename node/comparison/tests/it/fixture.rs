@@ -47,7 +47,7 @@ pub(crate) fn changes(question: &Question, table: &SpanTable) -> Changes {
     question.explain(&collector.finish(), &Thresholds::default())
 }
 
-/// What changed from `start`, or from a moment to be found, to `end`; in seconds after [`NOW`].
+/// The question about a window; without `start` the onset is searched. Times are seconds after [`NOW`].
 pub(crate) fn question(start: Option<u64>, end: u64) -> Question {
     Question {
         search: None,

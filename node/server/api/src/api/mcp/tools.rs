@@ -196,7 +196,7 @@ impl<'a> Arguments<'a> {
         }
     }
 
-    /// Those of `names` that are given.
+    /// The given arguments among `names`, as query parameters.
     fn params(&self, names: &[(&'static str, bool, &str)]) -> Params {
         let given = names.iter().filter_map(|(name, ..)| Some((*name, self.get(name)?)));
         Params::from_pairs(given.collect())
