@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
+use query::value::Static;
 use serde_json::json;
 use wire::tempopb::Trace;
 use wire::tempopb::common::v1::any_value::Value;
@@ -13,6 +14,11 @@ use wire::tempopb::trace::v1::Span;
 
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
 use crate::{Error, Result, check_size};
+
+/// Attributes that name the remote service, by precedence.
+pub(crate) const PEER_SERVICE: [&str; 2] = ["peer.service", "service.peer.name"];
+/// The service that is shown for a resource without `service.name`.
+pub(crate) const UNKNOWN_SERVICE: &str = "unknown_service";
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StoredSpan<'a> {
@@ -32,7 +38,7 @@ pub(crate) fn spans(trace: &Trace) -> Vec<StoredSpan<'_>> {
     let mut all = Vec::new();
     for (resource_index, group) in trace.resource_spans.iter().enumerate() {
         let resource = group.resource.as_ref().map_or(&[][..], |resource| &resource.attributes);
-        let service = find_string(resource, "service.name").unwrap_or("unknown_service");
+        let service = find_string(resource, "service.name").unwrap_or(UNKNOWN_SERVICE);
         for scoped in &group.scope_spans {
             let scope = scoped.scope.as_ref();
             all.extend(scoped.spans.iter().map(|span| StoredSpan {
@@ -103,7 +109,24 @@ pub(crate) fn text(attribute: &KeyValue) -> Cow<'_, str> {
         Some(Value::StringValue(text)) => text.into(),
         Some(Value::DoubleValue(double)) => double.to_string().into(),
         Some(Value::BytesValue(bytes)) => STANDARD.encode(bytes).into(),
-        other => to_json(other).to_string().into(),
+        other => nested_text(other).into(),
+    }
+}
+
+/// JSON as queries spell it, with members in the order sent, so that the text that is shown can be searched for.
+fn nested_text(nested: Option<&Value>) -> String {
+    match nested {
+        Some(Value::StringValue(text)) => Static::str(text).to_string(),
+        Some(Value::DoubleValue(double)) if double.is_finite() => double.to_string(),
+        Some(Value::ArrayValue(list)) => {
+            let items = list.values.iter().map(|item| nested_text(item.value.as_ref()));
+            format!("[{}]", Vec::from_iter(items).join(","))
+        }
+        Some(Value::KvlistValue(map)) => {
+            let member = |pair: &KeyValue| format!("{}:{}", Static::str(&pair.key), nested_text(value(pair)));
+            format!("{{{}}}", Vec::from_iter(map.values.iter().map(member)).join(","))
+        }
+        scalar => to_json(scalar).to_string(),
     }
 }
 

@@ -2,12 +2,18 @@
 //!
 //! A caller's text enters a query only through [`string`] or a [`Field`], whose printers in `query` escape it.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use model::Scope;
 use query::field::{Field, Intrinsic};
 use query::value::Static;
 
 use crate::otlp::status_of;
+use crate::stored::UNKNOWN_SERVICE;
 use crate::{Error, Result};
+
+/// The elements of a list by which it is searched for.
+const LIST_ELEMENTS_MAX: usize = 16;
 
 pub(crate) fn service() -> Field {
     Field::attribute(Some(Scope::Resource), "service.name")
@@ -52,29 +58,45 @@ pub(crate) fn durations(min_nanos: Option<u64>, max_nanos: Option<u64>) -> Resul
         .collect())
 }
 
-/// The condition for a tag: the span field that the tag stands for, or an attribute in any of the scopes. Jaeger and
-/// Zipkin compare text, so `200` matches the string and the number.
+/// The condition for the service that is shown as `name`, given the condition on its attribute.
+pub(crate) fn shown_service(name: &str, condition: String) -> String {
+    match name {
+        UNKNOWN_SERVICE => any([condition, format!("{} = nil", service())]),
+        _ => condition,
+    }
+}
+
+/// The condition for a tag as the query APIs show it: an attribute in any of the scopes, or the span field that the tag
+/// stands for. A string literal also matches the number or boolean that it spells.
 pub(crate) fn tag(scopes: &[Scope], key: &str, value: &str) -> String {
     let text = string(value);
-    match (key, status_of(value.as_bytes())) {
-        ("otel.status_code", Some(status)) => return format!("status = {}", status.word()),
-        ("otel.status_description", _) => return format!("statusMessage = {text}"),
-        ("otel.scope.name" | "otel.library.name", _) => return format!("instrumentation:name = {text}"),
-        ("otel.scope.version" | "otel.library.version", _) => return format!("instrumentation:version = {text}"),
-        _ => {}
-    }
-    let float = value.parse().ok().filter(|float: &f64| float.is_finite());
-    let number = value.parse().ok().map(Static::Int).or(float.map(Static::Float));
-    let typed = number.or(value.parse().ok().map(Static::Bool));
-    let mut alternatives = Vec::new();
+    let mut alternatives = Vec::from_iter(match (key, status_of(value.as_bytes())) {
+        ("otel.status_code", Some(status)) => Some(format!("status = {}", status.word())),
+        ("otel.status_description", _) => Some(format!("statusMessage = {text}")),
+        ("otel.scope.name" | "otel.library.name", _) => Some(format!("instrumentation:name = {text}")),
+        ("otel.scope.version" | "otel.library.version", _) => Some(format!("instrumentation:version = {text}")),
+        _ => None,
+    });
+    // Bytes are shown in base64, and queries see them in hexadecimal.
+    let bytes = STANDARD.decode(value).ok().filter(|bytes| !bytes.is_empty());
+    let hex = bytes.map(|bytes| String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}"))));
+    let elements = list_elements(value);
     for scope in scopes {
         let field = Field::attribute(Some(*scope), key);
-        alternatives.extend(
-            [&text]
-                .into_iter()
-                .chain(&typed)
-                .map(|value| format!("{field} = {value}")),
-        );
+        let equals = |value: &str| format!("{field} = {}", string(value));
+        alternatives.push(equals(value));
+        alternatives.extend(hex.as_deref().map(equals));
+        if !elements.is_empty() {
+            let each = Vec::from_iter(elements.iter().map(|element| equals(element)));
+            alternatives.push(format!("({})", each.join(" && ")));
+        }
     }
     any(alternatives)
+}
+
+/// The first elements of a list that is shown as JSON. TraceQL can only ask whether a list holds a value.
+fn list_elements(shown: &str) -> Vec<String> {
+    let list: Vec<serde_json::Value> = serde_json::from_str(shown).unwrap_or_default();
+    let text = |element: &serde_json::Value| element.as_str().map_or_else(|| element.to_string(), str::to_owned);
+    list.iter().take(LIST_ELEMENTS_MAX).map(text).collect()
 }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::{SeqAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use wire::json::repaired;
 
 pub use self::segment::{from_document, parse_trace_id};
 use crate::{Converted, Error, Result};
@@ -33,7 +34,7 @@ pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
         serde_json::from_str(line)
             .is_ok_and(|header: Header| header.format.eq_ignore_ascii_case("json") && header.version == 1)
     };
-    match String::from_utf8_lossy(datagram).split_once('\n') {
+    match repaired(datagram).split_once('\n') {
         Some((header, document)) if is_header(header) => segment::convert(document, bytes_max),
         _ => Err(Error::malformed(
             r#"the first line is not {"format":"json","version":1}"#,
@@ -52,10 +53,12 @@ pub fn from_request(body: &[u8], bytes_max: usize) -> Result<(Converted, Vec<Val
     struct Named {
         id: String,
     }
-    let list = serde_json::from_slice::<Request<'_>>(body)?.documents;
+    let body = repaired(body);
+    let list = serde_json::from_str::<Request<'_>>(&body)?.documents;
     let documents = serde::Deserializer::deserialize_seq(list, Documents)?;
     let (mut all, mut unprocessed) = (Converted::default(), Vec::new());
     for document in documents {
+        let document = repaired(document.as_bytes());
         match segment::convert(&document, bytes_max.saturating_sub(all.request.len())) {
             Ok(converted) => {
                 all.request.extend(converted.request);

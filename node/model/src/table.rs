@@ -16,6 +16,7 @@ mod append;
 pub mod attribute;
 pub mod interner;
 pub mod sparse;
+mod streamed;
 
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,8 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 pub use self::attribute::{AttributeColumn, AttributeData, ValueType};
 pub use self::interner::Interner;
 pub use self::sparse::{SparseBytes, SparseCounts};
+pub use self::streamed::STREAMED_KEY;
+use self::streamed::{STREAMED_RESOURCE, Streamed};
 use crate::ids::TraceId;
 use crate::otlp::{self, SpanParts, span_field};
 use crate::proto::{self, Malformed};
@@ -128,6 +131,7 @@ pub struct SpanTable {
     long_times: TimeCoverage,
     /// The traces of those long spans, in arrival order.
     long_traces: Vec<u32>,
+    streamed: Streamed,
 }
 
 impl SpanTable {
@@ -150,7 +154,11 @@ impl SpanTable {
 
     /// Interns a resource, given its message (`None` when the sender left it out) and schema URL, and returns its id.
     pub fn intern_resource(&mut self, message: Option<&[u8]>, schema_url: &[u8]) -> u32 {
-        self.resources.intern(&owner_blob(message, schema_url))
+        let id = self.resources.intern(&owner_blob(message, schema_url));
+        if message == Some(STREAMED_RESOURCE) && schema_url.is_empty() {
+            self.streamed.mark = Some(id);
+        }
+        id
     }
 
     /// Like [`SpanTable::intern_resource`], for an instrumentation scope.
@@ -422,6 +430,7 @@ impl SpanTable {
             + self.names.heap_bytes()
             + self.resources.heap_bytes()
             + self.scopes.heap_bytes()
+            + self.streamed.heap_bytes()
             + 4 * self.long_traces.capacity();
         let sparse = [
             &self.trace_state,

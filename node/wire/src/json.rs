@@ -10,10 +10,12 @@ mod base64;
 mod export;
 mod lexer;
 mod read;
+mod text;
 mod write;
 
 pub use export::{ExportRequest, export};
 pub use read::read;
+pub use text::{as_utf8, repaired};
 pub use write::{quote, write, write_as};
 
 use crate::error::Error;

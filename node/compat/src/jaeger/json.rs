@@ -132,7 +132,7 @@ impl From<JsonTag> for Tag {
 
 /// Converts one element of a response's `data`.
 pub fn from_json_trace(text: &[u8], bytes_max: usize) -> Result<Converted> {
-    let trace: JsonTrace = serde_json::from_slice(text)?;
+    let trace: JsonTrace = serde_json::from_str(&wire::json::repaired(text))?;
     let (mut builder, mut resources) = (RequestBuilder::new(bytes_max), BTreeMap::new());
     for (id, process) in &trace.processes {
         let process = Process {

@@ -76,7 +76,7 @@ impl Strategies {
 
     /// Reads a strategies file; `rate` applies where the file sets no probability.
     pub fn parse(file: &[u8], rate: f64) -> Result<Self> {
-        let parsed: Self = serde_json::from_slice(file)?;
+        let parsed: Self = serde_json::from_str(&wire::json::repaired(file))?;
         let mut all = parsed
             .service_strategies
             .iter()

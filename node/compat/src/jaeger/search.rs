@@ -45,16 +45,16 @@ impl Criteria {
 }
 
 pub(super) fn service_is(name: &str) -> String {
-    format!("{} = {}", traceql::service(), string(name))
+    traceql::shown_service(name, format!("{} = {}", traceql::service(), string(name)))
 }
 
 /// The condition for a tag, on the field or attribute that the receivers map the tag to.
 fn tag(key: &str, value: &str) -> String {
     let attribute = traceql::tag(&PRECEDENCE, key, value);
     match (key, value, kind_of(value.as_bytes())) {
-        ("error", "true", _) => "status = error".to_owned(),
-        ("error", "false", _) => "status != error".to_owned(),
-        ("span.kind", _, Some(kind)) => format!("kind = {}", kind.word()),
+        ("error", "true", _) => any(["status = error".to_owned(), attribute]),
+        ("error", "false", _) => any(["status != error".to_owned(), attribute]),
+        ("span.kind", _, Some(kind)) => any([format!("kind = {}", kind.word()), attribute]),
         ("event", ..) => any([format!("event:name = {}", string(value)), attribute]),
         ("hostname", ..) => any([format!("resource.host.name = {}", string(value)), attribute]),
         _ => attribute,

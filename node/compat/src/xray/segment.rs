@@ -1,6 +1,7 @@
 //! Maps a segment document to spans: one for the segment, and one for each nested subsegment.
 //!
 //! Ids and times must be valid. Other members may have any type, because SDKs differ and users set some of them freely.
+//! A part that is invalid or still in progress is skipped, and its subsegments are kept.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -48,7 +49,7 @@ const AWS_RESOURCE: Names = &[
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Segment<'a> {
-    name: String,
+    name: Json,
     id: Json,
     trace_id: Json,
     parent_id: Json,
@@ -74,14 +75,18 @@ struct Segment<'a> {
     #[serde(borrow)]
     metadata: Option<&'a RawValue>,
     #[serde(borrow)]
-    subsegments: Option<Vec<&'a RawValue>>,
+    subsegments: Option<&'a RawValue>,
 }
 
 struct Document {
     builder: RequestBuilder,
     resource: ResourceId,
     trace_id: TraceId,
+    spans: u64,
     in_progress: u64,
+    invalid: u64,
+    /// The reason for the first invalid part.
+    flaw: Option<Error>,
 }
 
 /// Parses `1-6553f100-000102030405060708090a0b`.
@@ -115,34 +120,71 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
         trace_id: trace_id(&segment.trace_id).ok_or_else(|| Error::malformed("trace_id is missing or invalid"))?,
         resource: builder.resource(segment.take_resource().iter())?,
         builder,
+        spans: 0,
         in_progress: 0,
+        invalid: 0,
+        flaw: None,
     };
     document.add(&segment, SpanId::default(), 0)?;
-    let mut converted = document.builder.finish();
-    converted
-        .skipped
-        .extend((document.in_progress > 0).then_some(("in_progress", document.in_progress)));
-    Ok(converted)
+    if let Some(flaw) = document.flaw.filter(|_| document.spans == 0) {
+        return Err(flaw);
+    }
+    let skipped = [
+        ("in_progress", document.in_progress),
+        ("invalid_segment", document.invalid),
+    ];
+    Ok(Converted {
+        skipped: skipped.into_iter().filter(|(_, count)| *count > 0).collect(),
+        ..document.builder.finish()
+    })
 }
 
 impl Document {
+    /// Adds a segment and its subsegments. Fails only at the size limit.
     fn add(&mut self, segment: &Segment<'_>, enclosing: SpanId, depth: usize) -> Result<()> {
-        if depth > DEPTH_MAX {
-            return Err(Error::malformed(format!(
-                "subsegments are nested deeper than {DEPTH_MAX}"
-            )));
-        }
-        // The complete document follows under the same id, and a stored span cannot be replaced.
+        // The complete segment follows under the same id, and a stored span cannot be replaced.
         if segment.in_progress == true {
             self.in_progress += 1;
-            return Ok(());
+        } else {
+            match self.add_span(segment, enclosing, depth) {
+                Ok(()) => self.spans += 1,
+                Err(error @ Error::TooLarge { .. }) => return Err(error),
+                Err(flaw) => self.skip(flaw),
+            }
         }
+        let children = segment
+            .subsegments
+            .map(|list| serde_json::from_str::<Vec<&RawValue>>(list.get()));
+        let children = children.unwrap_or(Ok(Vec::new())).unwrap_or_else(|flaw| {
+            self.skip(flaw.into());
+            Vec::new()
+        });
+        for child in children {
+            match serde_json::from_str(child.get()) {
+                Ok(child) if depth < DEPTH_MAX => {
+                    self.add(&child, span_id(&segment.id).unwrap_or(enclosing), depth + 1)?
+                }
+                Ok(_) => self.skip(Error::malformed(format!(
+                    "subsegments are nested deeper than {DEPTH_MAX}"
+                ))),
+                Err(flaw) => self.skip(flaw.into()),
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, flaw: Error) {
+        self.invalid += 1;
+        self.flaw.get_or_insert(flaw);
+    }
+
+    fn add_span(&mut self, segment: &Segment<'_>, enclosing: SpanId, depth: usize) -> Result<()> {
         let invalid = |member| Error::malformed(format!("{member} is missing or invalid"));
         let time =
             |raw: Option<&RawValue>, member| raw.and_then(|raw| unix_nanos(raw.get())).ok_or_else(|| invalid(member));
         let mut span = Span::new(self.trace_id, span_id(&segment.id).ok_or_else(|| invalid("id"))?);
         span.parent_span_id = span_id(&segment.parent_id).unwrap_or(enclosing);
-        span.name = segment.name.as_bytes();
+        span.name = text(&segment.name).as_bytes();
         span.start_unix_nanos = time(segment.start_time, "start_time")?;
         span.end_unix_nanos = time(segment.end_time, "end_time")?.max(span.start_unix_nanos);
         span.kind = match segment.namespace.as_str() {
@@ -163,22 +205,20 @@ impl Document {
                 span.link(trace, id, b"", attributes.iter());
             }
         }
-        self.builder.push(self.resource, &span)?;
-        for child in segment.subsegments.iter().flatten() {
-            self.add(&serde_json::from_str(child.get())?, span.span_id, depth + 1)?;
-        }
-        Ok(())
+        self.builder.push(self.resource, &span)
     }
 }
 
 impl Segment<'_> {
-    /// Removes the members of `aws` that describe the process. A subsegment that is sent alone has no service name.
+    /// Removes the members of `aws` that describe the process. A subsegment that is sent alone names no service, and is
+    /// marked so that the live table gives it the resource of its parent.
     fn take_resource(&mut self) -> Attributes {
         let mut attributes = Attributes::default();
         if self.r#type == "subsegment" {
+            attributes.add(model::table::STREAMED_KEY, true);
             return attributes;
         }
-        attributes.add("service.name", self.name.as_str());
+        attributes.add("service.name", text(&self.name));
         attributes.add("service.version", self.service["version"].clone());
         attributes.add("aws.xray.origin", self.origin.take());
         attributes.add("cloud.provider", self.aws.is_object().then_some("aws"));
@@ -228,6 +268,17 @@ impl Segment<'_> {
         }
     }
 
+    /// The name of an AWS service or of an outside host. Neither sends spans, so the service graph needs it from here.
+    fn callee(&self) -> Option<&str> {
+        let name = match self.namespace.as_str()? {
+            "aws" => self.name.as_str(),
+            // Some SDKs name the subsegment by the whole URL.
+            "remote" if self.sql.is_null() => host(text(&self.http["request"]["url"])).or(host(text(&self.name))),
+            _ => None,
+        };
+        name.filter(|name| !name.is_empty() && self.annotations["peer.service"].is_null())
+    }
+
     fn attributes(&self) -> Attributes {
         let mut attributes = Attributes::default();
         attributes.add_named(&self.http, HTTP);
@@ -248,6 +299,7 @@ impl Segment<'_> {
                 _ => attributes.add(&format!("aws.{name}"), value.clone()),
             }
         }
+        attributes.add("peer.service", self.callee());
         attributes.add_members("", &self.annotations);
         let metadata: Option<BTreeMap<String, &RawValue>> =
             self.metadata.and_then(|raw| serde_json::from_str(raw.get()).ok());

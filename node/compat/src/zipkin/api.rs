@@ -8,9 +8,9 @@ use model::Scope;
 use query::field::Field;
 use serde_json::json;
 
-use super::encode::{PEER_SERVICE, to_json};
+use super::encode::to_json;
 use crate::plan::{Found, MICROSECOND, Plan, Request, Search, Selection, invalid, no_route, parse_ids, to_bytes};
-use crate::stored::trace_id_text;
+use crate::stored::{PEER_SERVICE, trace_id_text};
 use crate::traceql::{self, all, any, string};
 use crate::{Error, Result, dependencies};
 
@@ -100,7 +100,7 @@ fn search(request: &Request, lookback_nanos: u64) -> Result<Search> {
         (None, Some(_)) => return Err(Error::malformed("maxDuration is only valid with minDuration")),
         (min, max) => criteria.push(traceql::durations(min, max)?.join(" && ")),
     }
-    let service = name("serviceName").map(|name| any_case(&traceql::service(), name));
+    let service = name("serviceName").map(|name| traceql::shown_service(name, any_case(&traceql::service(), name)));
     let filters: Vec<_> = criteria
         .into_iter()
         .map(|criterion| all(service.clone().into_iter().chain([criterion])))
@@ -121,15 +121,34 @@ fn search(request: &Request, lookback_nanos: u64) -> Result<Search> {
 
 /// `key=value` is a tag; a word alone is an annotation or a tag with any value.
 fn annotation(term: &str) -> String {
+    // An event with attributes is shown as `name|{json}|dropped`.
+    if let Some((name, _)) = term.split_once("|{").filter(|(name, _)| !name.contains('=')) {
+        return any([name, term].map(|name| format!("event:name = {}", string(name))));
+    }
     let (key, value) = term.split_once('=').unwrap_or((term, ""));
-    match (key.trim(), value.trim()) {
-        ("error", "") => r#"(status = error || event:name = "error")"#.to_owned(),
-        ("error", "true") => "status = error".to_owned(),
-        ("error", message) => format!("status = error && statusMessage = {}", string(message)),
-        (key, "") => {
-            let tags = TAG_SCOPES.map(|scope| format!("{} != nil", Field::attribute(Some(scope), key)));
-            any(tags.into_iter().chain([format!("event:name = {}", string(key))]))
+    let (key, value) = (key.trim(), value.trim());
+    let attributes = TAG_SCOPES.map(|scope| Field::attribute(Some(scope), key));
+    let tag = traceql::tag(&TAG_SCOPES, key, value);
+    match (key, value) {
+        ("error", "true") => any(["status = error".to_owned(), tag]),
+        (_, "") => {
+            // The tag `error=false` is not shown.
+            let other_than = if key == "error" { r#""false""# } else { "nil" };
+            let field = match key {
+                "error" => Some("status = error"),
+                "otel.status_code" => Some("status = ok"),
+                "otel.scope.name" => Some(r#"instrumentation:name != """#),
+                "otel.scope.version" => Some(r#"instrumentation:version != """#),
+                _ => None,
+            };
+            let tags = attributes
+                .iter()
+                .map(|attribute| format!("{attribute} != {other_than}"));
+            any(tags
+                .chain(field.map(str::to_owned))
+                .chain([format!("event:name = {}", string(key))]))
         }
-        (key, value) => traceql::tag(&TAG_SCOPES, key, value),
+        ("error", message) => any([format!("(status = error && statusMessage = {})", string(message)), tag]),
+        _ => tag,
     }
 }

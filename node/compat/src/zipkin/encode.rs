@@ -11,10 +11,7 @@ use serde::Serialize;
 
 use crate::Result;
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
-use crate::stored::{self, StoredSpan, json_object, span_id_text, trace_id_text};
-
-/// Attributes that name the remote service, by precedence.
-pub(super) const PEER_SERVICE: [&str; 2] = ["peer.service", "service.peer.name"];
+use crate::stored::{self, PEER_SERVICE, StoredSpan, json_object, span_id_text, trace_id_text};
 
 type Tags<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 

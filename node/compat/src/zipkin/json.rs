@@ -2,8 +2,9 @@
 //!
 //! Both versions are read into one struct, so that spans sent to the other version's path get an error that names the
 //! right path. Values are read leniently, since hand-written reporters send numbers as tags, fractions as times and
-//! lone surrogates from truncation.
+//! lone surrogates from truncation. A span that is still invalid is skipped, unless the request has no valid one.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 
@@ -75,25 +76,54 @@ pub fn from_json_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
     })
 }
 
-fn convert(
-    body: &[u8],
-    bytes_max: usize,
-    push: fn(JsonSpan<'_>, &mut RequestBuilder) -> Result<()>,
-) -> Result<Converted> {
-    let mut builder = RequestBuilder::new(bytes_max);
-    let text = str::from_utf8(body).map(Into::into).unwrap_or_else(|_| {
-        builder.count_cut("invalid_utf8");
-        String::from_utf8_lossy(body)
-    });
-    let (mut json, mut pushed) = (serde_json::Deserializer::from_str(&text), Ok(()));
-    let each = |span| {
-        pushed = push(span, &mut builder);
-        pushed.is_ok()
+type Push = fn(JsonSpan<'_>, &mut RequestBuilder) -> Result<()>;
+
+fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
+    let body = wire::json::as_utf8(body);
+    let text = String::from_utf8_lossy(&body);
+    let new_builder = || {
+        let mut builder = RequestBuilder::new(bytes_max);
+        if matches!(text, Cow::Owned(_)) {
+            builder.count_cut("invalid_utf8");
+        }
+        builder
     };
-    let read = json.deserialize_seq(Elements(each, PhantomData));
-    pushed?;
-    read.and_then(|()| json.end())?;
-    Ok(builder.finish())
+    let mut builder = new_builder();
+    let error = match each_element(&text, |span| push(span, &mut builder)) {
+        Ok(()) => return Ok(builder.finish()),
+        Err(error @ Error::TooLarge { .. }) => return Err(error),
+        Err(error) => error,
+    };
+    // Finding the end of each span before it is parsed takes a second pass, so only flawed requests are read this way.
+    let (mut builder, mut valid, mut invalid) = (new_builder(), 0, 0);
+    each_element(&text, |raw: &RawValue| {
+        let span = serde_json::from_str(raw.get()).map_err(Error::from);
+        match span.and_then(|span| push(span, &mut builder)) {
+            Ok(()) => valid += 1,
+            Err(error @ Error::TooLarge { .. }) => return Err(error),
+            Err(_) => invalid += 1_u64,
+        }
+        Ok(())
+    })?;
+    if valid == 0_u64 {
+        return Err(error);
+    }
+    Ok(Converted {
+        skipped: vec![("invalid_span", invalid)],
+        ..builder.finish()
+    })
+}
+
+/// Passes each element of a JSON list to `visit`, up to the first error.
+fn each_element<'a, T: Deserialize<'a>>(text: &'a str, mut visit: impl FnMut(T) -> Result<()>) -> Result<()> {
+    let (mut json, mut visited) = (serde_json::Deserializer::from_str(text), Ok(()));
+    let each = |element| {
+        visited = visit(element);
+        visited.is_ok()
+    };
+    let read = json.deserialize_seq(Elements(each, PhantomData::<T>));
+    visited?;
+    Ok(read.and_then(|()| json.end())?)
 }
 
 #[derive(Default, Deserialize)]

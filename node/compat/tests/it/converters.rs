@@ -390,3 +390,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_invalid_zipkin_span_costs_only_itself_in_any_encoding() {
+    let text = r#"[{"timestamp":"soon"},{"traceId":"1","id":"2","name":"ä"},{"tags":[1]},7]"#;
+    let utf16 = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    for body in [text.into(), format!("\u{feff}{text}").into_bytes(), utf16] {
+        let converted = zipkin::from_json(&body, 1 << 20).unwrap();
+        assert_eq!(lines(&converted.request), ["{} 1/2<0 'ä' Unspecified 0-0 {}"]);
+        assert_eq!(converted.skipped, [("invalid_span", 3)]);
+    }
+}

@@ -75,7 +75,7 @@ fn a_segment_and_its_subsegment_become_two_spans() {
          "attributes": {"aws.xray.fault": true, "http.response.status_code": 500, "n": 1}},
         {"traceId": trace, "spanId": "00000000000000bb", "parentSpanId": "00000000000000aa", "name": "db", "kind": 3,
          "startTimeUnixNano": "1700000000001000000", "endTimeUnixNano": "1700000000002000000",
-         "status": {"code": 2, "message": "boom"}, "attributes": {"aws.xray.fault": true},
+         "status": {"code": 2, "message": "boom"}, "attributes": {"aws.xray.fault": true, "peer.service": "db"},
          "events": [{"timeUnixNano": "1700000000002000000", "name": "exception",
                      "attributes": {"exception.type": "E", "exception.message": "boom"}}]},
     ]);
@@ -107,34 +107,61 @@ fn members_get_the_names_of_the_semantic_conventions() {
 }
 
 #[test]
-fn a_subsegment_sent_alone_has_a_parent_and_no_service() {
+fn a_call_names_the_aws_service_or_the_host() {
+    let peer = |mut members: Value| {
+        members["type"] = "subsegment".into();
+        otlp(segment(members)).1[0]["attributes"]["peer.service"].clone()
+    };
+    assert_eq!(peer(json!({"namespace": "aws", "name": "DynamoDB"})), "DynamoDB");
+    let http = json!({"request": {"url": "https://me:secret@pay.example:8443/charge?id=1"}});
+    assert_eq!(peer(json!({"namespace": "remote", "http": http})), "pay.example");
+    assert_eq!(
+        peer(json!({"namespace": "remote", "name": "http://pay.example/1"})),
+        "pay.example"
+    );
+    assert!(peer(json!({"namespace": "local", "name": "work"})).is_null());
+}
+
+#[test]
+fn a_subsegment_sent_alone_has_a_parent_and_is_marked() {
     let (resource, spans) = otlp(segment(
         json!({"type": "subsegment", "parent_id": "1", "namespace": "local"}),
     ));
     assert_eq!(
         json!([resource, spans[0]["kind"], spans[0]["parentSpanId"]]),
-        json!([null, 1, "0000000000000001"])
+        json!([{"aws.xray.streamed": true}, 1, "0000000000000001"])
     );
 }
 
 #[test]
-fn a_segment_in_progress_is_counted_and_not_stored() {
-    let converted = convert(segment(
-        json!({"in_progress": true, "end_time": null, "subsegments": [segment(json!({}))]}),
-    ))
-    .unwrap();
-    assert_eq!(
-        (converted.request, converted.skipped),
-        (vec![], vec![("in_progress", 1)])
-    );
+fn an_open_or_invalid_part_costs_only_itself() {
+    let below = |mut members: Value, name: &str| {
+        members["subsegments"] = json!([segment(json!({"name": name}))]);
+        segment(members)
+    };
+    let parts = json!([
+        below(json!({"in_progress": true, "end_time": null}), "below open"),
+        below(json!({"start_time": "soon"}), "below invalid"),
+        7,
+        segment(json!({"name": "cut HALF", "subsegments": {}, "metadata": {"ratio": "NAN"}})),
+    ]);
+    let document = segment(json!({"in_progress": true, "subsegments": parts})).to_string();
+    let document = document.replace("HALF", "\\ud83d").replace("\"NAN\"", "NaN");
+    let (_, spans) = otlp(&document);
+    let names = Vec::from_iter(spans.as_array().unwrap().iter().map(|span| &span["name"]));
+    assert_eq!(json!(names), json!(["below open", "below invalid", "cut \u{fffd}"]));
+    let converted = convert(&document).unwrap();
+    assert_eq!(converted.skipped, [("in_progress", 2), ("invalid_segment", 3)]);
+    let request = format!("\u{feff}{}", json!({"TraceSegmentDocuments": [document]}));
+    assert_eq!(from_request(request.as_bytes(), 1 << 20), Ok((converted, Vec::new())));
 }
 
 #[test]
 fn invalid_and_oversized_documents_are_refused() {
     let nested = |depth| (0..depth).fold(segment(json!({})), |inner, _| segment(json!({"subsegments": [inner]})));
-    assert!(convert(nested(64)).is_ok());
+    assert_eq!(convert(nested(64)).unwrap().skipped, []);
+    assert_eq!(convert(nested(66)).unwrap().skipped, [("invalid_segment", 1)]);
     for (document, message) in [
-        (nested(65), "deeper than 64"),
         (segment(json!({"user": "u".repeat(256 << 10)})), "larger than"),
         (segment(json!({"trace_id": "1-0-1"})), "trace_id is"),
         (segment(json!({"id": "0"})), "id is"),

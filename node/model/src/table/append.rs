@@ -62,6 +62,7 @@ impl SpanTable {
     /// Returns the new row, or `None` for a duplicate. Errors as [`SpanTable::append`].
     pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
         let row = self.append(resource, scope, span)?;
+        self.take_parents_resource(row);
         let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
         let is_duplicate = |other: &u32| self.is_same_id(*other, row) && self.is_equal_span(*other, row);
         if self.span_index.find(hash, is_duplicate).is_some() {
@@ -70,6 +71,7 @@ impl SpanTable {
         }
         let rehash = |row: &u32| span_hash(&self.hasher, &self.trace, &self.span_id, *row);
         self.span_index.insert_unique(hash, row, rehash);
+        self.pass_resource_down(row);
         Ok(Some(row))
     }
 

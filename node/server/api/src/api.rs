@@ -66,7 +66,7 @@ use crate::context::NodeContext;
 use crate::net::Received;
 use crate::net::client_identity::Client;
 use crate::net::grpc;
-use crate::net::small_body::{read_message, read_posted};
+use crate::net::small_body::{read_json, read_message};
 use crate::process::cpu::CpuPool;
 use crate::span_metrics::counters::SpanCounters;
 use crate::telemetry::metrics::Metrics;
@@ -353,7 +353,7 @@ impl Api {
         if route == Route::TraceFile {
             return self.trace_file(body).await;
         }
-        let body = read_posted(body).await?;
+        let body = read_json(body).await?;
         match route {
             Route::TraceDiff => self.trace_diff(&head.headers, &body).await,
             Route::Compare => {

@@ -39,6 +39,7 @@ mod replay;
 mod resharding;
 mod restore;
 mod revision;
+mod shown_and_found;
 mod single_node;
 mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]

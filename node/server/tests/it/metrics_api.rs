@@ -15,6 +15,7 @@ const SECOND: u64 = 1_000_000_000;
 
 fn found() -> MetricsAnswer {
     MetricsAnswer {
+        step_nanos: 10 * SECOND,
         series: vec![
             Series {
                 labels: vec![

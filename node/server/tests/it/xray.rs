@@ -89,3 +89,31 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
     assert_eq!(trace("bank").await.unwrap().status(), 404);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn streamed_subsegments_get_the_service_of_their_segment_in_any_order() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start_with(folder.path(), "receivers: {xray: {tcp: 0}}").await;
+    let (client, now) = (reqwest::Client::new(), now_unix_nanos() / 1_000_000_000);
+    // Segment `b0` of `pay` is called by subsegment `a2` of `cart`. The last row repeats the first.
+    for (id, parent, service) in [
+        ("a2", "a1", None),
+        ("b1", "b0", None),
+        ("a1", "a0", None),
+        ("b0", "a2", Some("pay")),
+        ("a0", "", Some("cart")),
+        ("a3", "a0", None),
+        ("a2", "a1", None),
+    ] {
+        let document = json!({"id": id, "parent_id": parent, "trace_id": TRACE, "start_time": now, "end_time": now,
+            "name": service.unwrap_or("db"), "type": service.is_none().then_some("subsegment")});
+        let post = client.post(format!("http://{}/TraceSegments", node.addresses["xray-tcp"]));
+        let post = post.json(&json!({"TraceSegmentDocuments": [document.to_string()]}));
+        assert_eq!(strict::send(post).await.unwrap().status(), 200);
+    }
+    let search = client.get(format!("http://{}/api/search?q=%7B%7D", node.http));
+    let found: Value = serde_json::from_str(&strict::send(search).await.unwrap().text().await.unwrap()).unwrap();
+    let expected = json!({"cart": {"spanCount": 4}, "pay": {"spanCount": 2}});
+    assert_eq!(found["traces"][0]["serviceStats"], expected);
+    node.stop().await;
+}

@@ -4,13 +4,12 @@
 //! deviations ([`ExportRequest::note`], returned as OTLP's partial success warning): a byte order mark, UTF-16, several
 //! documents in one body, misspelt fields, the JSON of another product. A body that is not JSON at all is refused.
 
-use std::borrow::Cow;
-
 use model::limit::Grouped;
 use model::otlp;
 
 use super::Dialect;
 use super::read::Reader;
+use super::text::as_utf8;
 use crate::error::{Error, JsonReason};
 use crate::schema::Message;
 use crate::tempopb::table;
@@ -172,30 +171,4 @@ fn printable(name: &[u8]) -> String {
         _ => '?',
     })
     .collect()
-}
-
-/// Strips a byte order mark and converts from UTF-16, which Windows PowerShell writes.
-fn as_utf8(text: &[u8]) -> Cow<'_, [u8]> {
-    match text {
-        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
-        [0xff, 0xfe, text @ ..] => from_utf16(text, u16::from_le_bytes).into(),
-        [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes).into(),
-        [b'{', 0, ..] => from_utf16(text, u16::from_le_bytes).into(),
-        [0, b'{', ..] => from_utf16(text, u16::from_be_bytes).into(),
-        _ => Cow::Borrowed(text),
-    }
-}
-
-fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
-    let (pairs, rest) = text.as_chunks::<2>();
-    let mut out = Vec::with_capacity(text.len() / 2 + 16);
-    for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
-        match character {
-            Ok(character) => out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
-            // Written as invalid UTF-8, so that the reader repairs and counts it.
-            Err(_) => out.push(0xff),
-        }
-    }
-    out.extend_from_slice(rest);
-    out
 }

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use model::TraceId;
 use query::answer::Place;
+use query::ast::Body;
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use settings::query::QuerySettings;
@@ -199,8 +200,12 @@ impl Params {
         let parse = |text: &str| {
             let nanos = query::value::parse_duration(text).and_then(|nanos| u64::try_from(nanos).ok());
             nanos.ok_or_else(|| {
+                let flaw = match text.parse::<f64>() {
+                    Ok(0.0..) => "has no unit; write",
+                    _ => "is not",
+                };
                 refuse(format!(
-                    "invalid {name}: {:?} is not a duration such as 100ms or 1h30m",
+                    "invalid {name}: {:?} {flaw} a duration such as 100ms or 1h30m",
                     excerpt(text)
                 ))
             })
@@ -330,9 +335,13 @@ pub(crate) fn parse_trace(params: &Params, now_unix_nanos: u64) -> Result<TraceP
 pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchParams, ApiError> {
     let durations = durations(params)?;
     let query = match (params.get("q"), params.get("tags")) {
-        (Some(_), Some(_)) => return Err(refuse("invalid request: can't specify tags and q in the same query")),
-        // As in Tempo, `minDuration` and `maxDuration` are validated but ignored next to `q`.
-        (Some(query), None) => query.to_owned(),
+        (Some(_), tags) if tags.is_some() || params.tags.as_ref().is_some_and(|tags| !tags.is_empty()) => {
+            return Err(refuse("invalid request: can't specify tags and q in the same query"));
+        }
+        (Some(query), _) => {
+            check_length(query, rules)?;
+            with_durations(query, durations)?
+        }
         (None, tags) => legacy_query(params, tags, durations)?,
     };
     check_length(&query, rules)?;
@@ -475,6 +484,27 @@ fn durations(params: &Params) -> Result<(Option<u64>, Option<u64>), ApiError> {
     Ok((min, max))
 }
 
+/// Restricts a query to the traces within `minDuration` and `maxDuration`, by a last stage.
+fn with_durations(text: &str, (min, max): (Option<u64>, Option<u64>)) -> Result<String, ApiError> {
+    let bounds = [(">=", min), ("<=", max)].into_iter();
+    let bounds = bounds.filter_map(|(operator, nanos)| Some(format!("traceDuration {operator} {}ns", nanos?)));
+    let bounds = Vec::from_iter(bounds).join(" && ");
+    if bounds.is_empty() {
+        return Ok(text.to_owned());
+    }
+    let mut query = query::parse(text).map_err(invalid_query)?;
+    let filter = query::parse(&format!("{{ {bounds} }}")).map_err(invalid_query)?;
+    let spans = match &query.body {
+        Body::Search(pipeline) => Some(pipeline),
+        Body::Metrics(metrics) => metrics.single_pipeline(),
+    };
+    if let (Some(mut pipeline), Body::Search(filter)) = (spans.cloned(), filter.body) {
+        pipeline.stages.extend(filter.stages);
+        query.body = Body::Search(pipeline);
+    }
+    Ok(query.to_string())
+}
+
 /// Translates a search by `tags=k=v k2=v2` and durations into TraceQL. Each tag may match any span of the trace, as a
 /// case-insensitive substring.
 fn legacy_query(
@@ -506,7 +536,11 @@ fn legacy_query(
 }
 
 fn tag_filter(key: &str, value: &str) -> String {
-    let pattern = format!("(?i).*{}.*", regex_syntax::escape(value));
+    let mut pattern = format!("(?i).*{}.*", regex_syntax::escape(value));
+    // Clients put `C:\temp\new` between quotes without escaping it, so these characters also match their escapes.
+    for (character, either) in [('\n', r"(\n|\\n)"), ('\r', r"(\r|\\r)"), ('\t', r"(\t|\\t)")] {
+        pattern = pattern.replace(character, either);
+    }
     match key {
         "name" => format!("{{ name =~ {} }}", quoted(&pattern)),
         "root.name" => format!("{{ rootName =~ {} }}", quoted(&pattern)),
@@ -598,7 +632,17 @@ fn unquote(text: &str) -> Option<(String, &str)> {
                 'n' => value.push('\n'),
                 't' => value.push('\t'),
                 'r' => value.push('\r'),
-                other => value.push(other),
+                escaped @ ('"' | '\\') => value.push(escaped),
+                other => {
+                    let code = text.get(at + 2..at + 6).filter(|_| other == 'u');
+                    match code.and_then(|code| char::from_u32(u32::from_str_radix(code, 16).ok()?)) {
+                        Some(character) => {
+                            value.push(character);
+                            chars.nth(3);
+                        }
+                        None => value.extend(['\\', other]),
+                    }
+                }
             },
             other => value.push(other),
         }

@@ -79,11 +79,8 @@ fn search_params(request: tempopb::SearchRequest) -> Params {
     pairs.push(("maxDuration", number(request.max_duration_ms, "ms")));
     pairs.push(("limit", number(request.limit, "")));
     pairs.push(("spss", number(request.spans_per_span_set, "")));
-    if request.query.is_empty() {
-        return Params::from_pairs(pairs).with_tags(request.tags.into_iter().collect());
-    }
     pairs.push(("q", request.query));
-    Params::from_pairs(pairs)
+    Params::from_pairs(pairs).with_tags(request.tags.into_iter().collect())
 }
 
 /// A running query.

@@ -164,6 +164,8 @@ pub struct MetricsQuery {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct MetricsAnswer {
     pub series: Vec<Series>,
+    /// The time that one sample covers, which may be longer than requested.
+    pub step_nanos: u64,
     /// Whether series were dropped because of `series_max`.
     pub is_cut: bool,
     /// In a preview: samples of intervals that begin before this time may still grow. `None`: all samples are final.

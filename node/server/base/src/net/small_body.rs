@@ -44,6 +44,15 @@ where
     }
 }
 
+/// Reads the JSON body of a POST, as UTF-8: see [`wire::json::repaired`].
+pub async fn read_json<B>(body: B) -> Result<Bytes, ApiError>
+where
+    B: Body<Data = Bytes> + Send,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    Ok(wire::json::repaired(&read_posted(body).await?).into())
+}
+
 /// Reads the one message of a gRPC call, decompressed and without its prefix.
 pub async fn read_message<B>(headers: &HeaderMap, body: B) -> Result<Bytes, ApiError>
 where

@@ -98,7 +98,7 @@ async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Byte
             Err(why) => text_response(StatusCode::CONFLICT, why),
         },
         (COMMAND_PATH, &Method::POST) => {
-            let body = match crate::net::small_body::read_posted(body).await {
+            let body = match crate::net::small_body::read_json(body).await {
                 Ok(body) => body,
                 Err(refusal) => return text_response(refusal.kind.http_status(), refusal.message.into_owned()),
             };

@@ -23,6 +23,7 @@ pub(super) fn finish(
     set.keep_first(series_max);
     Ok(MetricsAnswer {
         series: set.series,
+        step_nanos: plan.intervals().step_nanos(),
         is_cut: set.is_cut,
         unfinished_to: None,
         stats,

@@ -3,6 +3,7 @@
 //! A label keeps the type of its group-by value, except that lists become text, because no client shows them. An
 //! incomplete result has the status PARTIAL and the reason in its body.
 
+use http::{HeaderName, HeaderValue};
 use query::metrics::{Series, SeriesExemplar};
 use query::value::Static;
 use settings::ByteSize;
@@ -17,6 +18,8 @@ use super::{
 use crate::api_error::ApiError;
 use crate::backend::querier::MetricsAnswer;
 
+/// The step of a range response, in seconds. Tempo's message has no field for it.
+const STEP_HEADER: HeaderName = HeaderName::from_static("x-vivace-step");
 const NANOS_PER_MILLI: u64 = 1_000_000;
 /// The minimum size of an encoded sample: tag, length, and the tag and varint of a present-day timestamp, with no
 /// value.
@@ -34,7 +37,10 @@ pub(crate) fn range(
         return Err(too_large(bytes_max));
     }
     let message = encode_bounded(range_message(answer, series_max), bytes_max)?;
-    encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)
+    let mut encoded = encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)?;
+    let step = HeaderValue::try_from((answer.step_nanos as f64 / 1e9).to_string());
+    encoded.headers.extend(step.ok().map(|step| (STEP_HEADER, step)));
+    Ok(encoded)
 }
 
 /// `tempopb.QueryInstantResponse`, always JSON.

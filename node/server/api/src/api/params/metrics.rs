@@ -50,13 +50,19 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     let intervals = if is_instant {
         Intervals::instant(start, end)
     } else {
-        let step = match step {
-            None | Some(0) if is_long_range => Intervals::auto_step_nanos(start, end).next_multiple_of(INTERVAL_NANOS),
+        let mut step = match step {
             None | Some(0) => Intervals::auto_step_nanos(start, end),
             Some(step) => step,
         };
         let count_max = u64::from(rules.query.metrics_intervals_max);
-        if (end - start).div_ceil(step) > count_max {
+        if is_long_range {
+            // Aligning the range adds up to two intervals.
+            let shortest = (end - start).div_ceil(count_max.saturating_sub(2).max(1));
+            step = step
+                .max(shortest)
+                .checked_next_multiple_of(INTERVAL_NANOS)
+                .unwrap_or(u64::MAX);
+        } else if (end - start).div_ceil(step) > count_max {
             return Err(refuse(format!(
                 "invalid step: too small, more than {count_max} intervals (metrics_intervals_max)"
             )));
@@ -102,15 +108,11 @@ impl MetricsParams {
 
 /// Refuses a range beyond `metrics_range_max` unless summaries answer it.
 fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> Result<(), ApiError> {
-    let advice = if plan.summary_pipelines().is_none() {
-        "Longer ranges are answered for rate(), count_over_time() and quantile_over_time(duration, ...) whose filter and by() \
-         name only resource.service.name, kind and status"
-    } else if !plan.intervals().is_instant() && !plan.intervals().are_of_whole_cells() {
-        "Longer ranges need a step that is a multiple of 5m, or none"
-    } else {
+    if plan.summary_pipelines().is_some() {
         return Ok(());
-    };
-
+    }
+    let advice = "Longer ranges are answered for rate(), count_over_time() and quantile_over_time(duration, ...) whose filter \
+                  and by() name only resource.service.name, kind and status";
     Err(refuse(format!(
         "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
         duration_text(range_nanos),

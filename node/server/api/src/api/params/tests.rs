@@ -193,7 +193,11 @@ fn tags_become_a_query_that_parses() {
             r#"{ ."error" =~ "(?i).*true.*" && ."error" > "" || ."error" = true }"#,
         ),
         // A string literal cannot hold a raw line break, but an attribute name can.
-        ("tags=a%3D%22b%5Cnc%22", r#"{ ."a" =~ "(?i).*b\nc.*" }"#),
+        ("tags=a%3D%22b%5Cnc%22", r#"{ ."a" =~ "(?i).*b(\\n|\\\\n)c.*" }"#),
+        (
+            r#"tags=a="App\Http\u00e4\users""#,
+            r#"{ ."a" =~ "(?i).*App\\\\Httpä\\\\users.*" }"#,
+        ),
         ("tags=name%3DGET%20%2Fa", r#"invalid"#),
         ("tags=name%3D%22GET%20%2Fa.b%22", r#"{ name =~ "(?i).*GET /a\\.b.*" }"#),
         (
@@ -246,7 +250,7 @@ fn grpc_tags_may_hold_any_text() {
     let generated = with_rules(|rules| parse_search(&params, rules)).unwrap().query;
     let expected = [
         "{ .\"a b=c\" =~ \"(?i).*é\u{7f}.*\" }",
-        "{ .\"quo\\\"ted\" =~ \"(?i).*new\\nline.*\" }",
+        r#"{ ."quo\"ted" =~ "(?i).*new(\\n|\\\\n)line.*" }"#,
         "{ .\"limit\" =~ \"(?i).*it's.*\" }",
         r#"{ ."back\\slash" =~ "(?i).*C:\\\\x.*" }"#,
     ];
@@ -264,7 +268,7 @@ fn errors_name_invalid_tags_and_durations() {
         ("tags=a%22b", "invalid tags: unexpected '\"' at pos 2"),
         (
             "minDuration=1",
-            "invalid minDuration: \"1\" is not a duration such as 100ms or 1h30m",
+            "invalid minDuration: \"1\" has no unit; write a duration such as 100ms or 1h30m",
         ),
         (
             "maxDuration=x",
@@ -280,8 +284,16 @@ fn errors_name_invalid_tags_and_durations() {
             assert_eq!(search(&format!("q=%7B%7D&{query}")).unwrap_err(), message, "beside q");
         }
     }
-    // As in Tempo, valid durations next to `q` are ignored.
-    assert_eq!(search("q=%7B%7D&minDuration=1s&maxDuration=2s"), search("q=%7B%7D"));
+}
+
+#[test]
+fn durations_apply_beside_q() {
+    let read = search("q={}||{kind=server}|select(name) with(slowest=true)&minDuration=1s&maxDuration=2s").unwrap();
+    let expected =
+        "{} || {kind=server} | select(name) | {traceDuration >= 1s && traceDuration <= 2s} with(slowest=true)";
+    assert_eq!(query::parse(&read.query).unwrap(), query::parse(expected).unwrap());
+    let both = Params::from_pairs(vec![("q", "{}".into())]).with_tags(vec![("a".into(), "b".into())]);
+    assert!(with_rules(|rules| parse_search(&both, rules)).is_err());
 }
 
 #[test]

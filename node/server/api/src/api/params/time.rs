@@ -97,11 +97,12 @@ fn rfc3339_nanos(text: &str) -> Option<u64> {
         }
     };
     let in_range = (1..=12).contains(&month)
-        && (1..=31).contains(&day)
         && hour < 24
         && minute < 60
         && second <= 60
         && (1970..=2500).contains(&year)
+        && (1..=days_since_epoch(year + month / 12, month % 12 + 1, 1) - days_since_epoch(year, month, 1))
+            .contains(&day)
         && offset.abs() < 24 * 60
         && fraction.len() <= 9;
     if !in_range {
@@ -188,6 +189,10 @@ mod tests {
         assert_eq!(rfc3339_nanos("1970-01-01T00:00:00Z"), Some(0));
         for bad in [
             "2024-13-01T00:00:00Z",
+            "2024-02-31T00:00:00Z",
+            "2023-02-29T00:00:00Z",
+            "2024-04-31T00:00:00Z",
+            "2024-12-32T00:00:00Z",
             "2024-01-01",
             "2024-01-01T00:00:00",
             "2024-1x-01T00:00:00Z",

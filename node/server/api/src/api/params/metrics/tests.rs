@@ -78,6 +78,15 @@ fn steps_are_seconds_or_durations() {
 }
 
 #[test]
+fn a_long_range_takes_any_step_and_rounds_it_up() {
+    let step = |days: u64, text: &str| times(&format!("q={{}}|rate()&since={days}d&step={text}")).2 / NANOS;
+    assert_eq!(
+        [step(7, "9450s"), step(2, "1ms"), step(2, "1h"), step(60, "1m")],
+        [9600, 300, 3600, 600]
+    );
+}
+
+#[test]
 fn exemplars_and_series_are_capped() {
     let read = |text: &str| {
         let read = range(&format!("q=x&{text}")).unwrap();

@@ -1,0 +1,110 @@
+//! The text of a JSON body, for every port: byte order mark, UTF-16, and the flaws that a strict parser refuses.
+
+use std::borrow::Cow;
+
+/// Strips a byte order mark and converts from UTF-16, which Windows PowerShell writes. Invalid UTF-8 stays.
+pub fn as_utf8(text: &[u8]) -> Cow<'_, [u8]> {
+    match text {
+        [0xef, 0xbb, 0xbf, text @ ..] => Cow::Borrowed(text),
+        [0xff, 0xfe, text @ ..] => from_utf16(text, u16::from_le_bytes).into(),
+        [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes).into(),
+        [b'{' | b'[' | b' ' | b'\t' | b'\r' | b'\n', 0, ..] => from_utf16(text, u16::from_le_bytes).into(),
+        [0, b'{' | b'[' | b' ' | b'\t' | b'\r' | b'\n', ..] => from_utf16(text, u16::from_be_bytes).into(),
+        _ => Cow::Borrowed(text),
+    }
+}
+
+fn from_utf16(text: &[u8], unit: fn([u8; 2]) -> u16) -> Vec<u8> {
+    let (pairs, rest) = text.as_chunks::<2>();
+    let mut out = Vec::with_capacity(text.len() / 2 + 16);
+    for character in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
+        match character {
+            Ok(character) => out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes()),
+            // Written as invalid UTF-8, so that the reader repairs and counts it.
+            Err(_) => out.push(0xff),
+        }
+    }
+    out.extend_from_slice(rest);
+    out
+}
+
+/// The numbers that Python writes although JSON has none for them.
+const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+
+/// [`as_utf8`] for a strict parser: invalid UTF-8 and escapes of half a surrogate pair become U+FFFD, and `NaN` and
+/// `Infinity` become strings.
+pub fn repaired(body: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&as_utf8(body)).into_owned();
+    if !["\\ud", "\\uD", "NaN", "Infinity"]
+        .iter()
+        .any(|flaw| text.contains(flaw))
+    {
+        return text;
+    }
+    let (mut out, mut rest, mut is_quoted) = (String::with_capacity(text.len()), text.as_str(), false);
+    while let Some(first) = rest.chars().next() {
+        let mut length = first.len_utf8();
+        match (first, code_unit(rest)) {
+            (_, Some(0xd800..0xdc00)) if matches!(code_unit(&rest[6..]), Some(0xdc00..0xe000)) => length = 12,
+            (_, Some(0xd800..0xe000)) => {
+                out.push(char::REPLACEMENT_CHARACTER);
+                rest = &rest[6..];
+                continue;
+            }
+            ('\\', _) if rest[1..].starts_with(['\\', '"']) => length = 2,
+            ('"', _) => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            _ => {
+                if let Some(word) = NOT_FINITE.into_iter().find(|word| rest.starts_with(word)) {
+                    out.extend(["\"", word, "\""]);
+                    rest = &rest[word.len()..];
+                    continue;
+                }
+            }
+        }
+        out.push_str(&rest[..length]);
+        rest = &rest[length..];
+    }
+    out
+}
+
+/// The value of the `\uXXXX` with which `text` begins.
+fn code_unit(text: &str) -> Option<u16> {
+    u16::from_str_radix(text.strip_prefix("\\u")?.get(..4)?, 16).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn flaws_are_repaired_and_nothing_else_changes() {
+        for (text, expected) in [
+            (
+                r#"["a\ud83d","\ude00\uD83D\uDE00"]"#,
+                "[\"a\u{fffd}\",\"\u{fffd}\\uD83D\\uDE00\"]",
+            ),
+            (r#"["\\ud83d","\"NaN"]"#, r#"["\\ud83d","\"NaN"]"#),
+            (r#"["\\",NaN,-Infinity]"#, r#"["\\","NaN","-Infinity"]"#),
+            ("\u{feff}[1]", "[1]"),
+        ] {
+            assert_eq!(repaired(text.as_bytes()), expected);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn valid_json_keeps_its_value_in_every_encoding(text in r#"(\\ud83d|NaN|["\\ä😀a]){0,8}"#) {
+            let json = serde_json::json!([text]).to_string();
+            prop_assert_eq!(&repaired(json.as_bytes()), &json);
+            for marked in [json.clone(), format!("\u{feff}{json}")] {
+                for bytes in [u16::to_le_bytes, u16::to_be_bytes] {
+                    prop_assert_eq!(&repaired(&Vec::from_iter(marked.encode_utf16().flat_map(bytes))), &json);
+                }
+            }
+            prop_assert!(repaired(text.as_bytes()).len() <= 2 * text.len());
+        }
+    }
+}
