@@ -4,7 +4,8 @@
 //! they can be sent between nodes.
 //!
 //! Invariants: spansets of a trace are ordered by their group values; spans of a spanset are ordered by start, then
-//! span id, and truncated to the requested number; `matched` counts them before truncation.
+//! span id, and truncated to the requested number; `matched` counts them before truncation. If the query begins with
+//! `&&` or `||`, the spans of the smaller operand come first: Kiali asks `{ service } && { }` and looks for the service.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -50,7 +51,7 @@ pub struct ServiceStats {
 pub struct SpansetMatch {
     /// The number of spans before truncation to spans-per-spanset.
     pub matched: u32,
-    /// The earliest of these spans.
+    /// The first of these spans.
     pub spans: Vec<SpanMatch>,
     /// Values of `by(...)` and of aggregates, labelled by their text (`by(kind)`).
     pub attributes: Vec<(String, Static)>,

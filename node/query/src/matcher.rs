@@ -7,11 +7,12 @@ use model::column::Verdict;
 
 use crate::check::compile_regex;
 use crate::error::Result;
-use crate::value::{CompareOp, Static};
+use crate::value::{CompareOp, Static, number, spelled_by};
 
 /// The condition that a value must satisfy. A value of another type than the literal's never matches, regardless of the
 /// operator, unless the literal is a string, as dashboard variables always are. Then numbers and booleans are compared with
-/// the parsed string, and patterns match the text that tag value lists show.
+/// the parsed string, and patterns match the text that tag value lists show. Likewise, text that spells a number
+/// or a boolean is compared with such a literal as that value.
 #[derive(Clone, Debug)]
 pub(crate) enum Matcher {
     /// Compare with a literal; never nil, never a list, never a regex operator.
@@ -50,7 +51,6 @@ impl Matcher {
             Matcher::Compare(CompareOp::Eq, Static::Str(literal)) => is_same(text, literal.as_bytes()),
             Matcher::Compare(CompareOp::Ne, Static::Str(literal)) => !is_same(text, literal.as_bytes()),
             Matcher::Compare(op, Static::Str(literal)) => op.accepts(text.cmp(literal.as_bytes())),
-            Matcher::Compare(..) => false,
             _ => std::str::from_utf8(text).is_ok_and(|text| self.accepts_str(text)),
         }
     }
@@ -58,7 +58,10 @@ impl Matcher {
     pub(crate) fn accepts_str(&self, text: &str) -> bool {
         match self {
             Matcher::Compare(op, Static::Str(literal)) => op.accepts(text.as_bytes().cmp(literal.as_bytes())),
-            Matcher::Compare(..) => false,
+            Matcher::Compare(op, literal) => {
+                let ordering = spelled_by(text).and_then(|value| value.order(literal));
+                ordering.is_some_and(|ordering| op.accepts(ordering))
+            }
             Matcher::OneOf(texts) => texts.contains(text),
             Matcher::Regex(regex) => regex.is_match(text),
             Matcher::NotRegex(regex) => !regex.is_match(text),
@@ -162,19 +165,6 @@ impl Matcher {
             wanted.extend(texts.iter().filter_map(|text| text.parse().ok().map(Static::Bool)));
         }
         Some(wanted)
-    }
-}
-
-/// Parses a string as a number.
-fn number(text: &str) -> Option<Static> {
-    // `inf` and `nan` are not treated as numbers.
-    let (first, last) = (text.as_bytes().first()?, text.as_bytes().last()?);
-    if !last.is_ascii_digit() || !(first.is_ascii_digit() || matches!(first, b'-' | b'+' | b'.')) {
-        return None;
-    }
-    match text.parse() {
-        Ok(number) => Some(Static::Int(number)),
-        Err(_) => text.parse().ok().map(Static::Float),
     }
 }
 

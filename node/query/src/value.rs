@@ -1,7 +1,8 @@
 //! Literal values of the language, their text, and how they compare.
 //!
 //! Numbers of all three kinds (int, float, duration in nanoseconds) compare with each other, and status and kind with
-//! integers. At run time, any other comparison across types is false, not an error: see [`Static::order`].
+//! integers. Text that spells a number or a boolean compares with one as that value. At run time, any other comparison
+//! across types is false, not an error: see [`Static::order`].
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -236,6 +237,15 @@ impl Static {
         }
     }
 
+    /// The value, or the number or boolean that a text spells: Zipkin's tags and Envoy's attributes are all text.
+    #[inline]
+    pub(crate) fn spelled(&self) -> Cow<'_, Static> {
+        match self {
+            Static::Str(text) => spelled_by(text).map_or(Cow::Borrowed(self), Cow::Owned),
+            _ => Cow::Borrowed(self),
+        }
+    }
+
     /// The order of two scalar values; `None` for incomparable types, nil, lists and NaN.
     ///
     /// Status and kind compare with integers by their OTLP number.
@@ -297,6 +307,28 @@ impl Static {
             other => other.to_string(),
         }
     }
+}
+
+/// Parses a string as a number.
+pub(crate) fn number(text: &str) -> Option<Static> {
+    // `inf` and `nan` are not treated as numbers.
+    let (first, last) = (text.as_bytes().first()?, text.as_bytes().last()?);
+    if !last.is_ascii_digit() || !(first.is_ascii_digit() || matches!(first, b'-' | b'+' | b'.')) {
+        return None;
+    }
+    match text.parse() {
+        Ok(number) => Some(Static::Int(number)),
+        Err(_) => text
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite())
+            .map(Static::Float),
+    }
+}
+
+/// Parses a string as a number or a boolean.
+pub(crate) fn spelled_by(text: &str) -> Option<Static> {
+    number(text).or_else(|| text.parse().ok().map(Static::Bool))
 }
 
 /// Exact comparison: converting the integer to f64 first would call 2^53 and 2^53+1 equal.

@@ -21,6 +21,7 @@ pub mod fsck;
 pub mod garbage_collector;
 pub mod hash_cell;
 pub mod head;
+pub mod hedged_reads;
 pub mod housekeeping;
 pub mod incomplete_uploads;
 pub mod jobs;

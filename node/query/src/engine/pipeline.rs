@@ -233,6 +233,38 @@ impl<'p, 'c> Run<'p, 'c> {
         Ok(Vec::new())
     }
 
+    /// If the first step combines spansets by `&&` or `||`: for each span of a matching trace, the size of the smallest
+    /// operand that holds it. Empty otherwise.
+    pub(crate) fn operand_sizes(&self, ordinal: u32) -> Result<Vec<u32>> {
+        let Some(Step::Spanset(first @ SpansetStep::Op(SpansetOp::And | SpansetOp::Or, ..))) = self.plan.steps.first()
+        else {
+            return Ok(Vec::new());
+        };
+        let run = self.ctx.run(ordinal)?;
+        let all = Spanset {
+            positions: (0..run.len() as u32).collect(),
+            attributes: Vec::new(),
+        };
+        let (mut sizes, mut operands) = (vec![u32::MAX; run.len()], vec![first]);
+        while let Some(operand) = operands.pop() {
+            if let SpansetStep::Op(SpansetOp::And | SpansetOp::Or, lhs, rhs) = operand {
+                operands.extend([&**lhs, &**rhs]);
+                continue;
+            }
+            self.join_steps.set(0);
+            let sets = self.spanset(operand, ordinal, run, &all);
+            // An operand that the match did not need may exceed the limit.
+            if self.join_steps.get() > self.ctx.budget.limits().join_steps_max {
+                continue;
+            }
+            let positions = coalesce(sets?).unwrap_or_default().positions;
+            for at in &positions {
+                sizes[*at as usize] = sizes[*at as usize].min(positions.len() as u32);
+            }
+        }
+        Ok(sizes)
+    }
+
     fn whole_trace(&self, ordinal: u32) -> Result<Vec<Spanset>> {
         let run = self.ctx.run(ordinal)?;
         let all = 0..run.len() as u32;
@@ -390,7 +422,8 @@ impl<'p, 'c> Run<'p, 'c> {
                         let mut values = Vec::with_capacity(set.positions.len());
                         for at in &set.positions {
                             let cell = runner.run(self.ctx, run.row(*at))?;
-                            values.extend(cell.items().iter().filter(|item| item.as_f64().is_some()).cloned());
+                            let items = cell.items().iter().map(|item| item.spelled().into_owned());
+                            values.extend(items.filter(|item| item.as_f64().is_some()));
                         }
                         fold(*aggregate, &values)
                     }

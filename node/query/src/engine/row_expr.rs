@@ -138,7 +138,7 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
         Node::Field(slot) => read(*slot),
         Node::Not(inner) => {
             let cell = run(inner, read)?;
-            let value = map(&cell.value, |item| match item {
+            let value = map(&cell.value, |item| match *item.spelled() {
                 Static::Bool(value) => Static::Bool(!value),
                 _ => Static::Nil,
             });
@@ -178,7 +178,7 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
 
 /// Whether a value in a boolean context is true; an array is true if any element is.
 pub(crate) fn is_true(cell: &Cell) -> bool {
-    cell.items().contains(&Static::Bool(true))
+    cell.items().iter().any(|item| *item.spelled() == Static::Bool(true))
 }
 
 fn map(value: &Static, f: impl Fn(&Static) -> Static) -> Static {
@@ -195,7 +195,13 @@ fn compare(op: CompareOp, lhs: &Cell, rhs: &Cell) -> bool {
         return false;
     }
     let mut pairs = left.iter().flat_map(|a| right.iter().map(move |b| (a, b)));
-    let holds = |(a, b): (&Static, &Static)| a.order(b).is_some_and(|ordering| op.accepts(ordering));
+    let holds = |(a, b): (&Static, &Static)| {
+        let ordering = match (a, b) {
+            (Static::Str(_), Static::Str(_)) => a.order(b),
+            _ => a.spelled().order(&b.spelled()),
+        };
+        ordering.is_some_and(|ordering| op.accepts(ordering))
+    };
     match op.wants_all() && !lhs.each && !rhs.each {
         true => pairs.all(holds),
         false => pairs.any(holds),
@@ -203,7 +209,7 @@ fn compare(op: CompareOp, lhs: &Cell, rhs: &Cell) -> bool {
 }
 
 fn negate(value: &Static) -> Static {
-    match value {
+    match &*value.spelled() {
         Static::Int(v) => v.checked_neg().map_or(Static::Nil, Static::Int),
         Static::Duration(v) => v.checked_neg().map_or(Static::Nil, Static::Duration),
         Static::Float(v) => Static::Float(-v),
@@ -218,6 +224,8 @@ fn negate(value: &Static) -> Static {
 pub(crate) fn arith(op: ArithOp, lhs: &Static, rhs: &Static) -> Static {
     use Static::{Duration, Float, Int};
     let whole = |value: Option<i64>, wrap: fn(i64) -> Static| value.map_or(Static::Nil, wrap);
+    let (lhs, rhs) = (lhs.spelled(), rhs.spelled());
+    let (lhs, rhs) = (&*lhs, &*rhs);
     match (lhs, rhs) {
         (Int(a), Int(b)) => match op {
             ArithOp::Pow if *b < 0 => float(op, *a as f64, *b as f64),

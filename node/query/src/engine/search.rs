@@ -72,6 +72,8 @@ pub struct Find {
     place: Place,
     rows: TraceRows,
     sets: Vec<Spanset>,
+    /// See [`Run::operand_sizes`].
+    operand_sizes: Vec<u32>,
 }
 
 /// The rows of a trace, ascending.
@@ -95,7 +97,7 @@ impl Find {
             TraceRows::List(rows) => rows.len() * 4,
         };
         let of_set = |set: &Spanset| 64 + set.positions.len() * 4 + set.attributes.len() * 64;
-        64 + listed + self.sets.iter().map(of_set).sum::<usize>()
+        64 + listed + 4 * self.operand_sizes.len() + self.sets.iter().map(of_set).sum::<usize>()
     }
 
     fn run(&self) -> TraceRun<'_> {
@@ -229,7 +231,13 @@ pub(crate) fn find(
                 TraceRun::Range(start, end) => TraceRows::Range(start, end),
                 TraceRun::List(rows) => TraceRows::List(rows.to_vec()),
             };
-            finds.whole.push(Find { place, rows, sets });
+            let operand_sizes = run.operand_sizes(ordinal)?;
+            finds.whole.push(Find {
+                place,
+                rows,
+                sets,
+                operand_sizes,
+            });
             if finds.whole.len() == search.request.limit {
                 break;
             }
@@ -313,8 +321,12 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
         let run = find.run();
         let mut sets = Vec::with_capacity(find.sets.len());
         for set in &find.sets {
-            let mut rows: Vec<u32> = set.positions.iter().map(|at| run.row(*at)).collect();
-            rows.sort_by_cached_key(|row| (starts.get_sparse(*row), span_id(&ids, *row)));
+            let mut positions = set.positions.clone();
+            positions.sort_by_cached_key(|at| {
+                let (size, row) = (find.operand_sizes.get(*at as usize).copied(), run.row(*at));
+                (size, starts.get_sparse(row), span_id(&ids, row))
+            });
+            let mut rows: Vec<u32> = positions.into_iter().map(|at| run.row(at)).collect();
             if search.request.spans_per_spanset > 0 {
                 rows.truncate(search.request.spans_per_spanset);
             }

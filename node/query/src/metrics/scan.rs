@@ -345,7 +345,11 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
         Ok(match &source {
             Measure::Nothing => None,
             Measure::Duration(_) => Some(durations[row as usize].max(0) as f64 / 1e9),
-            Measure::Field(runner) => runner.run(ctx, row)?.items().iter().find_map(seconds),
+            Measure::Field(runner) => runner
+                .run(ctx, row)?
+                .items()
+                .iter()
+                .find_map(|item| seconds(&item.spelled())),
         })
     };
     let candidates = match plan.exemplars {
@@ -408,10 +412,11 @@ fn tally_field<'c>(
         let cell = runner.run(ctx, row)?;
         let mut slot = None;
         for value in cell.items() {
-            let Some(number) = seconds(value) else { continue };
+            let value = value.spelled();
+            let Some(number) = seconds(&value) else { continue };
             let at = slot.or_else(|| tally.slot(group, index)).ok_or(OUT_OF_RANGE)?;
             slot = Some(at);
-            tally.add(at, value, number, weights.of(row));
+            tally.add(at, &value, number, weights.of(row));
             counted.insert(row);
         }
     }

@@ -216,11 +216,11 @@ impl Trace {
         };
         match expr {
             SpansetExpr::Filter(filter) => {
-                let kept = input.spans.iter().copied().filter(|at| {
-                    filter
-                        .as_ref()
-                        .is_none_or(|expr| self.value(expr, *at).0.contains(&Static::Bool(true)))
-                });
+                let kept = input
+                    .spans
+                    .iter()
+                    .copied()
+                    .filter(|at| filter.as_ref().is_none_or(|expr| self.is_true(expr, *at)));
                 keep(kept.collect(), input.attributes.clone())
             }
             SpansetExpr::Pipeline(pipeline) => self.stages(pipeline, input.clone()),
@@ -318,7 +318,10 @@ impl Trace {
                     None => Static::Int(set.spans.len() as i64),
                     Some(expr) => {
                         let values = set.spans.iter().flat_map(|at| self.value(expr, *at).0);
-                        fold(*aggregate, values.filter(|v| v.as_f64().is_some()).collect())
+                        fold(
+                            *aggregate,
+                            values.map(|v| spelled(&v)).filter(|v| v.as_f64().is_some()).collect(),
+                        )
                     }
                 };
                 if value != Static::Nil {
@@ -327,6 +330,26 @@ impl Trace {
                 value
             }
         }
+    }
+
+    fn is_true(&self, expr: &Expr, at: usize) -> bool {
+        self.value(expr, at).0.iter().any(|v| spelled(v) == Static::Bool(true))
+    }
+
+    /// The size of the smallest operand of `&&` and `||` that holds the span.
+    fn operand_size(&self, expr: &SpansetExpr, at: usize) -> usize {
+        if let SpansetExpr::Op {
+            op: SpansetOp::And | SpansetOp::Or,
+            lhs,
+            rhs,
+        } = expr
+        {
+            return self.operand_size(lhs, at).min(self.operand_size(rhs, at));
+        }
+        let (spans, attributes) = ((0..self.spans.len()).collect(), Vec::new());
+        let set = coalesce(self.spanset(expr, &Set { spans, attributes }));
+        set.filter(|set| set.spans.contains(&at))
+            .map_or(usize::MAX, |set| set.spans.len())
     }
 
     /// Evaluates an expression for a span.
@@ -338,7 +361,7 @@ impl Trace {
             Expr::Field(field) => self.field(field, at),
             Expr::Not(inner) => {
                 let (values, each) = self.value(inner, at);
-                let negated = values.iter().filter_map(|v| match v {
+                let negated = values.iter().filter_map(|v| match spelled(v) {
                     Static::Bool(v) => Some(Static::Bool(!v)),
                     _ => None,
                 });
@@ -346,7 +369,7 @@ impl Trace {
             }
             Expr::Neg(inner) => {
                 let (values, each) = self.value(inner, at);
-                let zero = |v: &Static| match v {
+                let zero = |v: &Static| match &spelled(v) {
                     Static::Float(v) => Static::Float(-v),
                     Static::Duration(_) => arith(ArithOp::Sub, &Static::Duration(0), v),
                     v => arith(ArithOp::Sub, &Static::Int(0), v),
@@ -354,9 +377,7 @@ impl Trace {
                 (values.iter().map(zero).collect(), each)
             }
             Expr::Logic(op, operands) => {
-                let mut values = operands
-                    .iter()
-                    .map(|o| self.value(o, at).0.contains(&Static::Bool(true)));
+                let mut values = operands.iter().map(|o| self.is_true(o, at));
                 truth(if *op == LogicOp::And {
                     values.all(|v| v)
                 } else {
@@ -387,7 +408,7 @@ impl Trace {
                     (_, Static::Str(text), value) if literal(lhs) => {
                         op.flipped().is_some_and(|op| compare_with_text(op, value, text))
                     }
-                    _ => a.order(b).is_some_and(|o| op.accepts(o)),
+                    _ => spelled(a).order(&spelled(b)).is_some_and(|o| op.accepts(o)),
                 };
                 let mut pairs = left.0.iter().flat_map(|a| right.0.iter().map(move |b| (a, b)));
                 let all = op.wants_all() && !left.1 && !right.1;
@@ -511,10 +532,15 @@ impl Trace {
             .map_or(String::new(), |v| v.display())
     }
 
-    fn answer(&self, query: &Query, request: &SearchRequest, sets: Vec<Set>) -> TraceMatch {
+    fn answer(&self, query: &Query, request: &SearchRequest, mut sets: Vec<Set>) -> TraceMatch {
         let mut shown = Vec::new();
         if let Body::Search(pipeline) = &query.body {
             mentioned(pipeline, &mut shown);
+            if let Some(Stage::Spanset(first @ SpansetExpr::Op { .. })) = pipeline.stages.first() {
+                for set in &mut sets {
+                    set.spans.sort_by_key(|at| self.operand_size(first, *at));
+                }
+            }
         }
         let span = |at: usize| {
             let mut attributes: Vec<(String, Static)> = Vec::new();
@@ -568,6 +594,13 @@ impl Trace {
             services,
         }
     }
+}
+
+/// The number or boolean that a text spells; any other value as it is.
+pub(crate) fn spelled(value: &Static) -> Static {
+    let Static::Str(text) = value else { return value.clone() };
+    let number = text.parse().map(Static::Int).or(text.parse().map(Static::Float)).ok();
+    number.or(text.parse().map(Static::Bool).ok()).unwrap_or(value.clone())
 }
 
 /// Compares a number or boolean with a string literal, by parsing the literal.
@@ -653,6 +686,7 @@ fn merge_attributes(mut mine: Vec<(String, Static)>, more: Vec<(String, Static)>
 }
 
 fn arith(op: ArithOp, lhs: &Static, rhs: &Static) -> Static {
+    let (lhs, rhs) = (&spelled(lhs), &spelled(rhs));
     let (Some(a), Some(b)) = (lhs.as_f64(), rhs.as_f64()) else {
         return Static::Nil;
     };

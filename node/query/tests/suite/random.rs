@@ -14,6 +14,7 @@ fn any_value() -> impl Strategy<Value = Value> {
     let scalar = prop_oneof![
         4 => (0..4i64).prop_map(Value::Int),
         4 => proptest::sample::select(vec!["a", "b", "ab"]).prop_map(|t| Value::String(t.to_owned())),
+        2 => proptest::sample::select(vec!["1", "02", "0.50", "true", "false"]).prop_map(|t| Value::String(t.to_owned())),
         1 => proptest::sample::select(vec![0.5, 1.0, 2.0]).prop_map(Value::Double),
         1 => any::<bool>().prop_map(Value::Bool),
     ];

@@ -47,7 +47,11 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 | Function::HistogramOverTime(f) => trace.field(f, at).0,
                 Function::Compare { .. } => panic!("the reference does not support this function"),
             };
-            let values: Vec<Static> = values.into_iter().filter(|v| v.as_f64().is_some()).collect();
+            let values: Vec<Static> = values
+                .iter()
+                .map(naive::spelled)
+                .filter(|v| v.as_f64().is_some())
+                .collect();
             if !values.is_empty() {
                 groups.entry(labels.join(" ")).or_insert_with(|| vec![vec![]; points])[index].extend(values);
             }

@@ -85,12 +85,12 @@ impl Decoded {
     }
 }
 
-/// A cached value and the bytes read to produce it. A cache hit is charged the same, so that a query's limits do not
+/// A cached value and the file's columns that were read to produce it. A cache hit is charged for them, so that a query's limits do not
 /// depend on earlier queries.
 #[derive(Debug, Clone)]
 pub struct CachedItem {
     pub decoded: Decoded,
-    pub read_bytes: u64,
+    pub read_columns: Arc<[usize]>,
 }
 
 /// The part of a row group that an entry holds.
@@ -122,7 +122,7 @@ impl Weighter<Key, CachedItem> for ByBytes {
             Part::Rows(_, rows) => size_of_val(&**rows),
             _ => 0,
         };
-        (item.decoded.heap_bytes() + rows + ENTRY_BYTES) as u64
+        (item.decoded.heap_bytes() + rows + size_of_val(&*item.read_columns) + ENTRY_BYTES) as u64
     }
 }
 
@@ -171,9 +171,9 @@ impl DecodedCache {
     }
 
     /// Inserts a freshly decoded value and counts the miss.
-    pub fn keep(&self, key: Key, decoded: Decoded, read_bytes: u64) {
+    pub fn keep(&self, key: Key, decoded: Decoded, read_columns: Arc<[usize]>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.entries.insert(key, CachedItem { decoded, read_bytes });
+        self.entries.insert(key, CachedItem { decoded, read_columns });
     }
 }
 
@@ -202,9 +202,9 @@ mod tests {
     #[test]
     fn entries_are_keyed_by_object_row_group_and_part() {
         let cache = DecodedCache::new(1 << 20);
-        cache.keep(key("a", 4, Part::Column(ColumnRef::Start)), column(10), 33);
+        cache.keep(key("a", 4, Part::Column(ColumnRef::Start)), column(10), [33].into());
         let item = cache.get(&key("a", 4, Part::Column(ColumnRef::Start))).unwrap();
-        assert_eq!(item.read_bytes, 33);
+        assert_eq!(*item.read_columns, [33]);
         for other in [
             key("b", 4, Part::Column(ColumnRef::Start)),
             key("a", 5, Part::Column(ColumnRef::Start)),
@@ -225,7 +225,11 @@ mod tests {
         let capacity = 1 << 20;
         let cache = DecodedCache::new(capacity);
         for offset in 0..2_000 {
-            cache.keep(key("a", offset, Part::Column(ColumnRef::Start)), column(1_000), 0);
+            cache.keep(
+                key("a", offset, Part::Column(ColumnRef::Start)),
+                column(1_000),
+                Arc::default(),
+            );
         }
         assert!(
             (capacity / 4..=capacity).contains(&cache.kept_bytes()),
@@ -233,7 +237,7 @@ mod tests {
             cache.kept_bytes()
         );
         // Larger than the whole cache.
-        cache.keep(key("b", 0, Part::Traces), column(1 << 20), 0);
+        cache.keep(key("b", 0, Part::Traces), column(1 << 20), Arc::default());
         assert!(cache.kept_bytes() <= capacity);
     }
 }

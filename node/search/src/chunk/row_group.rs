@@ -4,6 +4,9 @@
 //! announces ([`Chunk::expect`]) are prefetched together. Decoded columns are kept while the chunk lives, and in the
 //! [`crate::caches::decoded_cache`] for other queries.
 //!
+//! A chunk charges each of the file's columns once, wherever its bytes or values come from, so that a query costs the
+//! same however warm the caches are.
+//!
 //! Fetching blocks the thread, so a chunk must not be used on the async runtime's threads.
 
 mod attributes;
@@ -14,7 +17,7 @@ mod sorted;
 mod stored;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -92,8 +95,10 @@ pub struct RowGroupChunk {
     prefetched: Mutex<Vec<(Vec<usize>, RowGroup)>>,
     fetched: AtomicU64,
     fetches: AtomicU64,
-    /// Bytes of the decoded columns, regardless of when they were fetched.
-    decoded: AtomicU64,
+    /// The file's columns in the order of their use, with repetitions: a cached part remembers those that it came from.
+    used: Mutex<Vec<usize>>,
+    /// The file's columns whose bytes were charged.
+    charged: Mutex<BTreeSet<usize>>,
     /// Bytes charged to the budget.
     held: AtomicUsize,
 }
@@ -120,7 +125,8 @@ impl RowGroupChunk {
             prefetched: Mutex::default(),
             fetched: AtomicU64::new(0),
             fetches: AtomicU64::new(0),
-            decoded: AtomicU64::new(0),
+            used: Mutex::default(),
+            charged: Mutex::default(),
             held: AtomicUsize::new(0),
         }
     }
@@ -138,15 +144,34 @@ impl RowGroupChunk {
     fn take_fetched(&self, fetched: block::Result<RowGroup>) -> query::Result<RowGroup> {
         let row_group = fetched.map_err(read_error)?;
         self.fetches.fetch_add(1, Ordering::Relaxed);
-        self.spend(row_group.bytes() as u64)?;
         Ok(row_group)
     }
 
-    fn spend(&self, bytes: u64) -> query::Result<()> {
+    /// Charges the stored bytes of those of the file's columns that this chunk has not charged yet.
+    fn charge(&self, columns: &[usize]) -> query::Result<()> {
+        let mut charged = self.charged.lock();
+        let new: Vec<usize> = columns
+            .iter()
+            .copied()
+            .filter(|column| charged.insert(*column))
+            .collect();
+        drop(charged);
+        let ranges = self.block.block().ranges(self.group, Columns::Some(&new));
+        let bytes: u64 = ranges
+            .map_err(read_error)?
+            .iter()
+            .map(|range| range.end - range.start)
+            .sum();
         self.fetched.fetch_add(bytes, Ordering::Relaxed);
         self.fetch_context
             .budget
             .spend_bytes(usize::try_from(bytes).unwrap_or(usize::MAX))
+    }
+
+    /// Charges columns from which the part that is being decoded is made.
+    fn use_columns(&self, columns: &[usize]) -> query::Result<()> {
+        self.used.lock().extend_from_slice(columns);
+        self.charge(columns)
     }
 
     /// Looks up a part in the decoded cache, and charges a hit as if it had been read.
@@ -155,19 +180,20 @@ impl RowGroupChunk {
             return Ok(None);
         };
         let Some(cached) = cache.get(&key) else { return Ok(None) };
-        self.spend(cached.read_bytes)?;
+        self.use_columns(&cached.read_columns)?;
         Ok(Some(cached.decoded))
     }
 
-    /// Caches a part. `before` is the value of [`RowGroupChunk::decoded_bytes`] before the part was decoded.
-    fn store_in_cache(&self, part: &Part, decoded: Decoded, before: u64) {
+    /// Caches a part. `before` is the value of [`RowGroupChunk::columns_used`] before the part was decoded.
+    fn store_in_cache(&self, part: &Part, decoded: Decoded, before: usize) {
         if let Some((cache, key)) = self.cache_entry(part) {
-            cache.keep(key, decoded, self.decoded_bytes() - before);
+            let columns: BTreeSet<usize> = self.used.lock()[before..].iter().copied().collect();
+            cache.keep(key, decoded, columns.into_iter().collect());
         }
     }
 
-    fn decoded_bytes(&self) -> u64 {
-        self.decoded.load(Ordering::Relaxed)
+    fn columns_used(&self) -> usize {
+        self.used.lock().len()
     }
 
     fn fence(&self) -> Option<&Fence> {
@@ -190,9 +216,7 @@ impl RowGroupChunk {
     /// Fetches and decodes columns. Retries the fetch once if they are corrupt.
     fn fetch<T>(&self, columns: &[usize], decode: impl Fn(&RowGroup) -> block::Result<T>) -> query::Result<T> {
         let (block, wanted) = (self.block.block(), Columns::Some(columns));
-        let ranges = block.ranges(self.group, wanted).map_err(read_error)?;
-        let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-        self.decoded.fetch_add(bytes, Ordering::Relaxed);
+        self.use_columns(columns)?;
         let is_prefetched = |(_, prefetched): &&(Vec<usize>, RowGroup)| prefetched.has(columns);
         let prefetched = self.prefetched.lock().iter().find(is_prefetched).cloned();
         let first = decode(&match prefetched {
@@ -301,7 +325,7 @@ impl RowGroupChunk {
         let loaded = match self.cached(&Part::Traces)? {
             Some(Decoded::Traces(traces)) => traces,
             _ => {
-                let before = self.decoded_bytes();
+                let before = self.columns_used();
                 let loaded = Arc::new(self.load_traces()?);
                 self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
                 loaded
@@ -331,7 +355,7 @@ impl RowGroupChunk {
     }
 
     fn read_and_cache(&self, column: &ColumnRef) -> query::Result<Arc<[Arc<Column>]>> {
-        let before = self.decoded_bytes();
+        let before = self.columns_used();
         let read: Arc<[Arc<Column>]> = self.read(column)?.into_iter().map(Arc::new).collect();
         let part = Part::Column(column.clone());
         self.store_in_cache(&part, Decoded::Columns(Arc::clone(&read)), before);
@@ -344,7 +368,7 @@ impl RowGroupChunk {
         if let Some(Decoded::Columns(columns)) = self.cached(&part)? {
             return Ok(Some(columns));
         }
-        let before = self.decoded_bytes();
+        let before = self.columns_used();
         let Some(read) = self.read_at(column, rows)? else {
             return Ok(None);
         };
@@ -359,7 +383,7 @@ impl RowGroupChunk {
         if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
             return self.columns_once(column);
         }
-        let before = self.decoded_bytes();
+        let before = self.columns_used();
         let columns = match self.few_rows(column, rows)? {
             Some(columns) => columns,
             None => {
@@ -470,8 +494,13 @@ impl Chunk for RowGroupChunk {
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
-        let columns = self.missing_columns(expected)?;
         // Prefetching a single column gains nothing.
+        let uncharged = self.uncharged_columns(expected)?;
+        if uncharged.len() <= 1 {
+            return Ok(());
+        }
+        self.charge(&uncharged)?;
+        let columns = self.missing_columns(expected)?;
         if columns.len() > 1 {
             let fetched = self.wait(self.block.block().row_group(self.group, Columns::Some(&columns)))?;
             self.keep_prefetched(columns, fetched)?;
@@ -497,7 +526,7 @@ impl Chunk for RowGroupChunk {
             let loaded = match self.cached(&Part::Trees)? {
                 Some(Decoded::Trees(trees)) => trees,
                 _ => {
-                    let before = self.decoded_bytes();
+                    let before = self.columns_used();
                     let loaded = Arc::new(self.load_trees()?);
                     self.store_in_cache(&Part::Trees, Decoded::Trees(Arc::clone(&loaded)), before);
                     loaded

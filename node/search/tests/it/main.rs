@@ -7,6 +7,7 @@
 extern crate vivace_search as search;
 
 mod against_naive;
+mod charges;
 mod cold_search;
 mod corpus;
 mod counted;

@@ -77,7 +77,7 @@ pub fn folder(settings: &NodeSettings) -> PathBuf {
 }
 
 /// A reader of blocks with fewer and shorter retries than the main client: a query waits for each read, and a failed
-/// read loses no data.
+/// read loses no data. Slow reads of a bucket are hedged.
 pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyhow::Result<Arc<dyn RangeReader>> {
     if settings.storage.r#type == StorageType::Filesystem {
         let reader = Arc::new(StoreReader::new(objects));
@@ -87,7 +87,8 @@ pub fn for_reads(settings: &NodeSettings, objects: Arc<dyn ObjectStore>) -> anyh
     let storage = &mut short_retries.storage;
     storage.retries_max = storage.retries_max.min(READ_RETRIES_MAX);
     storage.retry_budget = storage.retry_budget.min(READ_RETRY_BUDGET);
-    Ok(Arc::new(StoreReader::new(open(&short_retries)?)))
+    let reader = Arc::new(StoreReader::new(open(&short_retries)?));
+    Ok(Arc::new(shard::hedged_reads::HedgedReader::new(reader)))
 }
 
 /// Credentials for another AWS service: from two files (access key id and secret), or from the default credential

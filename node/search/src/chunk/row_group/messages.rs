@@ -28,6 +28,7 @@ impl RowGroupChunk {
     /// The tail, decoded into columns.
     pub(super) fn tail(&self) -> query::Result<&TailAttributes> {
         if let Some(tail) = self.tail.get() {
+            self.use_columns(&[Field::Tail.ordinal()])?;
             return Ok(tail);
         }
         let tail = self.fetch_fields(&[Field::Tail], RowGroup::tail_attributes)?;

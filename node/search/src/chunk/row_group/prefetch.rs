@@ -21,6 +21,7 @@ pub(crate) fn prefetch_all<'c>(
 ) -> query::Result<()> {
     let mut missing: Vec<(&RowGroupChunk, Vec<usize>)> = Vec::new();
     for chunk in chunks {
+        chunk.charge(&chunk.uncharged_columns(expected)?)?;
         let columns = chunk.missing_columns(expected)?;
         if !columns.is_empty() {
             missing.push((chunk, columns));
@@ -73,23 +74,40 @@ impl RowGroupChunk {
         Ok(())
     }
 
+    /// The file's columns that are still to be charged for `expected`, cached or not.
+    pub(super) fn uncharged_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
+        let mut columns = self.expected_columns(expected, &|_| false)?;
+        let charged = self.charged.lock();
+        columns.retain(|column| !charged.contains(column));
+        Ok(columns)
+    }
+
     /// The file's columns that are still to be fetched for `expected`.
     pub(super) fn missing_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
+        let mut columns = self.expected_columns(expected, &|part| self.is_cached(part))?;
+        let prefetched = self.prefetched.lock();
+        columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
+        Ok(columns)
+    }
+
+    /// The file's columns for the expected parts that neither this chunk nor the cache has.
+    fn expected_columns(&self, expected: &Expected, is_cached: &dyn Fn(&Part) -> bool) -> query::Result<Vec<usize>> {
         let mut columns = Vec::new();
-        if expected.traces && self.traces.get().is_none() && !self.is_cached(&Part::Traces) {
+        if expected.traces && self.traces.get().is_none() && !is_cached(&Part::Traces) {
             columns.extend([Field::TraceId.ordinal(), Field::TraceStart.ordinal()]);
         }
-        if expected.structure && self.trees.get().is_none() && !self.is_cached(&Part::Trees) {
+        if expected.structure && self.trees.get().is_none() && !is_cached(&Part::Trees) {
             columns.extend([Field::Descendants.ordinal(), Field::ParentDistance.ordinal()]);
             if !self.block.index().servers_stand_below_clients() {
                 columns.extend(SHARED_ID_HINTS.map(Field::ordinal));
             }
         }
-        if expected.seconds && self.seconds.get().is_none() && !self.is_cached(&Part::Seconds) {
+        if expected.seconds && self.seconds.get().is_none() && !is_cached(&Part::Seconds) {
             columns.push(Field::StartSeconds.ordinal());
         }
         for column in &expected.columns {
-            if !self.is_decoded(column) {
+            let is_known = self.columns.lock().contains_key(column);
+            if !is_known && !is_cached(&Part::Column(column.clone())) {
                 self.stored_columns(column, &mut columns)?;
             }
         }
@@ -100,8 +118,6 @@ impl RowGroupChunk {
         if expected.filters_durations && columns.len() > 1 && columns.contains(&Field::Duration.ordinal()) {
             columns.push(Field::DurationBucket.ordinal());
         }
-        let prefetched = self.prefetched.lock();
-        columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
         Ok(columns)
     }
 

@@ -31,11 +31,11 @@ impl RowGroupChunk {
                 // An array may hold the text; arrays have no filter.
                 filters.may_contain(index, &attribute, text.as_bytes()) || index.catalogue_entry(&raw).is_some()
             }
-            // Numbers have no filter; the catalogue records only which types a key has.
+            // Numbers have no filter, and as text too many spellings for one. The catalogue records which types a key has.
             (ColumnRef::Attribute(Scope::Span, key), Static::Int(_) | Static::Float(_) | Static::Bool(_)) => {
                 let types: &[ValueType] = match value {
-                    Static::Bool(_) => &[ValueType::Bool, ValueType::Raw],
-                    _ => &[ValueType::Int, ValueType::Double, ValueType::Raw],
+                    Static::Bool(_) => &[ValueType::Bool, ValueType::String, ValueType::Raw],
+                    _ => &[ValueType::Int, ValueType::Double, ValueType::String, ValueType::Raw],
                 };
                 let holds = |value_type: &ValueType| {
                     index
@@ -129,10 +129,9 @@ fn may_equal(stored: &Value, wanted: &Static) -> bool {
         (Value::String(stored), Static::Str(wanted)) => **stored == **wanted,
         (Value::Bool(stored), Static::Bool(wanted)) => stored == wanted,
         (Value::Empty, _)
-        | (Value::String(_), Static::Int(_) | Static::Float(_) | Static::Bool(_))
         | (Value::Int(_) | Value::Double(_), Static::Str(_) | Static::Bool(_))
         | (Value::Bool(_), Static::Str(_) | Static::Int(_) | Static::Float(_)) => false,
-        // An array may contain the value; queries see maps and bytes as strings.
+        // Text may spell the value and an array may contain it; queries see maps and bytes as strings.
         _ => true,
     }
 }

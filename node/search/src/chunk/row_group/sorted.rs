@@ -20,7 +20,12 @@ impl RowGroupChunk {
         wanted: &[u64],
         predicate: Predicate<'_>,
     ) -> query::Result<Option<Sorted>> {
-        if self.is_decoded(column) {
+        // Durations are filtered by their buckets even if they are cached, because buckets are charged less.
+        let is_decoded = match column {
+            ColumnRef::Duration => self.columns.lock().contains_key(column),
+            _ => self.is_decoded(column),
+        };
+        if is_decoded {
             return Ok(None);
         }
         let values = |dict: &Dict| predicate(Distinct::Values(dict.view()));
@@ -61,7 +66,7 @@ impl RowGroupChunk {
         let seconds = match self.cached(&Part::Seconds)? {
             Some(Decoded::Seconds(seconds)) => Some(seconds),
             _ => {
-                let before = self.decoded_bytes();
+                let before = self.columns_used();
                 let read = self.fetch_fields(&[Field::StartSeconds], RowGroup::start_seconds)?;
                 let seconds = read.map(Arc::new);
                 if let Some(seconds) = &seconds {

@@ -1,0 +1,82 @@
+//! Tests that a query is charged the same bytes however warm the caches are, and that numbers in text prune blocks.
+
+use opentelemetry_proto::tonic::trace::v1::Span;
+use query::metrics::Intervals;
+use query::source::TimeRange;
+
+use crate::fixture::{Fixture, NOW, SECOND, span, text};
+
+/// One block. `code` is 200, 404 or 503 as text; the rare attributes have no columns of their own.
+async fn stored() -> Fixture {
+    let spans = (0..2_000_usize).map(|number| {
+        let mut span: Span = span((number / 10) as u8, (number % 10) as u8, 0, 0, number as u8);
+        span.attributes
+            .push(text("code", ["200", "404", "503"][number % 3].to_owned()));
+        span.attributes
+            .push(text(&format!("rare{}", number % 500), number.to_string()));
+        span
+    });
+    let mut fixture = Fixture::new();
+    fixture.send(&spans.collect::<Vec<_>>());
+    fixture.flush().await;
+    fixture
+}
+
+fn minute() -> Intervals {
+    Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_query_is_charged_the_same_cold_and_cached() {
+    let queries = [
+        "{ } | rate() by (span.rare1, span.rare2, span.rare3)",
+        "{ .rare1 != nil || .rare2 != nil || .rare3 != nil } | rate()",
+        "{ duration > 100ms } | quantile_over_time(duration, .5)",
+        "{ duration > 100ms } | rate()",
+        "{ span.code = 1 || name = \"op-1\" && kind = client } | rate() by (resource.service.name)",
+        "{ } | compare({ status = error })",
+    ];
+    let shared = stored().await;
+    for query in queries {
+        let fresh = stored().await;
+        let mut charges = Vec::new();
+        for fixture in [&fresh, &fresh, &shared, &shared] {
+            charges.push(fixture.measure(query, minute()).await.1.stats.bytes);
+        }
+        assert!(charges[0] > 0);
+        assert_eq!(charges, [charges[0]; 4], "{query}");
+    }
+    for query in [
+        "{ .rare7 != nil } | select(span.rare8, span.code)",
+        "{ duration > 9ms } >> { }",
+    ] {
+        let fresh = stored().await;
+        let cold = fresh.search(query, TimeRange::ALWAYS).await.stats.bytes;
+        assert_eq!(
+            fresh.search(query, TimeRange::ALWAYS).await.stats.bytes,
+            cold,
+            "{query}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn numbers_in_text_are_compared_by_value_and_still_prune() {
+    let fixture = stored().await;
+    for (condition, spans) in [
+        (">= 500", 666),
+        ("= 503", 666),
+        ("!= 200", 1_333),
+        ("= 500", 0),
+        ("> 503", 0),
+    ] {
+        let query = format!("{{ span.code {condition} }} | count_over_time()");
+        let (set, answer) = fixture.measure(&query, minute()).await;
+        let counted: f64 = set.series.iter().map(|series| series.samples[0].1).sum();
+        assert_eq!(
+            (counted as u32, answer.stats.row_groups),
+            (spans, spans.min(1)),
+            "{query}"
+        );
+    }
+}
