@@ -2435,7 +2435,7 @@ spec:
                     type: integer
                   maxSearchRange:
                     description: 'Longest range of a search. Default: the node''s,
-                      7d. Change: live.'
+                      any. Change: live.'
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string

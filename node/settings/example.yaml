@@ -182,7 +182,7 @@ limits:
     query_memory_max: 256MiB # held by one query at once
     queries_memory_max: 384MiB # held by all queries of the tenant at once, per node
     trim_trace_ids: false # true: without leading zeros in search answers, as Tempo writes them
-    search_range_max: 7d
+    # search_range_max: 7d # by default any; beyond a week a search stops at its budget, and says how far it got
     metrics_range_max: 1d # of queries that scan spans; summaries answer any range
     search_limit_max: 262144 # traces
     spans_per_spanset_max: 100

@@ -77,7 +77,7 @@ section! {
         /// Traces of a tenant that may be live at once in one shard. Default: the node's, 100000. Change: live.
         #[schemars(range(min = 1, max = 100000000))]
         max_live_traces: Option<i32> = None,
-        /// Longest range of a search. Default: the node's, 7d. Change: live.
+        /// Longest range of a search. Default: the node's, any. Change: live.
         max_search_range: Option<Period> = None,
         /// Queries of a tenant that run at once on a node. Default: the node's, 20. Change: live.
         #[schemars(range(min = 1, max = 10000))]

@@ -43,7 +43,7 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
     let range = "/api/metrics/query_range";
     let spansets = many("{ }", " >> ", 640);
     let stages = format!("{{ }} | {}", many("count() > 0", " | ", 1_280));
-    let cases: [(&str, Parameters<'_>, &str); 11] = [
+    let cases: [(&str, Parameters<'_>, &str); 10] = [
         (search, vec![("q", &spansets)], "more than 64 spanset filters"),
         (search, vec![("q", &stages)], "more than 128 pipeline stages"),
         (search, vec![("q", &nested)], "64"),
@@ -53,11 +53,6 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
             search,
             vec![("q", "{ }"), ("spss", "1000")],
             "spans per span set exceeds 100",
-        ),
-        (
-            search,
-            vec![("q", "{ }"), ("start", &start), ("end", &end)],
-            "exceeds 168h",
         ),
         (
             range,

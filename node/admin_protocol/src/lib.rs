@@ -29,7 +29,10 @@ pub const COMMAND_PATH: &str = "/admin/v1/command";
 /// The hash of the limits' canonical YAML, by which nodes report the limits in effect.
 pub fn limits_hash(limits: &LimitSettings) -> String {
     let settings = NodeSettings {
-        limits: limits.clone(),
+        limits: LimitSettings {
+            defaults: limits.defaults.clone().with_former_defaults(),
+            tenants: limits.tenants.clone(),
+        },
         ..NodeSettings::default()
     };
     format!("{:016x}", twox_hash::XxHash3_64::oneshot(settings.to_yaml().as_bytes()))

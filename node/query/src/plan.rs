@@ -6,6 +6,8 @@
 
 pub(crate) mod explain;
 
+use std::time::Duration;
+
 use model::TraceId;
 
 use crate::answer::{Order, Place};
@@ -42,6 +44,7 @@ pub struct SearchPlan {
     /// Fields returned with each span, in order of mention.
     pub(crate) shown: Vec<Field>,
     text: String,
+    stops_within: Option<Duration>,
 }
 
 /// A pipeline, compiled.
@@ -278,6 +281,7 @@ impl SearchPlan {
             plan,
             shown,
             text: query.to_string(),
+            stops_within: None,
         })
     }
 
@@ -289,6 +293,21 @@ impl SearchPlan {
     /// The sort order of the results.
     pub fn order(&self) -> Order {
         self.order
+    }
+
+    /// Makes a search for the newest traces stop before it exceeds `time_max` or its budget, instead of failing. Only the
+    /// coordinating node knows this.
+    #[must_use]
+    pub fn stopping_within(self, time_max: Duration) -> SearchPlan {
+        SearchPlan {
+            stops_within: (self.order == Order::Newest).then_some(time_max),
+            ..self
+        }
+    }
+
+    /// See [`SearchPlan::stopping_within`].
+    pub fn stops_within(&self) -> Option<Duration> {
+        self.stops_within
     }
 
     /// The same search without its pagination cursor.

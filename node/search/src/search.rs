@@ -16,6 +16,7 @@
 //! before the end.
 
 mod cross_tenant;
+mod cutoff;
 mod deferred;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ use query::{ChunkFinds, Find, Finds, Marks, SearchPlan, SplitCandidate};
 use shard::blocks::OpenBlock;
 
 pub use self::cross_tenant::{RankedPage, SearchPage};
+use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
@@ -70,6 +72,8 @@ struct Search {
     observer: Option<SearchObserver>,
     /// Whether the result fields of a match are read immediately instead of deferred.
     reads_eagerly: bool,
+    /// Set if the search stops at its budget.
+    cutoff: Option<Cutoff>,
 }
 
 struct Found {
@@ -117,6 +121,9 @@ async fn search_once(
     let mut stats = ScanStats::default();
     let search = Arc::new(Search {
         reads_eagerly,
+        cutoff: plan
+            .stops_within()
+            .map(|time_max| Cutoff::new(&context.budget, time_max)),
         ..Search::new(plan, None, observer)
     });
     search.merge_scanned(snapshot, context, &mut stats).await?;
@@ -129,11 +136,11 @@ async fn search_once(
             let later = stage.later;
             search.stages.enter(stage);
             executor::run(snapshot, context, &search, jobs, &mut stats).await?;
-            if later.is_some_and(|later| search.is_below_floor(later)) {
+            if later.is_some_and(|later| search.is_below_floor(later) || search.is_cut_off(later, false)) {
                 break;
             }
             // A search with matches may end early, so its bytes are not extrapolated.
-            if plan.order() == Order::Slowest || !search.has_matches() {
+            if search.cutoff.is_none() && (plan.order() == Order::Slowest || !search.has_matches()) {
                 planner.check_projected_bytes(&context.budget)?;
             }
         }
@@ -150,6 +157,7 @@ async fn search_once(
     if !joins.is_empty() {
         executor::run(snapshot, context, &search, joins, &mut stats).await?;
     }
+    stats.missing.extend(search.cutoff.as_ref().and_then(Cutoff::note));
     let traces = search.found.lock().top.iter().cloned().collect();
     Ok(Some(SearchAnswer { traces, stats }))
 }
@@ -233,6 +241,7 @@ impl Search {
             }),
             observer,
             reads_eagerly: false,
+            cutoff: None,
         }
     }
 
@@ -268,6 +277,13 @@ impl Search {
             && self
                 .floor()
                 .is_some_and(|floor| latest_start < floor.start_unix_nanos())
+    }
+
+    /// See [`Cutoff::leaves_out`].
+    fn is_cut_off(&self, latest_start: u64, is_join: bool) -> bool {
+        self.cutoff
+            .as_ref()
+            .is_some_and(|cutoff| cutoff.leaves_out(latest_start, is_join))
     }
 
     /// Memory charged per split candidate. No floor limits their number in [`Order::Slowest`], so the budget has to.
@@ -404,7 +420,11 @@ impl ScanOperator for Search {
     type Part = ();
 
     fn can_skip(&self, job: &Job) -> bool {
-        self.is_below_floor(job.latest_start())
+        let (latest_start, is_stored) = (
+            job.latest_start(),
+            matches!(job, Job::RowGroup { .. } | Job::Join { .. }),
+        );
+        self.is_below_floor(latest_start) || (is_stored && self.is_cut_off(latest_start, job.is_whole()))
     }
 
     fn may_match(&self, job: &Job, chunk: &dyn Chunk) -> bool {

@@ -15,6 +15,10 @@ use crate::section::{limits, named, section};
 /// The minimum retention. A wrong unit ("14s" for "14d") would delete everything, and compaction cannot honour less than an
 /// hour.
 pub const RETENTION_MIN: Period = Period::hours(1);
+/// The default `search_range_max` of version 0.1. A longer search stops at its budget instead of failing there.
+pub const WEEK: Period = Period::days(7);
+/// Longer than the time that timestamps cover.
+const ANY_RANGE: Period = Period::days(365_000);
 /// Most queries in `keep`, and in `erase`.
 pub const RULES_MAX: usize = 32;
 
@@ -95,8 +99,8 @@ limits! {
         queries_memory_max: ByteSize = ByteSize::mib(384),
         /// Write trace ids in search answers as Tempo does, without leading zeros, instead of with all 32 digits.
         trim_trace_ids: bool = false,
-        /// Longest range (`end` - `start`) of a search.
-        search_range_max: Period = Period::hours(168),
+        /// Longest range (`end` - `start`) of a search. By default any: beyond a week, a search stops at its budget.
+        search_range_max: Period = ANY_RANGE => #[serde(skip_serializing_if = "is_any_range")],
         /// Longest range of a metrics query that scans spans. Queries that summaries answer may have any.
         metrics_range_max: Period = Period::hours(24),
         /// Largest `limit` of a search, in traces.
@@ -117,6 +121,10 @@ limits! {
 /// Unset fields are not serialized, because nodes of earlier releases refuse keys that they do not know.
 fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+fn is_any_range(range: &Period) -> bool {
+    *range == ANY_RANGE
 }
 
 section! {
@@ -202,6 +210,23 @@ impl LimitSettings {
 const INGEST_RATE_SHARED: ByteSize = ByteSize::mb(30);
 
 impl Limits {
+    /// These limits as a node of version 0.1 has them after reading the same file, for comparisons with any node's.
+    #[must_use]
+    pub fn with_former_defaults(mut self) -> Self {
+        if is_any_range(&self.search_range_max) {
+            self.search_range_max = WEEK;
+        }
+        self
+    }
+
+    /// The longest range over which a search may find spans.
+    pub fn searched_range(&self) -> Period {
+        match is_any_range(&self.search_range_max) {
+            true => self.retention.max(WEEK),
+            false => self.search_range_max,
+        }
+    }
+
     /// These defaults with a tenant's overrides. Each replaces its default, but for the lists of rules
     /// ([`inherit_keep`], [`inherit_erase`]).
     #[must_use]

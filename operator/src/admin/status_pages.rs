@@ -93,8 +93,9 @@ fn shows(page: &str, limits: &LimitSettings, tenant: &str) -> bool {
         erase: limits.erase_rules(tenant),
         ..limits.of(tenant)
     };
+    let is_wanted = |shown: Limits| shown.with_former_defaults() == wanted.with_former_defaults();
     // A refusal of the operator's token is prose, which is no map of limits.
-    page.contains("retention: ") && serde_saphyr::from_str(page).is_ok_and(|shown: Limits| shown == wanted)
+    page.contains("retention: ") && serde_saphyr::from_str(page).is_ok_and(is_wanted)
 }
 
 /// Parses a node's access policy from its page `/status/access`, which older versions do not have.

@@ -317,7 +317,7 @@ fn effective(limits: &Limits, multitenancy: bool) -> TenantEffective {
         ingest_burst_bytes: limits.ingest_burst.to_string(),
         max_trace_bytes: limits.trace_bytes_max.to_string(),
         max_live_traces: limits.live_traces_max.into(),
-        max_search_range: limits.search_range_max.to_string(),
+        max_search_range: limits.searched_range().to_string(),
         query_concurrency: limits.queries_concurrent_max.into(),
     }
 }

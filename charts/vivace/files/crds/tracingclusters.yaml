@@ -1736,7 +1736,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   maxSearchRange:
-                    description: "Longest range of a search. Default: the node's, 7d. Change: live."
+                    description: "Longest range of a search. Default: the node's, any. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string

@@ -22,6 +22,7 @@ mod generations;
 mod joins;
 mod leadership;
 mod live_scans;
+mod long_searches;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;

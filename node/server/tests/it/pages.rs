@@ -113,7 +113,7 @@ async fn the_ui_gets_its_settings() {
     let settings: Value = serde_json::from_str(&server.page("/api/status/ui").await.1).unwrap();
     let expected = json!({
         "logs_url": "https://logs.example/{trace_id}",
-        "search_range_max_seconds": 604_800,
+        "search_range_max_seconds": 1_209_600,
         "metrics_range_max_seconds": 86_400,
     });
     assert_eq!(settings, expected);

@@ -30,7 +30,7 @@ receivers:
   zipkin: {address: 0, allowed_origins: ['https://shop.example']}
   jaeger: {grpc: 0, http: 0, udp_compact: 0, udp_binary: 0, tenant: agents, sampling: {http: 0, rate: 0.5}}
 query: {jaeger: {address: 0, grpc: 0}, zipkin: {autocomplete_keys: [code]}, response_bytes_max: 64KiB}
-limits: {defaults: {retention: 36500d}}
+limits: {defaults: {retention: 36500d, search_range_max: 7d}}
 ";
 
 fn example(name: &str) -> Vec<u8> {

@@ -158,11 +158,17 @@ impl Api {
     pub(super) async fn run_search(
         &self,
         caller: &Caller,
-        plan: Arc<SearchPlan>,
+        mut plan: Arc<SearchPlan>,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
         let asked = asked.with_stats(|answer: &SearchAnswer| &answer.stats);
+        let window = plan.request().window;
+        let end_unix_nanos = window.end_unix_nanos.min(self.clock.unix_nanos());
+        if end_unix_nanos.saturating_sub(window.start_unix_nanos) > params::nanos(settings::limits::WEEK) {
+            let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
+            plan = Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration()));
+        }
         let query = SearchQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,

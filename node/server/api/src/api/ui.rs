@@ -35,7 +35,7 @@ impl Api {
         let limits = self.caller(headers)?.limits;
         Ok(json_page(&serde_json::json!({
             "logs_url": self.settings.query.ui_logs_url,
-            "search_range_max_seconds": limits.search_range_max.duration().as_secs(),
+            "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
         })))
     }

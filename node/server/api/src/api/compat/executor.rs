@@ -173,9 +173,15 @@ impl Executor<'_> {
     /// Jaeger's UI requests a week of dependencies, so the window is counted in slices of `metrics_range_max`.
     async fn counts(&mut self, query: &str, window: TimeRange) -> Result<Counts, ApiError> {
         self.check_range(window)?;
-        let (mut counts, mut end_unix_nanos) = (Counts::new(), window.end_unix_nanos);
+        // Slices without spans cost a query each, so the window is cut to the times that may have some.
+        let latest = self.api.clock.unix_nanos().saturating_add(nanos(Period::days(1)));
+        let (mut counts, mut end_unix_nanos) = (Counts::new(), window.end_unix_nanos.min(latest));
+        let longest = nanos(self.caller.limits.searched_range()).saturating_add(nanos(Period::days(2)));
         // A start of 0 would mean "not given".
-        let first = window.start_unix_nanos.max(1);
+        let first = window
+            .start_unix_nanos
+            .max(end_unix_nanos.saturating_sub(longest))
+            .max(1);
         let slice = nanos(self.caller.limits.metrics_range_max).max(1);
         while end_unix_nanos > first {
             let start_unix_nanos = end_unix_nanos.saturating_sub(slice).max(first);

@@ -107,10 +107,19 @@ fn time_windows_at_their_boundaries() {
     assert_eq!(window("2", "2"), before(2, 2));
     assert_eq!(window("3", "2"), before(3, 2));
     let week = 168 * 3600;
-    assert!(window("1000", &(1000 + week - 1).to_string()).is_ok());
-    assert!(window("1000", &(1000 + week).to_string()).is_ok());
+    assert!(window("1000", &(1000 * week).to_string()).is_ok());
+    let limits = &settings::parse("limits: {defaults: {search_range_max: 7d}}")
+        .unwrap()
+        .limits
+        .defaults;
+    let limited = |end: u64| {
+        let params = Params::parse(Some(&format!("start=1000&end={end}"))).unwrap();
+        let parsed = with_rules(|rules| parse_search(&params, &Rules { limits, ..*rules }));
+        parsed.map(drop).map_err(|refusal| refusal.message.into_owned())
+    };
+    assert_eq!(limited(1000 + week), Ok(()));
     assert_eq!(
-        window("1000", &(1001 + week).to_string()),
+        limited(1001 + week),
         Err(
             "range specified by start and end exceeds 168h0m0s (search_range_max). received start=1000 end=605801"
                 .into()
