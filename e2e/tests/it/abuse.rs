@@ -56,7 +56,7 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
         ),
         (
             range,
-            vec![("q", "{ } | rate() by (name)"), ("start", &start), ("end", &end)],
+            vec![("q", "{ } | rate() by (.a)"), ("start", &start), ("end", &end)],
             "metrics_range_max",
         ),
         (

@@ -22,7 +22,7 @@ use crate::order::{self, Duplicates};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
-use crate::summary::Summary;
+use crate::summary::Summaries;
 use crate::writer::{BlockSummary, BlockWriter};
 
 /// Maximum blocks in one merge, so that one row group of each fits into 512 MiB of compaction memory.
@@ -67,8 +67,8 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     let mut stats = BlockStats::default();
     inputs.iter().for_each(|block| block.index().add_stats(&mut stats));
     let mut writer = BlockWriter::new(sink, Schema::choose(&stats))?;
-    let mut summary = Summary::default();
-    let reading: Vec<_> = inputs.iter().map(Summary::of_block).collect();
+    let mut summary = Summaries::default();
+    let reading: Vec<_> = inputs.iter().map(Summaries::of_block).collect();
     let mut summaries = stream::iter(reading).buffered(MERGE_READS_IN_FLIGHT);
     while let Some(of_input) = summaries.try_next().await? {
         summary.add(&of_input);

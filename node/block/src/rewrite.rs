@@ -1,12 +1,14 @@
 //! Rewrites a block without some of its traces, for thinning and erasure.
 //!
 //! Kept spans are copied into a new table, as if they had just been received, and the columns are chosen from them. No
-//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied.
+//! dictionary, resource, filter or statistic therefore retains data of a removed span. Only the summary is copied,
+//! without the span names that no kept span has: a later erasure finds blocks by their spans, and would miss such a name.
 //!
 //! Memory: one decoded row group of the input, and one of the result.
 
 use std::io::Write;
 
+use hashbrown::HashSet;
 use model::{SpanTable, TenantId, TraceId};
 use seeded_bugs::SeededBug;
 
@@ -15,10 +17,10 @@ use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES};
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::RowsView;
 use crate::schema::{BlockStats, Schema};
-use crate::summary::Summary;
+use crate::summary::{Operation, Summaries, service_of};
 use crate::writer::{BlockSummary, BlockWriter};
 
-/// Writes the traces of `input` that `keeps` accepts, and its whole summary, to `sink`. The section has no rows if none is
+/// Writes the traces of `input` that `keeps` accepts, and a summary of all its spans, to `sink`. The section has no rows if none is
 /// kept.
 ///
 /// Errors and cancellation: the same as for [`crate::merge()`].
@@ -38,9 +40,9 @@ pub async fn rewrite_forgetting<W: Write + Send>(
     sink: W,
 ) -> Result<(W, BlockSummary)> {
     let tenant = input.index().tenant();
-    let mut summary = Summary::of_block(input).await?;
-    summary.forget_services(forgets);
-    let mut output = Output::Waiting(sink, summary);
+    let mut summaries = Summaries::of_block(input).await?;
+    let mut unseen = summaries.operations();
+    let mut output = Output::Waiting(sink);
     let mut table = SpanTable::new();
     let mut last = None;
     for group in 0..input.index().fences().len() {
@@ -61,6 +63,7 @@ pub async fn rewrite_forgetting<W: Write + Send>(
             let is_next_trace = last.replace(trace).is_some_and(|last| last != trace);
             if is_next_trace && (is_over_byte_limit || table.len() + rows.len() + run.len() > ROW_GROUP_ROWS as usize) {
                 spans.append_rows_to(rows.drain(..), &mut table)?;
+                remove_operations(&mut unseen, &table)?;
                 output = Output::Writing(output.append(tenant, &table)?);
                 (table, is_over_byte_limit) = (SpanTable::new(), false);
             }
@@ -68,13 +71,38 @@ pub async fn rewrite_forgetting<W: Write + Send>(
         }
         spans.append_rows_to(rows.into_iter(), &mut table)?;
     }
-    output.append(tenant, &table)?.finish()
+    remove_operations(&mut unseen, &table)?;
+    summaries.forget(&unseen, forgets);
+    if seeded_bugs::is(SeededBug::ThinWithoutSummary) {
+        summaries = Summaries::of_rows(&[RowsView::of_table(&table)])?;
+    }
+    let mut writer = output.append(tenant, &table)?;
+    writer.set_summaries(summaries);
+    writer.finish()
+}
+
+/// Removes the operations that a span of `table` has.
+fn remove_operations(operations: &mut HashSet<Operation>, table: &SpanTable) -> Result<()> {
+    let pairs: HashSet<(u32, u32)> = table
+        .resource()
+        .iter()
+        .copied()
+        .zip(table.name().iter().copied())
+        .collect();
+    for (resource, name) in pairs {
+        let operation: Operation = (
+            service_of(table.resources().get(resource))?,
+            table.names().get(name).into(),
+        );
+        operations.remove(&operation);
+    }
+    Ok(())
 }
 
 /// The writer is created with the first row group, from which it chooses the columns. That is a fair sample, because
 /// trace ids are random.
 enum Output<W: Write + Send> {
-    Waiting(W, Summary),
+    Waiting(W),
     Writing(Box<BlockWriter<W>>),
 }
 
@@ -83,14 +111,11 @@ impl<W: Write + Send> Output<W> {
         let rows = [RowsView::of_table(table)];
         let mut writer = match self {
             Self::Writing(writer) => writer,
-            Self::Waiting(sink, mut summary) => {
-                if seeded_bugs::is(SeededBug::ThinWithoutSummary) {
-                    summary = Summary::of_rows(&rows)?;
-                }
+            Self::Waiting(sink) => {
                 let mut stats = BlockStats::default();
                 stats.add_table(table);
                 let mut writer = Box::new(BlockWriter::new(sink, Schema::choose(&stats))?);
-                writer.begin(tenant, summary);
+                writer.begin(tenant, Summaries::default());
                 writer
             }
         };

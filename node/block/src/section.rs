@@ -17,7 +17,7 @@ use crate::order::NONE;
 use crate::page::crc32;
 use crate::rows::{Owners, Text, interned};
 use crate::schema::Schema;
-use crate::summary::Summary;
+use crate::summary::Summaries;
 
 /// The seed of the trace-id filter. Attribute seeds are hashes of their keys, and never 0.
 pub(crate) const TRACE_SEED: u64 = 0;
@@ -50,11 +50,11 @@ pub(crate) struct Section {
     /// Traces that were split over several row groups.
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
-    pub summary: Summary,
+    pub summary: Summaries,
 }
 
 impl Section {
-    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize, summary: Summary) -> Self {
+    pub(crate) fn new(tenant: &TenantId, schema: &Schema, first_group: usize, summary: Summaries) -> Self {
         Self {
             tenant: tenant.clone(),
             first_group,

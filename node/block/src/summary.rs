@@ -1,4 +1,7 @@
-//! A block's summary (rollup): its spans counted by service, kind, status and time, with histograms of their durations.
+//! A block's summary (rollup): its spans counted by [`Group`] and time, with histograms and sums of their durations.
+//!
+//! A block has two: one by five minutes, and one by the hour that also has span names. Names multiply the cells about as
+//! much as hours divide them.
 //!
 //! A flush counts its rows, a merge adds up the summaries of its inputs, and a rewrite keeps the summary of its input.
 //! Each log entry is in one flush, so the summaries of any catalog revision count each flushed span once, even after
@@ -6,13 +9,15 @@
 //!
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
+mod counting;
 mod stored;
+pub mod totals;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hashbrown::{HashMap, HashSet};
-use model::cells::{Cell, CellTable, Histogram, interval_of};
+use hashbrown::HashSet;
+use model::cells::{Cell, CellTable};
 
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
@@ -23,6 +28,12 @@ use crate::section::service_name;
 
 /// Maximum services that one summary lists by name; those with the most spans are chosen.
 pub const SERVICES_MAX: usize = 1_000;
+/// Maximum pairs of service and span name that one summary lists, chosen in the same way.
+pub const OPERATIONS_MAX: usize = 2_000;
+/// Longer span names are not listed.
+const NAME_BYTES_MAX: usize = 256;
+/// Maximum sampling weights that one summary tells apart, chosen like services.
+const WEIGHTS_MAX: usize = 16;
 /// Maximum cells of one grain. A larger summary keeps only the next coarser grain.
 const CELLS_MAX: usize = 1_000_000;
 /// Maximum memory of the cells of one grain, enforced like [`CELLS_MAX`].
@@ -63,6 +74,41 @@ pub struct Group {
     pub kind: u8,
     /// The OTLP `StatusCode`.
     pub status: u8,
+    /// `None` for spans that version 0.1 counted or merged. They have no [`Summary::totals`] either.
+    pub details: Option<Details>,
+    /// The span name. `None` in five-minute cells, and for the spans whose names are not listed.
+    pub name: Option<Arc<[u8]>>,
+}
+
+/// The properties of a [`Group`] that version 0.1 does not record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Details {
+    /// The spans have no parent id, and share no id with a client span of their flush.
+    pub is_root: bool,
+    /// The spans may have an attribute `service.name` that differs from their resource's.
+    pub has_own_service: bool,
+    /// The sampling weight in fixed point ([`model::weight`]); `None` if there were too many different ones.
+    pub weight: Option<u64>,
+}
+
+/// A service and a span name.
+pub(crate) type Operation = (Service, Arc<[u8]>);
+
+impl Group {
+    /// A group without details and name.
+    pub fn new(service: Service, kind: u8, status: u8) -> Self {
+        Self {
+            service,
+            kind,
+            status,
+            details: None,
+            name: None,
+        }
+    }
+
+    fn operation(&self) -> Option<Operation> {
+        Some((self.service.clone(), self.name.clone()?))
+    }
 }
 
 /// A summary at one grain.
@@ -73,6 +119,8 @@ pub struct Summary {
     /// The unit of [`Cell::interval`]. `None`: there were too many cells at every grain, and the summary has none.
     pub grain: Option<Grain>,
     pub cells: CellTable,
+    /// The same cells with packed [`totals::Totals`] in place of their histograms.
+    pub totals: CellTable,
 }
 
 /// The summary of no spans.
@@ -82,80 +130,113 @@ impl Default for Summary {
             groups: Vec::new(),
             grain: Some(Grain::FiveMinutes),
             cells: CellTable::default(),
+            totals: CellTable::default(),
         }
     }
 }
 
-impl Summary {
-    /// Computes the summary of these rows.
+/// The two summaries of a block.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Summaries {
+    /// Without names.
+    fine: Summary,
+    hours: Summary,
+}
+
+impl From<Summary> for Summaries {
+    fn from(mut fine: Summary) -> Self {
+        let hours = fine.by_hour();
+        fine.forget_names();
+        Self { fine, hours }
+    }
+}
+
+impl Summaries {
+    /// Counts these rows.
     pub(crate) fn of_rows(sources: &[RowsView<'_>]) -> Result<Self> {
-        let mut services: HashMap<Option<&[u8]>, u32> = HashMap::new();
-        let mut durations: HashMap<(u32, u32, u8, u8), Vec<i64>> = HashMap::new();
-        for rows in sources {
-            let mut service_of = vec![None; rows.resources.len()];
-            for row in 0..rows.len() {
-                let resource = rows.resource[row] as usize;
-                let service = match service_of[resource] {
-                    Some(service) => service,
-                    None => {
-                        let (name, next) = (service_name(rows.resources.get(resource))?, services.len() as u32);
-                        *service_of[resource].insert(*services.entry(name).or_insert(next))
-                    }
-                };
-                let status = rows.status[row].saturating_sub(1);
-                let cell = (service, interval_of(rows.start[row]), rows.kind[row], status);
-                durations.entry(cell).or_default().push(rows.duration[row]);
-            }
-        }
-        let mut names = vec![Service::Unnamed; services.len()];
-        for (name, number) in services {
-            names[number as usize] = name.map_or(Service::Unnamed, |name| Service::Named(name.into()));
-        }
-        // One group per cell; `sum` then merges equal groups.
-        let (mut counted, mut histogram) = (Self::default(), Histogram::default());
-        for (group, ((service, interval, kind, status), durations)) in (0..).zip(durations) {
-            durations.iter().for_each(|nanos| histogram.add(*nanos));
-            counted
-                .cells
-                .push_histogram(group, interval, durations.len() as u64, &mut histogram);
-            let service = names[service as usize].clone();
-            counted.groups.push(Group { service, kind, status });
-        }
-        Ok(Self::sum(&[&counted], counted.grain))
+        counting::count(sources).map(Self::from)
     }
 
-    /// The summary stored in `block`, at its finest grain. For a block of a release without summaries, computes it from
-    /// the rows.
+    /// The summaries stored in `block`. For a block of a release without summaries, computes them from the rows.
     pub(crate) async fn of_block(block: &Block) -> Result<Self> {
         let (index, object) = (block.index(), block.object());
         if let Some(end) = index.summary_end {
-            let stored = StoredSummary::read(&block.reader, object, end, Grain::FiveMinutes, Detail::Durations);
-            let lost = || Error::corrupt(object, end, "summary");
-            return stored.await?.ok_or_else(lost)?.decode(index.tenant());
+            let read = |grain| async move {
+                let stored = StoredSummary::read(&block.reader, object, end, grain, Detail::Durations);
+                let lost = || Error::corrupt(object, end, "summary");
+                stored.await?.ok_or_else(lost)?.decode(index.tenant())
+            };
+            let mut fine = read(Grain::FiveMinutes).await?;
+            fine.forget_names();
+            let hours = read(Grain::Hour).await?.by_hour();
+            return Ok(Self { fine, hours });
         }
-        let mut summary = Self::default();
+        let mut summaries = Self::default();
         for group in 0..index.fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-            summary.add(&Self::of_rows(&[spans.view()])?);
+            summaries.add(&Self::of_rows(&[spans.view()])?);
         }
-        Ok(summary)
+        Ok(summaries)
     }
 
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.fine.add(&other.fine);
+        self.hours.add(&other.hours);
+    }
+
+    /// The operations that are listed by name.
+    pub(crate) fn operations(&self) -> HashSet<Operation> {
+        self.hours.groups.iter().filter_map(Group::operation).collect()
+    }
+
+    /// Counts the spans of `operations` without their name, and those of the erased services without their service.
+    pub(crate) fn forget(&mut self, operations: &HashSet<Operation>, is_erased: &dyn Fn(&[u8]) -> bool) {
+        self.hours.regroup(|group| {
+            let is_forgotten = group
+                .operation()
+                .is_some_and(|operation| operations.contains(&operation));
+            group.name.take_if(|_| is_forgotten);
+        });
+        self.hours.forget_services(is_erased);
+        self.fine.forget_services(is_erased);
+    }
+}
+
+/// The service of a resource, given as a blob.
+pub(crate) fn service_of(resource: &[u8]) -> Result<Service> {
+    Ok(service_name(resource)?.map_or(Service::Unnamed, |name| Service::Named(name.into())))
+}
+
+impl Summary {
     /// Counts the spans of the services that `is_erased` accepts as those of no service.
     pub fn forget_services(&mut self, is_erased: &dyn Fn(&[u8]) -> bool) {
-        let mut has_changed = false;
-        for group in &mut self.groups {
+        self.regroup(|group| {
             if matches!(&group.service, Service::Named(name) if is_erased(name)) {
-                (group.service, has_changed) = (Service::Unnamed, true);
+                (group.service, group.name) = (Service::Unnamed, None);
             }
-        }
-        if has_changed {
+        });
+    }
+
+    /// Counts all spans without their name.
+    pub fn forget_names(&mut self) {
+        self.regroup(|group| group.name = None);
+    }
+
+    /// Changes each group, and adds up those that become equal.
+    fn regroup(&mut self, change: impl FnMut(&mut Group)) {
+        let before = self.groups.clone();
+        self.groups.iter_mut().for_each(change);
+        if self.groups != before {
             *self = Self::sum(&[self], self.grain);
         }
     }
 
+    fn by_hour(&self) -> Self {
+        Self::sum(&[self], self.grain.and(Some(Grain::Hour)))
+    }
+
     /// Adds `other`, at the coarser grain of the two.
-    pub(crate) fn add(&mut self, other: &Self) {
+    fn add(&mut self, other: &Self) {
         let grain = self.grain.zip(other.grain).map(|(own, other)| own.max(other));
         *self = Self::sum(&[self, other], grain);
         if self.is_too_large(CELLS_MAX) {
@@ -174,43 +255,72 @@ impl Summary {
         let mut groups: Vec<Group> = parts.iter().flat_map(|part| &part.groups).cloned().collect();
         groups.sort();
         groups.dedup();
-        let mut cells = Vec::new();
+        let (mut cells, mut totals) = (Vec::new(), Vec::new());
         for part in parts {
             let number = |group: &Group| groups.partition_point(|other| other < group) as u32;
             let numbers: Vec<u32> = part.groups.iter().map(number).collect();
             let divisor = unit / part.grain.map_or(1, Grain::intervals);
-            cells.extend(part.cells.iter().map(|cell| Cell {
-                group: numbers[cell.group as usize],
-                interval: cell.interval.div_ceil(divisor),
-                ..cell
-            }));
+            for (all, table) in [(&mut cells, &part.cells), (&mut totals, &part.totals)] {
+                all.extend(table.iter().map(|cell| Cell {
+                    group: numbers[cell.group as usize],
+                    interval: cell.interval.div_ceil(divisor),
+                    ..cell
+                }));
+            }
         }
-        let cells = CellTable::sum(cells);
-        Self { groups, grain, cells }
+        Self {
+            groups,
+            grain,
+            cells: CellTable::sum(cells),
+            totals: totals::sum(totals),
+        }
     }
 
+    /// The groups of both grains are stored in one list, of at most [`CELLS_MAX`].
     fn is_too_large(&self, cells_max: usize) -> bool {
-        self.cells.iter().len() > cells_max || self.cells.heap_bytes() > BYTES_MAX
+        self.cells.iter().len() > cells_max || self.cells.heap_bytes() > BYTES_MAX || self.groups.len() > CELLS_MAX / 2
     }
 
-    /// Brings the summary within its limits: first the services, then the cells.
-    fn shrink(&mut self, cells_max: usize) {
-        let mut spans: BTreeMap<&Arc<[u8]>, u64> = BTreeMap::new();
+    /// The values of `key` beyond the `count` that have the most spans.
+    fn rarest<K: Ord>(&self, count: usize, key: impl Fn(&Group) -> Option<K>) -> BTreeSet<K> {
+        let mut of_groups = vec![0_u64; self.groups.len()];
         for cell in self.cells.iter() {
-            if let Service::Named(name) = &self.groups[cell.group as usize].service {
-                let sum = spans.entry(name).or_default();
-                *sum = sum.saturating_add(cell.spans);
+            of_groups[cell.group as usize] = of_groups[cell.group as usize].saturating_add(cell.spans);
+        }
+        let mut spans: BTreeMap<K, u64> = BTreeMap::new();
+        for (group, of_group) in self.groups.iter().zip(of_groups) {
+            if let Some(key) = key(group) {
+                let sum = spans.entry(key).or_default();
+                *sum = sum.saturating_add(of_group);
             }
         }
-        if spans.len() > SERVICES_MAX {
-            let mut ranked: Vec<_> = spans.into_iter().collect();
-            ranked.sort_by_key(|(_, spans)| std::cmp::Reverse(*spans));
-            let rare = ranked.drain(SERVICES_MAX..);
-            let rare: HashSet<Service> = rare.map(|(name, _)| Service::Named(Arc::clone(name))).collect();
-            for group in self.groups.iter_mut().filter(|group| rare.contains(&group.service)) {
-                group.service = Service::Overflow;
+        let mut ranked = Vec::from_iter(spans);
+        ranked.sort_by_key(|(_, spans)| std::cmp::Reverse(*spans));
+        ranked.into_iter().skip(count).map(|(key, _)| key).collect()
+    }
+
+    /// Brings the summary within its limits: first the services, names and weights, then the cells.
+    fn shrink(&mut self, cells_max: usize) {
+        let named = |group: &Group| matches!(group.service, Service::Named(_)).then(|| group.service.clone());
+        let services = self.rarest(SERVICES_MAX, named);
+        let operations = self.rarest(OPERATIONS_MAX, Group::operation);
+        let weights = self.rarest(WEIGHTS_MAX, |group| group.details?.weight);
+        self.regroup(|group| {
+            if services.contains(&group.service) {
+                (group.service, group.name) = (Service::Overflow, None);
             }
-            *self = Self::sum(&[self], self.grain);
+            if group
+                .operation()
+                .is_some_and(|operation| operations.contains(&operation))
+            {
+                group.name = None;
+            }
+            if let Some(details) = &mut group.details {
+                details.weight.take_if(|weight| weights.contains(&*weight));
+            }
+        });
+        if self.is_too_large(cells_max) {
+            self.forget_names();
         }
         for coarser in [Some(Grain::Hour), None] {
             if self.is_too_large(cells_max) {
@@ -222,13 +332,14 @@ impl Summary {
 
 #[cfg(test)]
 mod tests {
+    use model::cells::Histogram;
+
     use super::*;
 
     /// One span in each five-minute interval of two hours.
     fn two_hours() -> Summary {
         let mut summary = Summary::default();
-        let (service, kind, status) = (Service::Unnamed, 0, 0);
-        summary.groups.push(Group { service, kind, status });
+        summary.groups.push(Group::new(Service::Unnamed, 0, 0));
         let mut histogram = Histogram::default();
         for interval in 1..=24 {
             histogram.add(5);

@@ -47,7 +47,7 @@ use crate::page::{Compress, Encoding};
 use crate::rows::RowsView;
 use crate::schema::Schema;
 use crate::section::{Section, TRACE_SEED};
-use crate::summary::Summary;
+use crate::summary::Summaries;
 
 /// In the form that Parquet's own version parser understands.
 const CREATED_BY: &str = concat!("vivace version ", env!("CARGO_PKG_VERSION"), " (build block-1)");
@@ -118,16 +118,23 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
         let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
-        self.begin(tenant, Summary::of_rows(&sources)?);
+        self.begin(tenant, Summaries::of_rows(&sources)?);
         self.append(&sources)?;
         self.end();
         Ok(())
     }
 
     /// Ends the open section, if any, and starts the section of `tenant`.
-    pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summary) {
+    pub(crate) fn begin(&mut self, tenant: &TenantId, summary: Summaries) {
         self.end();
         self.open = Some(Section::new(tenant, &self.schema, self.row_groups, summary));
+    }
+
+    /// Replaces the summaries that the open section began with.
+    pub(crate) fn set_summaries(&mut self, summaries: Summaries) {
+        if let Some(section) = &mut self.open {
+            section.summary = summaries;
+        }
     }
 
     /// Appends rows to the open section. Every trace must sort after those appended before.

@@ -59,7 +59,12 @@ fn block_summary() {
         // Tenant `t`, two groups of service `s`, and one cell per group.
         let counts = [1, b't', 2, 3, 1, b's', 2, 0, 0, 3, 2, 6, 0, 9, 3, 1, 9, 1, 0];
         let durations = [7, 5, 4, 111, 2, 0, 28, 1, 4, 1, 0, 1, 1];
-        vec![[&[counts.len() as u8][..], &counts, &durations].concat()]
+        // The same with the extension: the first group has details and a name, and its cell has totals.
+        let extended = [&counts[..], &[1, 2, 11, 1, 1, b'n', 0, 0]].concat();
+        vec![
+            [&[counts.len() as u8][..], &counts, &durations].concat(),
+            [&[extended.len() as u8][..], &extended, &durations, &[4, 9, 0, 3, 3, 0]].concat(),
+        ]
     });
 }
 

@@ -93,6 +93,15 @@ fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<
     ))
     .unwrap()?;
     let summary = stored.decode(owner).unwrap();
+    let detailed = summary
+        .cells
+        .iter()
+        .filter(|cell| summary.groups[cell.group as usize].details.is_some());
+    assert_eq!(
+        detailed.count(),
+        summary.totals.iter().len(),
+        "cells of version 0.1 gain no totals"
+    );
     let buckets = summary
         .cells
         .iter()

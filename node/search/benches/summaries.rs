@@ -12,7 +12,8 @@ extern crate vivace_search as search;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use block::summary::{Group, Service, Summary};
+use block::summary::totals::Totals;
+use block::summary::{Details, Group, Service, Summary};
 use catalog::{BlockExtent, BlockRecord, ByteRange, CatalogView, ObjectId};
 use model::cells::{Cell, CellTable, Histogram, INTERVAL_NANOS, interval_of};
 use object_store::memory::InMemory;
@@ -41,20 +42,31 @@ const VARIANTS: u32 = 7;
 
 const THINNED: &str = "30 days, 28 of them thinned";
 
-fn histograms() -> CellTable {
+/// Histograms and totals.
+fn histograms() -> [CellTable; 2] {
+    let mut sums = CellTable::default();
     let (mut table, mut histogram, mut state) = (CellTable::default(), Histogram::default(), 1_u64);
     let mut uniform = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         ((state >> 11) + 1) as f64 / (1_u64 << 53) as f64
     };
     for group in (0..GROUPS * VARIANTS).map(|number| number / VARIANTS) {
+        let mut totals = Totals::default();
         for _ in 0..CELL_SPANS {
             let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
-            histogram.add((1e6 * f64::from(1 + group % 11) * normal.exp()) as i64);
+            let nanos = (1e6 * f64::from(1 + group % 11) * normal.exp()) as i64;
+            histogram.add(nanos);
+            totals.add(nanos);
         }
         table.push_histogram(group, 0, CELL_SPANS, &mut histogram);
+        sums.push(Cell {
+            group,
+            interval: 0,
+            spans: CELL_SPANS,
+            durations: &totals.packed(),
+        });
     }
-    table
+    [table, sums]
 }
 
 /// Returns the bytes of all summaries. The blocks of the first `thinned_days` are marked as thinned.
@@ -63,8 +75,8 @@ async fn fill(fixture: &mut Fixture, thinned_days: u32) -> u64 {
     fixture.flush().await;
     let view = fixture.catalog.view();
     let template = view.blocks_of(&fixture.tenant).next().unwrap();
-    let histograms = histograms();
-    let histograms: Vec<Cell<'_>> = histograms.iter().collect();
+    let tables = histograms();
+    let [histograms, totals] = tables.each_ref().map(|table| Vec::from_iter(table.iter()));
     let mut total = 0;
     for block in 0..BLOCKS {
         let [first, end] = [block, block + 1].map(|block| interval_of(NOW) - INTERVALS + block * INTERVALS / BLOCKS);
@@ -72,13 +84,24 @@ async fn fill(fixture: &mut Fixture, thinned_days: u32) -> u64 {
         for group in 0..GROUPS {
             let service = Service::Named(format!("service-{:02}", group / 3).as_bytes().into());
             summary.groups.push(Group {
-                service,
-                kind: 1 + (group % 3) as u8,
-                status: 0,
+                details: Some(Details {
+                    is_root: group % 3 == 1,
+                    has_own_service: false,
+                    weight: Some(model::weight::ONE),
+                }),
+                name: Some(format!("operation-{group}").as_bytes().into()),
+                ..Group::new(service, 1 + (group % 3) as u8, 0)
             });
             for interval in first..end {
-                let cell = histograms[(group * VARIANTS + interval % VARIANTS) as usize];
-                summary.cells.push(Cell { interval, ..cell });
+                let variant = (group * VARIANTS + interval % VARIANTS) as usize;
+                summary.cells.push(Cell {
+                    interval,
+                    ..histograms[variant]
+                });
+                summary.totals.push(Cell {
+                    interval,
+                    ..totals[variant]
+                });
             }
         }
         let bytes = summary.encode(&fixture.tenant).unwrap();

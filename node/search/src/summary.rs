@@ -16,7 +16,7 @@ mod erased_services;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use block::summary::{Detail, SERVICES_MAX};
+use block::summary::{Detail, OPERATIONS_MAX, SERVICES_MAX};
 use catalog::BlockRecord;
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::BlockId;
@@ -36,8 +36,8 @@ use crate::stats::ScanStats;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// A short range with at most this many spans is scanned: that takes a quarter of a second, and gives exemplars.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
-/// From this length on, widening an instant query to whole cells changes it by less than one per cent.
-const WIDENED_NANOS_MIN: u64 = 20 * HOUR_NANOS;
+/// From this many cells on, widening an instant query to whole cells changes it by less than one per cent.
+const WIDENED_CELLS_MIN: u64 = 240;
 /// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
 const CONCURRENT_DAYS: usize = 4;
 const CONCURRENT_SUMMARIES: usize = 16;
@@ -46,9 +46,7 @@ const CONCURRENT_SUMMARIES: usize = 16;
 ///
 /// Errors: the intervals cannot be widened to whole cells.
 pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option<Arc<MetricsPlan>>> {
-    if plan.summary_pipelines().is_none()
-        || (may_scan(snapshots, plan) && !prefers_summaries(snapshots, &plan.intervals()))
-    {
+    if plan.summary_pipelines().is_none() || (may_scan(snapshots, plan) && !prefers_summaries(snapshots, plan)) {
         return Ok(None);
     }
     Ok(Some(Arc::new(plan.at_whole_cells()?)))
@@ -68,10 +66,15 @@ fn thinned_until(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Option<u64>
 
 /// The reason that marks an answer as partial if thinning forces longer intervals than the query has.
 fn widening_note(snapshots: &[Arc<Snapshot>], requested: &MetricsPlan, used: &Intervals) -> Option<String> {
-    let until = thinned_until(snapshots, requested).filter(|_| !requested.intervals().are_of_whole_cells())?;
+    let until = thinned_until(snapshots, requested).filter(|_| !requested.is_at_whole_cells())?;
     let (until, minutes) = (rfc3339(until), used.step_nanos().div_ceil(60 * 1_000_000_000));
+    let cells = if requested.cell_nanos() == HOUR_NANOS {
+        "hours"
+    } else {
+        "five minutes"
+    };
     Some(format!(
-        "before {until} spans are counted by whole five minutes, so each value covers {minutes} minutes"
+        "before {until} spans are counted by whole {cells}, so each value covers {minutes} minutes"
     ))
 }
 
@@ -105,7 +108,8 @@ pub async fn answer(
                 cache,
             };
             let sum = summing.run().await?;
-            if may_scan && sum.scan_is_better {
+            let is_incomplete = sum.lacks_details || sum.lacks_names;
+            if (may_scan && sum.scan_is_better) || (is_incomplete && !plan.is_long_range()) {
                 context
                     .budget
                     .release(context.budget.held().saturating_sub(held_before) as usize);
@@ -143,9 +147,10 @@ pub async fn answer(
 }
 
 /// Whether a query that could be scanned is large enough to use summaries, and its intervals align with their cells.
-fn prefers_summaries(snapshots: &[Arc<Snapshot>], requested: &Intervals) -> bool {
-    let fits =
-        requested.are_of_whole_cells() || (requested.is_instant() && requested.step_nanos() >= WIDENED_NANOS_MIN);
+fn prefers_summaries(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
+    let requested = plan.intervals();
+    let fits = plan.is_at_whole_cells()
+        || (requested.is_instant() && requested.step_nanos() >= WIDENED_CELLS_MIN * plan.cell_nanos());
     let blocks = snapshots
         .iter()
         .flat_map(|snapshot| snapshot.blocks_in(requested.window()));
@@ -170,6 +175,10 @@ struct PipelineSum {
     uncounted: u32,
     /// Whether a scan would find data that the summaries lack.
     scan_is_better: bool,
+    /// Whether spans are not counted because of [`DaySum::lacking`].
+    lacks_details: bool,
+    /// Whether spans are counted without the name that the query asks for.
+    lacks_names: bool,
 }
 
 /// The sum of a day, with the cost and the failures of reading its new blocks' summaries.
@@ -201,8 +210,9 @@ impl Summing<'_> {
             .await?;
         let mut total = self.report(&days);
         let (sums, intervals): (Vec<_>, _) = (days.into_iter().map(|day| day.sum).collect(), self.intervals);
+        let pipeline = Arc::clone(self.pipeline);
         let series = self.context.compute(&self.snapshot.tenant, move |budget| {
-            let legs = vec![day_sum::series(&sums, &intervals, budget)?];
+            let legs = vec![day_sum::series(&sums, &pipeline, &intervals, budget)?];
             budget.release(sums.iter().map(|sum| sum.heap_bytes()).sum());
             let mut partial = MetricsPartial { legs };
             budget.hold(partial.held_bytes())?;
@@ -216,6 +226,7 @@ impl Summing<'_> {
     fn report(&self, days: &[Day]) -> PipelineSum {
         let mut total = PipelineSum::default();
         let (mut blocks, mut absent, mut overflowing) = (0, Vec::new(), 0);
+        let (mut lacking, mut unnamed) = (Vec::new(), 0);
         for day in days {
             total.stats.add(day.stats.clone());
             for (record, error) in &day.failures {
@@ -228,6 +239,8 @@ impl Summing<'_> {
                 if day.sum.without_summary.contains(&record.id) {
                     absent.push(record.max_unix_nanos);
                 }
+                lacking.extend(day.sum.lacking.contains(&record.id).then_some(record.max_unix_nanos));
+                unnamed += usize::from(day.sum.unnamed.contains(&record.id));
                 overflowing += usize::from(self.pipeline.needs_services && day.sum.overflowing.contains(&record.id));
             }
         }
@@ -242,18 +255,42 @@ impl Summing<'_> {
                  counted together, without a name"
             ));
         }
+        if let Some(latest) = lacking.iter().max() {
+            let (count, latest) = (lacking.len(), rfc3339(*latest));
+            total.stats.missing.push(format!(
+                "{count} of {blocks} blocks have spans whose summary lacks a field of this query, the latest ends at {latest}"
+            ));
+        }
+        if unnamed > 0 {
+            total.stats.missing.push(match self.hides_names() {
+                true => "while traces are being erased, the spans of blocks are counted without their names".to_owned(),
+                false => format!(
+                    "{unnamed} of {blocks} blocks count some spans together, without a name: they list {OPERATIONS_MAX} \
+                     operations at most, and none whose spans were all removed"
+                ),
+            });
+        }
+        (total.lacks_details, total.lacks_names) = (!lacking.is_empty(), unnamed > 0);
         total.uncounted += absent.len() as u32;
         total.scan_is_better |= !absent.is_empty() || overflowing > 0;
         total
+    }
+
+    /// A name in a summary may be that of a hidden trace alone, until its block is rewritten.
+    fn hides_names(&self) -> bool {
+        self.pipeline.needs_names && !self.snapshot.hidden.is_empty()
     }
 
     /// The sum of `records`, which ascend by id. Its memory is charged to the budget.
     async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
         let key = DayKey {
             tenant: self.snapshot.tenant.clone(),
-            pipeline: match self.erased.is_empty() {
-                true => self.pipeline.cache_key.clone(),
-                false => format!("{} {:?}", self.pipeline.cache_key, self.snapshot.hidden_by),
+            pipeline: match (self.erased.is_empty(), self.hides_names()) {
+                (true, false) => self.pipeline.cache_key.clone(),
+                (_, hides_names) => format!(
+                    "{} {hides_names} {:?}",
+                    self.pipeline.cache_key, self.snapshot.hidden_by
+                ),
             },
             day,
             binning,
@@ -294,7 +331,7 @@ impl Summing<'_> {
         };
         let reads: Vec<_> = records
             .iter()
-            .map(|record| blocks.summary(view, record, binning.grain(), detail))
+            .map(|record| blocks.summary(view, record, binning.grain(self.pipeline), detail))
             .collect();
         let fetched = futures::future::join_all(reads).await;
         let mut bytes = 0;
@@ -306,13 +343,13 @@ impl Summing<'_> {
         budget.spend_bytes(bytes)?;
         budget.hold(bytes)?;
         let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
-        let erased = self.erased.clone();
+        let (erased, hides_names, coarsest) = (self.erased.clone(), self.hides_names(), binning.grain(&pipeline));
         let added = self.context.compute(&self.snapshot.tenant, move |budget| {
             let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
             for (record, stored) in records.into_iter().zip(fetched) {
                 budget.check()?;
                 let decoded = stored.and_then(|stored| {
-                    let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= binning.grain()));
+                    let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= coarsest));
                     Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)
                 });
                 match decoded {
@@ -320,8 +357,13 @@ impl Summing<'_> {
                         if let Some(summary) = summary.as_mut().filter(|_| !erased.is_empty()) {
                             summary.forget_services(&|name| erased.contains(name));
                         }
+                        if let Some(summary) = summary.as_mut().filter(|_| hides_names) {
+                            summary.forget_names();
+                        }
                         // Charged twice, because sorting the cells lists them a second time.
-                        let bytes = summary.as_ref().map_or(0, |summary| 2 * summary.cells.heap_bytes());
+                        let bytes = summary.as_ref().map_or(0, |summary| {
+                            2 * summary.cells.heap_bytes() + summary.totals.heap_bytes()
+                        });
                         budget.hold(bytes)?;
                         held += bytes;
                         summaries.push((record.id, summary));

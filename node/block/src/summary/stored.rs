@@ -2,13 +2,17 @@
 //! it and older readers skip it.
 //!
 //! ```text
-//! part 0   five minutes: per cell its packed durations, length-prefixed
+//! part 0   five minutes: per cell its packed durations, length-prefixed; + per cell its packed totals, likewise
 //! part 1   hours: the same
-//! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans
+//! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans;
+//!          + extension:u8, the number of five-minute groups; per group: flags, weight, name
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
-//! Parts are compressed with zstd; an omitted grain has no stored bytes. Hours are omitted if they would save little,
-//! and are then summed from the five-minute cells. Counts usually take one read, and durations a second one.
+//! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
+//! second one.
+//!
+//! The fields after `+` are the extension. Version 0.1 stops before them, and adds up the groups that look equal without it.
+//! In its own summaries both grains share the groups, and hours may be omitted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,9 +20,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::cells::{Cell, CellTable, interval_of};
 use model::proto::{write_sized, write_varint};
+use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
-use super::{CELLS_MAX, Grain, Group, Service, Summary};
+use super::{CELLS_MAX, Details, Grain, Group, Service, Summaries, Summary};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
 use crate::format::{PART_BYTES_MAX, ZSTD_LEVEL};
@@ -31,8 +36,13 @@ const TAIL_BYTES: usize = 3 * 12 + 12;
 const COUNTS: usize = 2;
 /// The size of the first read: enough for the tail and the counts of a few thousand cells.
 const FIRST_READ_BYTES: u64 = 16 << 10;
-/// Hours are stored if the five-minute grain has at least this many times as many cells.
-const HOURS_GAIN_MIN: usize = 3;
+/// The version of the extension. A reader skips any other.
+const EXTENSION: u8 = 1;
+/// The flags of a group in the extension.
+const HAS_DETAILS: u8 = 1;
+const IS_ROOT: u8 = 2;
+const HAS_OWN_SERVICE: u8 = 4;
+const HAS_NAME: u8 = 8;
 /// Maximum spans that a reader accepts in one summary, so that sums of many summaries cannot overflow.
 const SPANS_MAX: u64 = 1 << 40;
 
@@ -40,7 +50,7 @@ const SPANS_MAX: u64 = 1 << 40;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detail {
     Counts,
-    /// Counts and histograms.
+    /// Counts, histograms and totals.
     Durations,
 }
 
@@ -65,22 +75,34 @@ struct Part {
 
 impl Summary {
     /// Encodes the summary, to be written directly before the index section of `tenant`.
-    pub fn encode(mut self, tenant: &TenantId) -> Result<Vec<u8>> {
-        self.shrink(CELLS_MAX);
-        let hours = self.hours_save_enough().then(|| Self::sum(&[&self], Some(Grain::Hour)));
-        let grains = match self.grain {
-            Some(Grain::FiveMinutes) => [Some(&self.cells), hours.as_ref().map(|hours| &hours.cells)],
-            Some(Grain::Hour) => [None, Some(&self.cells)],
-            None => [None, None],
-        };
+    pub fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
+        Summaries::from(self).encode(tenant)
+    }
+}
+
+impl Summaries {
+    /// See [`Summary::encode`].
+    pub(crate) fn encode(self, tenant: &TenantId) -> Result<Vec<u8>> {
+        let (mut fine, mut hours) = (self.fine, self.hours.by_hour());
+        fine.shrink(CELLS_MAX);
+        hours.shrink(CELLS_MAX);
+        let fine = Some(&fine).filter(|fine| fine.grain == Some(Grain::FiveMinutes));
+        let hours = Some(&hours).filter(|hours| hours.grain.is_some());
+        let groups: Vec<Group> = fine
+            .into_iter()
+            .chain(hours)
+            .flat_map(|summary| summary.groups.clone())
+            .collect();
+        let fine_groups = fine.map_or(0, |fine| fine.groups.len() as u32);
         let mut counts = Vec::new();
         write_sized(&mut counts, tenant.as_str().as_bytes());
-        write_groups(&mut counts, &self.groups);
-        let [fine, coarse] = grains.map(|cells| {
-            let (listed, durations) = cells.map(encode_cells).unzip();
+        write_groups(&mut counts, &groups);
+        let [fine, coarse] = [(fine, 0), (hours, fine_groups)].map(|(summary, first_group)| {
+            let (listed, durations) = summary.map(|summary| encode_cells(summary, first_group)).unzip();
             write_sized(&mut counts, &listed.unwrap_or_default());
             durations
         });
+        write_extension(&mut counts, fine_groups, &groups);
         let (mut out, mut tail) = (Vec::new(), Vec::new());
         for plain in [fine, coarse, Some(counts)] {
             let stored = plain.as_ref().map(|plain| zstd::bulk::compress(plain, ZSTD_LEVEL));
@@ -96,13 +118,39 @@ impl Summary {
         tail.extend(crc32(&tail).to_le_bytes());
         Ok([out, tail, MAGIC.to_vec()].concat())
     }
+}
 
-    fn hours_save_enough(&self) -> bool {
-        let hour = |cell: Cell<'_>| (cell.group, cell.interval.div_ceil(Grain::Hour.intervals()));
-        let mut hours: Vec<_> = self.cells.iter().map(hour).collect();
-        hours.dedup();
-        self.grain == Some(Grain::FiveMinutes) && hours.len() * HOURS_GAIN_MIN <= self.cells.iter().len()
+fn write_extension(out: &mut Vec<u8>, fine_groups: u32, groups: &[Group]) {
+    out.push(EXTENSION);
+    write_varint(out, fine_groups.into());
+    for group in groups {
+        let flag = |is_set: bool, flag: u8| u8::from(is_set) * flag;
+        let of_details = |details: Details| {
+            HAS_DETAILS | flag(details.is_root, IS_ROOT) | flag(details.has_own_service, HAS_OWN_SERVICE)
+        };
+        out.push(group.details.map_or(0, of_details) | flag(group.name.is_some(), HAS_NAME));
+        write_varint(out, group.details.and_then(|details| details.weight).unwrap_or(0));
+        if let Some(name) = &group.name {
+            write_sized(out, name);
+        }
     }
+}
+
+/// Completes the groups, and returns how many of them belong to the five-minute grain.
+fn read_extension(from: &mut ByteReader<'_>, groups: &mut [Group]) -> Option<u32> {
+    let fine_groups = from.varint32().filter(|count| *count as usize <= groups.len())?;
+    for group in groups {
+        let (flags, weight) = (from.u8()?, from.varint().filter(|weight| *weight <= HEAVIEST)?);
+        group.details = (flags & HAS_DETAILS != 0).then_some(Details {
+            is_root: flags & IS_ROOT != 0,
+            has_own_service: flags & HAS_OWN_SERVICE != 0,
+            weight: (weight > 0).then_some(weight),
+        });
+        if flags & HAS_NAME != 0 {
+            group.name = Some(from.bytes()?.into());
+        }
+    }
+    Some(fine_groups)
 }
 
 fn write_groups(out: &mut Vec<u8>, groups: &[Group]) {
@@ -135,25 +183,28 @@ fn read_groups(from: &mut ByteReader<'_>) -> Option<Vec<Group>> {
             _ => return None,
         };
         let [kind, status] = from.array()?;
-        groups.push(Group { service, kind, status });
+        groups.push(Group::new(service, kind, status));
     }
     Some(groups)
 }
 
-/// Encodes the counts and durations of ascending cells. The first interval of each group is written in full.
-fn encode_cells(cells: &CellTable) -> (Vec<u8>, Vec<u8>) {
+/// Encodes the counts, and the durations and totals, of ascending cells whose groups are stored from `first_group` on. The
+/// first interval of each group is written in full.
+fn encode_cells(summary: &Summary, first_group: u32) -> (Vec<u8>, Vec<u8>) {
     let (mut counts, mut durations, mut before) = (Vec::new(), Vec::new(), (0, 0));
-    for cell in cells.iter() {
-        let base = if cell.group == before.0 { before.1 } else { 0 };
-        for number in [
-            (cell.group - before.0).into(),
-            (cell.interval - base).into(),
-            cell.spans,
-        ] {
+    for cell in summary.cells.iter() {
+        let group = first_group + cell.group;
+        let base = if group == before.0 { before.1 } else { 0 };
+        for number in [(group - before.0).into(), (cell.interval - base).into(), cell.spans] {
             write_varint(&mut counts, number);
         }
         write_sized(&mut durations, cell.durations);
-        before = (cell.group, cell.interval);
+        before = (group, cell.interval);
+    }
+    let mut totals = summary.totals.iter().peekable();
+    for cell in summary.cells.iter() {
+        let own = totals.next_if(|totals| totals.key() == cell.key());
+        write_sized(&mut durations, own.map_or(&[], |totals| totals.durations));
     }
     (counts, durations)
 }
@@ -161,15 +212,24 @@ fn encode_cells(cells: &CellTable) -> (Vec<u8>, Vec<u8>) {
 /// Decodes the tenant and the summary from decompressed parts.
 fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], Summary)> {
     let from = &mut ByteReader::new(counts);
-    let (tenant, groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
+    let (tenant, mut groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
+    let (is_extended, mut first_group) = (from.u8() == Some(EXTENSION), 0);
+    if is_extended {
+        let fine_groups = read_extension(from, &mut groups)?;
+        let of_hours = groups.split_off(fine_groups as usize);
+        if grain == Some(Grain::Hour) {
+            (groups, first_group) = (of_hours, fine_groups);
+        }
+    }
     let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
     let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
     let mut durations = durations.map(ByteReader::new);
-    let (mut group, mut interval, mut spans_left) = (0_u32, 0_u32, SPANS_MAX);
+    let (mut stored_group, mut interval, mut spans_left) = (0_u32, 0_u32, SPANS_MAX);
     while !from.is_empty() {
         let step = from.varint32()?;
-        group = group
-            .checked_add(step)
+        stored_group = stored_group.checked_add(step)?;
+        let group = stored_group
+            .checked_sub(first_group)
             .filter(|group| (*group as usize) < groups.len())?;
         let base = if step == 0 { interval } else { 0 };
         interval = base
@@ -185,7 +245,24 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
             durations,
         });
     }
-    Some((tenant, Summary { groups, grain, cells }))
+    let mut totals = CellTable::default();
+    if let Some(from) = durations.as_mut().filter(|_| is_extended) {
+        for cell in cells.iter() {
+            let durations = from.bytes()?;
+            if !durations.is_empty() {
+                totals.push(Cell { durations, ..cell });
+            }
+        }
+    }
+    Some((
+        tenant,
+        Summary {
+            groups,
+            grain,
+            cells,
+            totals,
+        },
+    ))
 }
 
 fn corrupt(object: &Arc<str>, offset: u64) -> Error {

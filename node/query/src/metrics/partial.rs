@@ -337,6 +337,35 @@ impl MetricsPartial {
         }
     }
 
+    /// Counts every span `weight` times, in fixed point (see [`ONE`]). The caller keeps the counts within 64 bits.
+    pub fn scale(&mut self, weight: u64) {
+        let scaled =
+            |count: u64| u64::try_from(u128::from(count) * u128::from(weight) / u128::from(ONE)).unwrap_or(u64::MAX);
+        for leg in self.legs.iter_mut().filter(|_| weight != ONE) {
+            for (_, bucket) in leg.groups.values_mut().flat_map(|timeline| &mut timeline.0) {
+                bucket.count = scaled(bucket.count);
+                let Some(measured) = &mut bucket.measured else { continue };
+                for sum in [&mut measured.sum_ints, &mut measured.sum_nanos] {
+                    *sum = (*sum / i128::from(ONE)).saturating_mul(weight.into());
+                }
+                measured.sum_floats *= weight as f64 / ONE as f64;
+                measured.powers.values_mut().for_each(|count| *count = scaled(*count));
+                if let Some(sketch) = &mut measured.sketch {
+                    let unscaled = std::mem::take(sketch);
+                    unscaled
+                        .codes()
+                        .for_each(|(code, count)| sketch.add_code(code, scaled(count)));
+                }
+            }
+            for attribute in leg.comparison.attributes.values_mut() {
+                let sides = attribute.values.values_mut().chain([&mut attribute.totals]).flatten();
+                sides
+                    .flat_map(BTreeMap::values_mut)
+                    .for_each(|count| *count = scaled(*count));
+            }
+        }
+    }
+
     /// Whether series had to be left out.
     pub fn is_cut(&self) -> bool {
         self.legs.iter().any(|leg| leg.cut.is_some())

@@ -1,6 +1,6 @@
 //! Metrics from block summaries (rollups) instead of spans: which queries qualify, and how cells become samples.
 //!
-//! A summary counts spans by service, kind and status. Its groups are passed to the engine as a chunk with one span
+//! A summary counts spans by service, kind, status, name and whether they are roots. Its groups are passed to the engine as a chunk with one span
 //! each, so filters and `by` mean exactly what they mean in a scan.
 //!
 //! Out of scope: reading summaries and caching their sums (`search::summary`).
@@ -13,7 +13,7 @@ use model::cells::{Cell, CellTable, Durations, INTERVAL_NANOS, interval_of};
 use model::weight::ONE;
 
 use super::groups::group_rows;
-use super::partial::{Bucket, GroupKey, LegPartial, Measured};
+use super::partial::{Bucket, GroupKey, LegPartial, Log2Bucket, Measured};
 use super::sketch::Sketch;
 use super::{Intervals, Leg, MetricsPlan};
 use crate::ast::Function;
@@ -44,17 +44,17 @@ impl Intervals {
     }
 
     /// A range with its step rounded up to whole cells; an instant with its start rounded down and its end up.
-    fn of_whole_cells(&self) -> Result<Intervals> {
+    fn of_whole_cells(&self, cell_nanos: u64) -> Result<Intervals> {
         let up = |nanos: u64| {
             nanos
-                .checked_next_multiple_of(INTERVAL_NANOS)
-                .unwrap_or(nanos - nanos % INTERVAL_NANOS)
+                .checked_next_multiple_of(cell_nanos)
+                .unwrap_or(nanos - nanos % cell_nanos)
         };
         let window = self.window();
         if !self.instant {
             return Intervals::range(self.first_unix_nanos, window.end_unix_nanos, up(self.step_nanos));
         }
-        let start = window.start_unix_nanos - window.start_unix_nanos % INTERVAL_NANOS;
+        let start = window.start_unix_nanos - window.start_unix_nanos % cell_nanos;
         let mut widened = Intervals::instant(start, up(window.end_unix_nanos))?;
         // Cells are right-closed, so the first nanosecond belongs to the previous cell.
         widened.bounds.start_unix_nanos += 1;
@@ -65,10 +65,38 @@ impl Intervals {
 impl MetricsPlan {
     /// The pipelines in the order of the query, if summaries can answer all of them.
     pub fn summary_pipelines(&self) -> Option<Vec<SummaryPipeline>> {
-        if self.sampling.is_some() || self.extrapolates {
+        if self.sampling.is_some() {
             return None;
         }
-        self.legs.iter().map(SummaryPipeline::of).collect()
+        self.legs
+            .iter()
+            .map(|leg| SummaryPipeline::of(leg, self.extrapolates))
+            .collect()
+    }
+
+    /// The length of the shortest cells that have the query's fields: an hour for span names.
+    pub fn cell_nanos(&self) -> u64 {
+        let needs_names = self
+            .summary_pipelines()
+            .iter()
+            .flatten()
+            .any(|pipeline| pipeline.needs_names);
+        if needs_names {
+            12 * INTERVAL_NANOS
+        } else {
+            INTERVAL_NANOS
+        }
+    }
+
+    /// Whether every interval consists of whole cells of [`MetricsPlan::cell_nanos`].
+    pub fn is_at_whole_cells(&self) -> bool {
+        let Intervals {
+            step_nanos,
+            first_unix_nanos,
+            ..
+        } = self.intervals;
+        let cell_nanos = self.cell_nanos();
+        step_nanos.is_multiple_of(cell_nanos) && first_unix_nanos.is_multiple_of(cell_nanos)
     }
 
     /// The same query at intervals that consist of whole cells.
@@ -76,7 +104,7 @@ impl MetricsPlan {
     /// Errors: [`crate::Error::Parameter`] at the very end of representable time.
     pub fn at_whole_cells(&self) -> Result<MetricsPlan> {
         Ok(MetricsPlan {
-            intervals: self.intervals.of_whole_cells()?,
+            intervals: self.intervals.of_whole_cells(self.cell_nanos())?,
             ..self.clone()
         })
     }
@@ -107,32 +135,54 @@ pub struct SummaryPipeline {
     pub needs_durations: bool,
     /// Whether the filter or `by` names the service.
     pub needs_services: bool,
+    /// Whether it does so without a scope, so that an attribute of the span would take precedence.
+    pub needs_unscoped_services: bool,
+    pub needs_names: bool,
+    pub needs_roots: bool,
+    /// Whether durations are added up, or counted by powers of two.
+    pub needs_totals: bool,
+    /// Whether spans count by their sampling weight.
+    pub needs_weights: bool,
 }
 
 impl SummaryPipeline {
-    fn of(leg: &Leg) -> Option<Self> {
-        let needs_durations = match &leg.first.function {
-            Function::Rate | Function::CountOverTime => false,
-            Function::QuantileOverTime(field, _) if *field == Field::intrinsic(Intrinsic::Duration) => true,
-            _ => return None,
-        };
-        let filter = leg.spans.only_filter().filter(|filter| !filter.needs_roots())?;
+    fn of(leg: &Leg, needs_weights: bool) -> Option<Self> {
+        let function = &leg.first.function;
+        let needs_durations = function.measured_field().is_some();
+        let is_duration = |field: &Field| *field == Field::intrinsic(Intrinsic::Duration);
+        if matches!(function, Function::Compare { .. }) || !function.measured_field().is_none_or(is_duration) {
+            return None;
+        }
+        let needs_totals = matches!(
+            function,
+            Function::SumOverTime(_) | Function::AvgOverTime(_) | Function::HistogramOverTime(_)
+        );
+        let filter = leg.spans.only_filter().filter(|filter| !reads_parent_ids(filter))?;
         let by = leg.first.by.clone();
         let mut fields = by.clone();
         filter.fields(&mut fields);
-        let service = Field::attribute(Some(Scope::Resource), "service.name");
-        let needs_services = fields.contains(&service);
         let counted = [
-            service,
+            Field::attribute(Some(Scope::Resource), "service.name"),
+            Field::attribute(None, "service.name"),
+            Field::intrinsic(Intrinsic::Name),
             Field::intrinsic(Intrinsic::Kind),
             Field::intrinsic(Intrinsic::Status),
         ];
+        let [scoped, unscoped, needs_names, ..] = counted.each_ref().map(|field| fields.contains(field));
         fields.iter().all(|field| counted.contains(field)).then(|| Self {
-            cache_key: format!("{needs_durations} {by:?} {}", leg.spans_text),
+            cache_key: format!(
+                "{needs_durations} {needs_totals} {needs_weights} {by:?} {}",
+                leg.spans_text
+            ),
             filter: filter.clone(),
             by,
             needs_durations,
-            needs_services,
+            needs_services: scoped || unscoped,
+            needs_unscoped_services: unscoped,
+            needs_names,
+            needs_roots: filter.needs_roots(),
+            needs_totals,
+            needs_weights,
         })
     }
 
@@ -151,14 +201,58 @@ impl SummaryPipeline {
     }
 }
 
+/// A summary knows roots, which are not quite the spans without a parent id.
+fn reads_parent_ids(filter: &Predicate) -> bool {
+    match filter {
+        Predicate::HasNoParentId => true,
+        Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(reads_parent_ids),
+        Predicate::Not(inner) => reads_parent_ids(inner),
+        _ => false,
+    }
+}
+
+impl Bucket {
+    /// The bucket of spans with this sum of durations, given also by the exponent of their [`Log2Bucket`].
+    pub fn of_totals(spans: u64, sum_nanos: u128, by_exponent: impl Iterator<Item = (Option<i32>, u64)>) -> Bucket {
+        let powers = by_exponent.map(|(exponent, count)| {
+            let is_duration = true;
+            (
+                Log2Bucket { is_duration, exponent },
+                count.min(spans).saturating_mul(ONE),
+            )
+        });
+        let measured = Measured {
+            sum_nanos: (sum_nanos.min(u128::from(spans) << 63) as i128).saturating_mul(ONE.into()),
+            powers: powers.collect(),
+            ..Measured::new()
+        };
+        Bucket {
+            count: spans.saturating_mul(ONE),
+            measured: Some(Box::new(measured)),
+            exemplar: None,
+        }
+    }
+}
+
 impl LegPartial {
     /// Adds up cells, each given with the buffer of its table: their groups index `series`, their intervals are the numbers of
     /// samples. The result shares the histogram of every cell that is alone in its sample.
-    pub fn of_cells(series: &[GroupKey], mut cells: Vec<(Cell<'_>, &Bytes)>, series_max: usize) -> LegPartial {
+    pub fn of_cells(series: &[GroupKey], cells: Vec<(Cell<'_>, &Bytes)>, series_max: usize) -> LegPartial {
+        Self::of_packed_cells(series, cells, series_max, CellTable::sum, bucket)
+    }
+
+    /// [`LegPartial::of_cells`] for cells whose durations are packed in another way.
+    pub fn of_packed_cells(
+        series: &[GroupKey],
+        mut cells: Vec<(Cell<'_>, &Bytes)>,
+        series_max: usize,
+        sum: fn(Vec<Cell<'_>>) -> CellTable,
+        bucket: fn(Cell<'_>, &Bytes) -> Bucket,
+    ) -> LegPartial {
         cells.sort_by_key(|(cell, _)| cell.key());
         let samples = || cells.chunk_by(|(a, _), (b, _)| a.key() == b.key());
         let overlapping = samples().filter(|cells| cells.len() > 1).flatten();
-        let sums = CellTable::sum(overlapping.map(|(cell, _)| *cell).collect()).into_shared();
+        let sums = sum(overlapping.map(|(cell, _)| *cell).collect()).into_shared();
         let mut summed = sums.iter().map(|cell| (cell, sums.buffer()));
         let cells = samples().filter_map(|cells| if let [only] = cells { Some(*only) } else { summed.next() });
         let cells: Vec<_> = cells.collect();

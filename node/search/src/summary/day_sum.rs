@@ -3,23 +3,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use block::summary::{Grain, Group, Service, Summary};
+use block::summary::totals::{self, Totals};
+use block::summary::{Details, Grain, Group, Service, Summary};
 use bytes::Bytes;
 use catalog::BlockRecord;
 use hashbrown::HashMap;
 use model::cells::{Cell, CellTable, interval_of};
 use model::otlp::{SpanParts, write_span};
 use model::proto::write_bytes;
+use model::weight::ONE;
 use model::{BlockId, SpanTable, TenantId, ValueRef};
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::metrics::Intervals;
-use query::metrics::partial::{GroupKey, LegPartial};
+use query::metrics::partial::{Bucket, GroupKey, LegPartial};
 use query::metrics::summary::SummaryPipeline;
+use query::metrics::{Intervals, MetricsPartial};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
 use crate::chunk::{TableChunk, corrupt};
+
+/// The most spans, in fixed point, that the weights of one sum may add up to: four trillion. Sums of sums then fit 64 bits.
+const WEIGHTED_MAX: u128 = 1 << 56;
 
 /// Which five-minute intervals are added up into one cell of a sum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,9 +52,10 @@ impl Binning {
         }
     }
 
-    /// The coarsest grain whose cells lie in one bin each.
-    pub(super) fn grain(self) -> Grain {
+    /// The coarsest grain whose cells lie in one bin each. The bins of a query by name are whole hours.
+    pub(super) fn grain(self, pipeline: &SummaryPipeline) -> Grain {
         match self {
+            _ if pipeline.needs_names => Grain::Hour,
             Self::Steps(length) if length.is_multiple_of(Grain::Hour.intervals()) => Grain::Hour,
             Self::All => Grain::Hour,
             Self::Steps(_) | Self::Within(..) => Grain::FiveMinutes,
@@ -67,13 +73,17 @@ impl Binning {
 
 #[derive(Debug, Default)]
 pub(super) struct DaySum {
-    /// Every block that was added, including those in the next two sets.
+    /// Every block that was added, including those in the next sets.
     pub(super) blocks: BTreeSet<BlockId>,
     pub(super) without_summary: BTreeSet<BlockId>,
     /// Blocks whose summaries do not name all services.
     pub(super) overflowing: BTreeSet<BlockId>,
-    /// Numbers the series. A series' number is the `group` of its cells.
-    series: BTreeMap<GroupKey, u32>,
+    /// Blocks whose summaries do not name all spans, if the pipeline needs the names.
+    pub(super) unnamed: BTreeSet<BlockId>,
+    /// Blocks with spans that are not counted, because their summaries lack a property that the pipeline needs.
+    pub(super) lacking: BTreeSet<BlockId>,
+    /// Numbers the series, once for each sampling weight. A series' number is the `group` of its cells.
+    series: BTreeMap<(u64, GroupKey), u32>,
     cells: CellTable<Bytes>,
     /// The groups of the latest summary; the next summary usually has the same ones.
     groups: Arc<[Group]>,
@@ -94,12 +104,14 @@ impl DaySum {
             blocks: self.blocks.clone(),
             without_summary: self.without_summary.clone(),
             overflowing: self.overflowing.clone(),
+            unnamed: self.unnamed.clone(),
+            lacking: self.lacking.clone(),
             series: self.series.clone(),
             cells: CellTable::default(),
             groups: Arc::clone(&self.groups),
             series_of_groups: self.series_of_groups.clone(),
         };
-        let mut series_of: HashMap<&Group, Option<u32>> = HashMap::new();
+        let mut series_of: HashMap<Group, Option<u32>> = HashMap::new();
         let added = summaries.iter().flat_map(|(_, summary)| summary);
         let added: usize = added.map(|summary| summary.cells.iter().len()).sum();
         let mut cells: Vec<Cell<'_>> = Vec::with_capacity(self.cells.iter().len() + added);
@@ -113,20 +125,41 @@ impl DaySum {
             if summary.groups.iter().any(|group| group.service == Service::Overflow) {
                 sum.overflowing.insert(*block);
             }
+            if !summary.groups.iter().all(|group| suffices(group, pipeline)) {
+                sum.lacking.insert(*block);
+            }
+            if pipeline.needs_names
+                && summary
+                    .groups
+                    .iter()
+                    .any(|group| group.details.is_some() && group.name.is_none())
+            {
+                sum.unnamed.insert(*block);
+            }
             if *sum.groups != *summary.groups {
-                let groups = &summary.groups;
-                let new: Vec<&Group> = groups.iter().filter(|group| !series_of.contains_key(group)).collect();
+                let groups = summary.groups.iter();
+                let groups = groups.map(|group| suffices(group, pipeline).then(|| projected(group, pipeline)));
+                let groups: Vec<Option<Group>> = groups.collect();
+                let new = groups.iter().flatten().filter(|group| !series_of.contains_key(*group));
+                let new = Vec::from_iter(BTreeSet::from_iter(new));
                 if !new.is_empty() {
                     let keys = pipeline.series_of(&TableChunk::new(&table_of(&new)?), budget)?;
-                    let numbers = keys.into_iter().map(|key| Some(number(&mut sum.series, key?)));
-                    series_of.extend(new.into_iter().zip(numbers));
+                    for (group, key) in new.into_iter().zip(keys) {
+                        let weight = group.details.and_then(|details| details.weight).unwrap_or(ONE);
+                        series_of.insert(group.clone(), key.map(|key| number(&mut sum.series, (weight, key))));
+                    }
                 }
-                sum.series_of_groups = groups.iter().map(|group| series_of[&group]).collect();
-                sum.groups = groups.as_slice().into();
+                sum.series_of_groups = groups.iter().map(|group| series_of[group.as_ref()?]).collect();
+                sum.groups = summary.groups.as_slice().into();
             }
             let numbers = &sum.series_of_groups;
             let unit = summary.grain.map_or(1, Grain::intervals);
-            cells.extend(summary.cells.iter().filter_map(|cell| {
+            let table = if pipeline.needs_totals {
+                &summary.totals
+            } else {
+                &summary.cells
+            };
+            cells.extend(table.iter().filter_map(|cell| {
                 let (group, interval) = (numbers[cell.group as usize]?, binning.bin(cell.interval * unit)?);
                 Some(Cell {
                     group,
@@ -135,16 +168,55 @@ impl DaySum {
                 })
             }));
         }
-        sum.cells = CellTable::sum(cells).into_shared();
+        let cells = if pipeline.needs_totals {
+            totals::sum(cells)
+        } else {
+            CellTable::sum(cells)
+        };
+        sum.cells = cells.into_shared();
         Ok(sum)
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len() + 64 * self.groups.len()
+        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len() + 128 * self.groups.len()
     }
 }
 
-fn number(series: &mut BTreeMap<GroupKey, u32>, key: GroupKey) -> u32 {
+/// Whether the group has every property that the pipeline needs.
+fn suffices(group: &Group, pipeline: &SummaryPipeline) -> bool {
+    match group.details {
+        Some(details) => {
+            !(pipeline.needs_unscoped_services && details.has_own_service)
+                && (!pipeline.needs_weights || details.weight.is_some())
+        }
+        None => {
+            let SummaryPipeline {
+                needs_unscoped_services,
+                needs_names,
+                needs_roots,
+                needs_totals,
+                needs_weights,
+                ..
+            } = *pipeline;
+            !(needs_unscoped_services || needs_names || needs_roots || needs_totals || needs_weights)
+        }
+    }
+}
+
+/// The group without the properties that the pipeline ignores, so that few groups have to be evaluated.
+fn projected(group: &Group, pipeline: &SummaryPipeline) -> Group {
+    Group {
+        details: group.details.map(|details| Details {
+            is_root: details.is_root && pipeline.needs_roots,
+            has_own_service: false,
+            weight: details.weight.filter(|_| pipeline.needs_weights),
+        }),
+        name: group.name.as_ref().filter(|_| pipeline.needs_names).cloned(),
+        ..Group::new(group.service.clone(), group.kind, group.status)
+    }
+}
+
+fn number(series: &mut BTreeMap<(u64, GroupKey), u32>, key: (u64, GroupKey)) -> u32 {
     let next = series.len() as u32;
     *series.entry(key).or_insert(next)
 }
@@ -164,6 +236,12 @@ pub(super) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
         let parts = SpanParts {
             trace_id: [1; 16],
             span_id: id.to_be_bytes(),
+            parent_span_id: [if group.details.is_some_and(|details| details.is_root) {
+                0
+            } else {
+                0xff
+            }; 8],
+            name: group.name.as_deref().unwrap_or_default(),
             kind: group.kind,
             status: group.status.saturating_add(1),
             ..SpanParts::default()
@@ -178,19 +256,24 @@ pub(super) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
 }
 
 /// The series of all days, at the samples of `intervals`.
-pub(super) fn series(days: &[Arc<DaySum>], intervals: &Intervals, budget: &Budget) -> query::Result<LegPartial> {
+pub(super) fn series(
+    days: &[Arc<DaySum>],
+    pipeline: &SummaryPipeline,
+    intervals: &Intervals,
+    budget: &Budget,
+) -> query::Result<LegPartial> {
     let first = match intervals.is_instant() {
         true => 0,
         false => (intervals.timestamp_unix_nanos(0) / intervals.step_nanos()) as u32,
     };
-    let keys: BTreeSet<&GroupKey> = days.iter().flat_map(|day| day.series.keys()).collect();
-    let keys: Vec<GroupKey> = keys.into_iter().cloned().collect();
+    let keys: BTreeSet<&(u64, GroupKey)> = days.iter().flat_map(|day| day.series.keys()).collect();
+    let keys = Vec::from_iter(keys);
     let mut cells = Vec::new();
     for day in days {
         budget.check()?;
         let mut numbers = vec![0; day.series.len()];
         for (key, own) in &day.series {
-            numbers[*own as usize] = keys.partition_point(|other| other < key) as u32;
+            numbers[*own as usize] = keys.partition_point(|other| *other < key) as u32;
         }
         cells.extend(day.cells.iter().filter_map(|cell| {
             let interval = cell
@@ -213,14 +296,47 @@ pub(super) fn series(days: &[Arc<DaySum>], intervals: &Intervals, budget: &Budge
             if cell.durations.is_empty() {
                 96
             } else {
-                344 + cell.durations.len()
+                344 + cell.durations.len() * if pipeline.needs_totals { 8 } else { 1 }
             }
         })
         .sum();
     budget.hold(bytes)?;
-    let partial = LegPartial::of_cells(&keys, cells, budget.limits().series_max);
+    let (weights, keys): (Vec<u64>, Vec<GroupKey>) = keys.into_iter().cloned().unzip();
+    let weight = |(cell, _): &(Cell<'_>, &Bytes)| weights[cell.group as usize];
+    let weighted: u128 = cells
+        .iter()
+        .map(|cell| u128::from(cell.0.spans) * u128::from(weight(cell)))
+        .sum();
+    if weighted > WEIGHTED_MAX {
+        return Err(query::Error::Exhausted {
+            what: "spans, counted with their weights",
+            limit: (WEIGHTED_MAX / u128::from(ONE)) as u64,
+            name: "the largest count",
+        });
+    }
+    cells.sort_by_key(weight);
+    let (mut sum, series_max) = (LegPartial::default(), budget.limits().series_max);
+    for (at, cells) in cells.chunk_by(|a, b| weight(a) == weight(b)).enumerate() {
+        budget.check()?;
+        let leg = match pipeline.needs_totals {
+            true => LegPartial::of_packed_cells(&keys, cells.to_vec(), series_max, totals::sum, bucket_of_totals),
+            false => LegPartial::of_cells(&keys, cells.to_vec(), series_max),
+        };
+        let mut partial = MetricsPartial { legs: vec![leg] };
+        partial.scale(weight(&cells[0]));
+        if at > 0 {
+            partial.merge(MetricsPartial { legs: vec![sum] }, series_max);
+        }
+        sum = partial.legs.remove(0);
+    }
     budget.release(bytes);
-    Ok(partial)
+    Ok(sum)
+}
+
+fn bucket_of_totals(cell: Cell<'_>, _: &Bytes) -> Bucket {
+    let mut totals = Totals::default();
+    totals.merge(cell.durations);
+    Bucket::of_totals(cell.spans, totals.sum_nanos, totals.by_exponent())
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

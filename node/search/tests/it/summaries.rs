@@ -30,6 +30,8 @@ fn at(number: usize, start: u64, nanos: u64, flavour: u8) -> Span {
         trace_id: (number as u128 + 1).to_be_bytes().to_vec(),
         start_time_unix_nano: start,
         end_time_unix_nano: start + nanos,
+        parent_span_id: if number % 4 == 1 { vec![9; 8] } else { Vec::new() },
+        trace_state: ["", "ot=th:8", "ot=th:aaa"][number % 3].to_owned(),
         ..span(0, 0, 0, 0, flavour)
     }
 }
@@ -68,17 +70,26 @@ fn any_query() -> impl Strategy<Value = String> {
         "span:kind = server || status = unset",
         "resource.service.name =~ \".*-1\" && !(kind = client)",
         "resource.service.name != nil",
+        "nestedSetParent<0 && true",
+        "!(nestedSetParent < 0) && .service.name = \"service-1\"",
+        "name != \"op-1\"",
     ];
     let functions = vec![
         "rate()",
         "count_over_time()",
         "quantile_over_time(span:duration, 0, .5, .99, 1)",
+        "histogram_over_time(duration)",
+        "avg_over_time(duration)",
+        "sum_over_time(duration)",
+        "min_over_time(duration)",
+        "max_over_time(duration)",
     ];
     let rests = vec![
         "",
         "by (status)",
         "by (kind, resource.service.name)",
         "by (kind) | topk(2)",
+        "by (name, .service.name)",
     ];
     let parts = (select(filters), select(functions), select(rests), any::<bool>());
     parts.prop_map(|(filter, function, rest, is_ratio)| match is_ratio {
@@ -93,7 +104,7 @@ fn any_time() -> impl Strategy<Value = u64> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(120))]
 
     #[test]
     fn summaries_give_the_series_of_a_scan_at_every_revision(
@@ -102,11 +113,13 @@ proptest! {
             1..6,
         ),
         query in any_query(),
+        hint in prop::sample::select(vec!["sample=true", "extrapolate=true"]),
         starts in [any_time(), any_time()],
         minutes in prop::sample::select(vec![5, 35, 60, 180]),
     ) {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let (mut fixture, mut sent) = (Fixture::new(), 0);
+            let query = format!("{query} with (exemplars=false, {hint})");
             for (spans, then) in batches {
                 let spans = (sent..).zip(spans).map(|(number, (start, nanos, flavour))| at(number, start, nanos, flavour));
                 let spans: Vec<_> = spans.collect();
@@ -126,7 +139,7 @@ proptest! {
                 for intervals in windows.into_iter().flatten().map(Result::unwrap) {
                     let (summed, stats) = long_range_query(&fixture, &query, intervals).await;
                     let widened = metrics_plan(&query, intervals).at_whole_cells().unwrap().intervals();
-                    let (scanned, _) = fixture.measure(&format!("{query} with (exemplars=false)"), widened).await;
+                    let (scanned, _) = fixture.measure(&query, widened).await;
                     assert_eq!(summed, scanned, "{intervals:?}");
                     assert_eq!((stats.row_groups, stats.missing), (0, Vec::new()));
                 }
@@ -207,17 +220,17 @@ async fn filter_and_groups_are_evaluated_without_reading_a_row_group() {
 #[test]
 fn other_fields_functions_and_hints_are_left_to_a_scan() {
     for query in [
-        "{ name = \"a\" } | rate()",
-        "{ .service.name = \"a\" } | rate()",
-        "{ nestedSetParent < 0 } | rate()",
+        "{ span.service.name = \"a\" } | rate()",
+        "{ span:parentID = nil } | rate()",
+        "{ nestedSetParent > 0 } | rate()",
         "{ kind = server && duration > 1s } | rate()",
         "{ } > { } | rate()",
-        "{ } | rate() by (name)",
-        "{ } | avg_over_time(duration)",
+        "{ } | rate() by (rootName)",
+        "{ } | avg_over_time(span.size)",
+        "{ } | compare({ status = error })",
         "{ } | quantile_over_time(span.size, .5)",
         "{ } | rate() with (sample=0.1)",
-        "{ } | rate() with (extrapolate=true)",
-        "({ } | rate()) / ({ name = \"a\" } | rate())",
+        "({ } | rate()) / ({ .a = \"a\" } | rate())",
     ] {
         assert!(
             metrics_plan(query, month(HOUR)).summary_pipelines().is_none(),
@@ -261,6 +274,60 @@ async fn services_beyond_a_thousand_are_counted_together_and_reported() {
         long_range_query(&fixture, COUNT, month(DAY)).await.1.missing.is_empty(),
         "a total needs no names"
     );
+}
+
+const BY_NAME: &str = "{ } | count_over_time() by (name)";
+
+/// Each series' first label and its total.
+fn totals(set: &SeriesSet) -> Vec<(String, u64)> {
+    let total = |series: &query::metrics::Series| series.samples.iter().map(|(_, count)| *count as u64).sum();
+    set.series
+        .iter()
+        .map(|series| (series.labels[0].1.display(), total(series)))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn names_beyond_two_thousand_are_counted_together_and_reported() {
+    let named = |number: usize| Span {
+        name: format!("n{}", number % 2_003),
+        ..at(number, TEN, 1, 1)
+    };
+    let fixture = flushed(&[&(0..4_003).map(named).collect::<Vec<_>>()]).await;
+    let (set, stats) = long_range_query(&fixture, BY_NAME, month(DAY)).await;
+    let totals = totals(&set);
+    assert_eq!((totals.len(), &totals[0]), (2_001, &(String::new(), 3)));
+    assert!(stats.missing[0].starts_with("1 of 1 blocks count some spans together"));
+    assert!(long_range_query(&fixture, COUNT, month(DAY)).await.1.missing.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_name_is_shown_while_traces_are_hidden() {
+    let mut fixture = flushed(&[&[at(0, TEN, 1, 1), at(1, TEN, 1, 2)]]).await;
+    assert_eq!(long_range_query(&fixture, BY_NAME, month(DAY)).await.0.series.len(), 2);
+    fixture.hidden = [model::TraceId(1_u128.to_be_bytes())].into();
+    let (set, stats) = long_range_query(&fixture, BY_NAME, month(DAY)).await;
+    assert_eq!(totals(&set), [(String::new(), 2)]);
+    assert!(stats.missing[0].starts_with("while traces are being erased"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_ids_and_a_spans_own_service_name_are_not_miscounted() {
+    let with_service = |number, name: &str| Span {
+        attributes: vec![text("service.name", name.to_owned())],
+        ..at(number, TEN, 1, 1)
+    };
+    // A client and a server span with one id, and a span that repeats its resource's service.
+    let fixture = flushed(&[&[at(0, TEN, 1, 3), at(0, TEN, 1, 2), with_service(2, "service-1")]]).await;
+    let query = "{ nestedSetParent < 0 } | count_over_time() by (.service.name)";
+    let (set, stats) = long_range_query(&fixture, query, month(DAY)).await;
+    assert_eq!(
+        (totals(&set), stats.missing),
+        (vec![("service-1".to_owned(), 2)], Vec::new())
+    );
+    let fixture = flushed(&[&[with_service(0, "other")]]).await;
+    let (set, stats) = long_range_query(&fixture, query, month(DAY)).await;
+    assert!(set.series.is_empty() && stats.missing[0].contains("lacks a field of this query"));
 }
 
 /// Modifies the bytes before the index of the oldest block, and clears the cache of day sums.

@@ -220,7 +220,7 @@ async fn a_long_range_is_accepted_only_if_summaries_can_answer_it() {
         ("(%7Bstatus=error%7D|rate())/(%7B%7D|rate())&step=1h", None),
         ("%7B%7D|rate()&step=7m", Some("a multiple of 5m")),
         (
-            "%7B%7D|rate()by(name)",
+            "%7B%7D|rate()by(.a)",
             Some("only resource.service.name, kind and status"),
         ),
         ("%7B%7D|rat()", Some("invalid TraceQL query")),

@@ -111,8 +111,8 @@ fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> 
     if plan.summary_pipelines().is_some() {
         return Ok(());
     }
-    let advice = "Longer ranges are answered for rate(), count_over_time() and quantile_over_time(duration, ...) whose filter \
-                  and by() name only resource.service.name, kind and status";
+    let advice = "Longer ranges are answered for rates, counts and functions of duration whose filter and by() name only \
+                  resource.service.name, name, kind, status and nestedSetParent < 0";
     Err(refuse(format!(
         "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
         duration_text(range_nanos),

@@ -1,0 +1,56 @@
+//! Tests that a rewrite keeps a summary's counts, and forgets the span names that it removes.
+
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
+
+mod support;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use block::summary::{Detail, Grain, StoredSummary, Summary};
+use block::{BlockSummary, MemoryReader, RangeReader};
+use support::{open, sample_spans, table, tenant, wait, write};
+
+fn hours(bytes: &[u8], block: &BlockSummary) -> Summary {
+    let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.to_vec().into()));
+    let (object, end) = ("block".into(), block.sections[0].index.start);
+    let stored = wait(StoredSummary::read(
+        &reader,
+        &object,
+        end,
+        Grain::Hour,
+        Detail::Durations,
+    ));
+    stored.unwrap().unwrap().decode(&tenant("acme")).unwrap()
+}
+
+fn names(summary: &Summary) -> BTreeSet<Vec<u8>> {
+    summary
+        .groups
+        .iter()
+        .filter_map(|group| Some(group.name.as_ref()?.to_vec()))
+        .collect()
+}
+
+#[test]
+fn a_rewrite_keeps_the_counts_and_only_the_names_of_kept_spans() {
+    let spans = table(&sample_spans(60));
+    let (bytes, block) = write(&[(&tenant("acme"), &[&spans])]);
+    let (input, before) = (open(&bytes, &block, 0).unwrap(), hours(&bytes, &block));
+    let count = |table: &model::cells::CellTable| table.iter().map(|cell| cell.spans).sum::<u64>();
+    for kept in [0, 1, spans.traces().len()] {
+        let keeps = |trace: &model::TraceId| spans.traces()[..kept].contains(trace);
+        let (bytes, block) = wait(block::rewrite(&input, &keeps, Vec::new())).unwrap();
+        let after = hours(&bytes, &block);
+        let rows = spans
+            .trace()
+            .iter()
+            .zip(spans.name())
+            .filter(|(trace, _)| (**trace as usize) < kept);
+        assert_eq!(
+            names(&after),
+            rows.map(|(_, name)| spans.names().get(*name).to_vec()).collect()
+        );
+        assert_eq!([count(&after.cells), count(&after.totals)], [count(&before.cells); 2]);
+    }
+}
