@@ -208,6 +208,7 @@ pub struct MetricsPlan {
     pub(crate) legs: Vec<Leg>,
     pub(crate) expr: MetricsExpr,
     is_long_range: bool,
+    may_estimate: bool,
     text: String,
 }
 
@@ -266,6 +267,7 @@ impl MetricsPlan {
             legs,
             expr: expr.clone(),
             is_long_range: false,
+            may_estimate: query.is_hinted("sample"),
             text: query.to_string(),
         })
     }
@@ -277,6 +279,11 @@ impl MetricsPlan {
 
     pub fn intervals(&self) -> Intervals {
         self.intervals
+    }
+
+    /// Whether the query has the hint `sample=true`, which allows an estimate where a scan would cost too much.
+    pub fn may_estimate(&self) -> bool {
+        self.may_estimate
     }
 
     /// How many series of each pipeline must be kept for a result of `series_max`. Unlimited if the query selects among

@@ -12,6 +12,7 @@ pub mod chunk;
 pub mod compare;
 pub mod context;
 pub mod error;
+pub mod estimate;
 pub mod executor;
 pub mod fair_scheduler;
 #[doc(hidden)]

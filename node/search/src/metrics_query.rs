@@ -48,6 +48,8 @@ struct MetricsScan {
     seen: Mutex<Counted>,
     sums: Mutex<Sums>,
     observer: Option<MetricsObserver>,
+    /// See [`measure_sample`]; empty in any other scan.
+    weights: BTreeMap<BlockId, u64>,
 }
 
 /// A [`SpanKey`] as integers, which hash and compare four times as fast as bytes.
@@ -174,6 +176,42 @@ pub async fn measure(
     })
 }
 
+/// [`measure`] without the blocks. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
+pub(crate) async fn measure_live(
+    snapshot: &Snapshot,
+    plan: &Arc<MetricsPlan>,
+    context: &QueryContext,
+) -> Result<MetricsAnswer> {
+    let live = Arc::new(Snapshot {
+        view: Arc::default(),
+        ..snapshot.clone()
+    });
+    let local_context = QueryContext {
+        scanners: None,
+        ..context.clone()
+    };
+    measure(&live, plan, &local_context, None).await
+}
+
+/// Aggregates some row groups of each block, and counts their spans with the block's fixed-point weight. Each row group
+/// is evaluated by itself.
+pub(crate) async fn measure_sample(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<MetricsPlan>,
+    (jobs, weights): (Vec<Job>, BTreeMap<BlockId, u64>),
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) -> Result<MetricsPartial> {
+    let scan = Arc::new(MetricsScan {
+        weights,
+        ..MetricsScan::new(plan, SplitTraceHandling::Ignore, None)
+    });
+    executor::run(snapshot, context, &scan, jobs, stats).await?;
+    let mut sums = scan.sums.lock();
+    context.budget.release(std::mem::take(&mut sums.held));
+    Ok(std::mem::take(&mut sums.partial))
+}
+
 /// Aggregates row groups for the coordinating node, which joins the traces in `split` itself.
 pub(crate) async fn measure_row_groups(
     snapshot: &Arc<Snapshot>,
@@ -231,6 +269,7 @@ impl MetricsScan {
                 joins: BTreeMap::new(),
             }),
             observer,
+            weights: BTreeMap::new(),
         }
     }
 
@@ -318,7 +357,10 @@ impl ScanOperator for MetricsScan {
             },
             are_first: &|spans| self.seen.lock().insert_all(spans),
         };
-        let found = metrics_chunk(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        let mut found = metrics_chunk(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        if let Some(weight) = home.and_then(|block| self.weights.get(&block)) {
+            found.partial.scale(*weight);
+        }
         let grown = self.seen.lock().growth();
         budget.hold(grown)?;
         part.joins
@@ -340,7 +382,8 @@ impl ScanOperator for MetricsScan {
     }
 
     fn runs_remotely(&self) -> bool {
-        self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed()
+        self.weights.is_empty()
+            && (self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed())
     }
 
     fn runs_on_earlier_releases(&self) -> bool {

@@ -29,7 +29,7 @@ use self::day_sum::{Binning, DayKey, DaySum};
 pub use self::erased_services::ErasedServices;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
-use crate::metrics_query::{MetricsAnswer, measure};
+use crate::metrics_query::{MetricsAnswer, measure_live};
 use crate::snapshot::{Snapshot, rfc3339};
 use crate::stats::ScanStats;
 
@@ -108,8 +108,9 @@ pub async fn answer(
                 cache,
             };
             let sum = summing.run().await?;
-            let is_incomplete = sum.lacks_details || sum.lacks_names;
-            if (may_scan && sum.scan_is_better) || (is_incomplete && !plan.is_long_range()) {
+            let is_incomplete = (sum.lacks_names && !plan.is_long_range())
+                || (sum.lacks_details && (!plan.is_long_range() || plan.may_estimate()));
+            if (may_scan && sum.scan_is_better) || is_incomplete {
                 context
                     .budget
                     .release(context.budget.held().saturating_sub(held_before) as usize);
@@ -129,15 +130,7 @@ pub async fn answer(
         answer.partial.merge(MetricsPartial { legs }, series_max);
         answer.stats.add(stats);
 
-        let live = Arc::new(Snapshot {
-            view: Arc::default(),
-            ..Snapshot::clone(snapshot)
-        });
-        let local_context = QueryContext {
-            scanners: None,
-            ..context.clone()
-        };
-        let live = measure(&live, &plan, &local_context, None).await?;
+        let live = measure_live(snapshot, &plan, context).await?;
         answer.partial.merge(live.partial, series_max);
         answer.stats.add(live.stats);
     }

@@ -39,7 +39,7 @@ enum Sampled {
 
 impl Sampling {
     /// The sampling that the hints `sample`, `span_sample` and `trace_sample` request. `sample=true` leaves the rate to
-    /// the engine, which measures everything. A plan that needs whole traces samples traces instead of spans.
+    /// the caller: see [`super::MetricsPlan::may_estimate`]. A plan that needs whole traces samples traces instead of spans.
     pub(crate) fn of(hints: &[Hint], needs_whole_trace: bool) -> Option<Sampling> {
         let rate = |hint: &Hint| match hint.value {
             Static::Float(rate) if rate > 0.0 && rate < 1.0 => Some(rate),

@@ -14,6 +14,7 @@ mod counted;
 mod counting;
 mod cross_tenant;
 mod cut_anywhere;
+mod estimates;
 mod faults;
 mod fixture;
 mod frozen;

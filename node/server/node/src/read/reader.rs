@@ -257,13 +257,21 @@ impl Reader {
         match summarised {
             Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
             None => {
-                let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
+                let share = search::estimate::share(&self.stored_blocks(tenants), &plan, &limits);
+                let remote_plan = match share {
+                    Some(_) => RemotePlan::LiveMetrics(Arc::clone(&plan)),
+                    None => RemotePlan::Metrics(Arc::clone(&plan)),
+                };
                 for snapshot in self
                     .snapshots(tenants, consistency, &remote_plan, &context.budget)
                     .await?
                 {
-                    let found =
-                        search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?;
+                    let found = match share {
+                        Some(share) => search::estimate::answer(&snapshot, &plan, share, &context).await?,
+                        None => {
+                            search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?
+                        }
+                    };
                     sums.merge(found.partial, limits.series_max);
                     stats.add(found.stats);
                 }
@@ -317,7 +325,17 @@ impl Querier for Reader {
         query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
-        Box::pin(self.run_metrics(query, on_progress))
+        Box::pin(async move {
+            // A short range that allows an estimate gets one if its scan costs too much. Previews cannot be taken back.
+            let may_repeat = query.plan.may_estimate() && !query.plan.is_long_range() && on_progress.is_none();
+            match self.run_metrics(query.clone(), on_progress).await {
+                Err(error) if may_repeat && error.kind == Kind::AnswerTooLarge => {
+                    let plan = Arc::new(Arc::unwrap_or_clone(query.plan).into_long_range());
+                    self.run_metrics(MetricsQuery { plan, ..query }, None).await
+                }
+                outcome => outcome,
+            }
+        })
     }
 
     fn tags(

@@ -22,7 +22,7 @@ pub(crate) struct MetricsParams {
     pub(crate) query: String,
     pub(crate) request: MetricsRequest,
     pub(crate) series_max: u32,
-    /// Longer than `metrics_range_max`, so that only summaries may answer it.
+    /// Longer than `metrics_range_max`, so that only summaries or a sample may answer it.
     is_long_range: bool,
 }
 
@@ -106,13 +106,14 @@ impl MetricsParams {
     }
 }
 
-/// Refuses a range beyond `metrics_range_max` unless summaries answer it.
+/// Refuses a range beyond `metrics_range_max` unless summaries answer it, or it allows an estimate.
 fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> Result<(), ApiError> {
-    if plan.summary_pipelines().is_some() {
+    if plan.summary_pipelines().is_some() || plan.may_estimate() {
         return Ok(());
     }
     let advice = "Longer ranges are answered for rates, counts and functions of duration whose filter and by() name only \
-                  resource.service.name, name, kind, status and nestedSetParent < 0";
+                  resource.service.name, name, kind, status and nestedSetParent < 0. Others are estimated if they end \
+                  in with(sample=true)";
     Err(refuse(format!(
         "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
         duration_text(range_nanos),

@@ -138,6 +138,7 @@ fn errors_name_the_invalid_parameter() {
             .unwrap_err()
             .contains("invalid step")
     );
+    assert!(range("q={}|rate()by(.a)with(sample=true)&since=30d").is_ok());
     // Exactly at the limits.
     assert!(range("q=x&start=0&end=86400&step=60").is_ok());
     assert!(range("q=x&start=1000&end=10999&step=1").is_ok());

@@ -1,0 +1,153 @@
+//! Estimates a metrics query over a long range from a stratified sample of row groups, if it has the hint `sample=true`.
+//!
+//! ```text
+//! blocks in the window ─► strata: those inside one step ─► evenly spaced blocks ─► evenly spaced row groups ─► weighted ─┬► sum
+//! live and spooled spans ─► scanned in full ─────────────────────────────────────────────────────────────────────────────┘
+//! ```
+//! A block's rows are ordered by trace id, so a row group is a random sample of its block's traces over the block's whole
+//! time. A block that reaches into two steps is a stratum by itself, because no other block divides its spans in the same way.
+//!
+//! Invariants: every stratum is sampled, and its weights add up to its spans in the catalog. The same blocks give the same
+//! sample. An estimate says that it is one.
+//!
+//! Out of scope: split traces, whose parts are evaluated separately; duplicates; scans on other nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use catalog::BlockRecord;
+use model::weight::ONE;
+use query::budget::Limits;
+use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
+
+use crate::context::QueryContext;
+use crate::error::{Result, unreadable};
+use crate::job::row_group_jobs;
+use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
+use crate::scan_plan::CONCURRENT_OPENS;
+use crate::snapshot::Snapshot;
+
+/// The spans of a sample: a quarter of a second for a rate, and a few seconds for `compare()`.
+const SAMPLE_SPANS: u64 = 10_000_000;
+/// The spans that a block is assumed to add to a sample at least: one full row group.
+const ROW_GROUP_SPANS: f64 = 65_536.0;
+
+/// The share of the stored spans that an estimate should read; `None` if the query is to be scanned in full.
+pub fn share(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan, limits: &Limits) -> Option<f64> {
+    if !(plan.is_long_range() && plan.may_estimate()) {
+        return None;
+    }
+    let blocks = snapshots
+        .iter()
+        .flat_map(|snapshot| snapshot.blocks_in(plan.intervals().window()));
+    let (spans, bytes) = blocks.fold((0.0, 0.0), |(spans, bytes), record| {
+        (spans + record.spans as f64, bytes + record.bytes as f64)
+    });
+    // A span is charged once for each filter, and a query may read every column.
+    let by_spans = SAMPLE_SPANS.min(limits.spans_max / 8) as f64 / spans;
+    let share = by_spans.min(limits.bytes_max as f64 / 2.0 / bytes);
+    (share < 1.0).then_some(share)
+}
+
+/// A block of the sample.
+#[derive(Debug)]
+struct Pick {
+    record: Arc<BlockRecord>,
+    /// The number of its stratum's spans that each of its spans stands for.
+    weight: f64,
+}
+
+/// `count` of the numbers below `all`, evenly spaced. `phase` shifts them, within `0.0..1.0`.
+fn evenly(count: usize, all: usize, phase: f64) -> impl Iterator<Item = usize> {
+    (0..count).map(move |at| (((at as f64 + phase) * all as f64 / count as f64) as usize).min(all - 1))
+}
+
+fn pick_blocks(snapshot: &Snapshot, intervals: &Intervals, share: f64) -> Vec<Pick> {
+    let (mut by_step, mut strata) = (BTreeMap::<u32, Vec<&Arc<BlockRecord>>>::new(), Vec::new());
+    for record in snapshot.blocks_in(intervals.window()).filter(|record| record.spans > 0) {
+        match [record.min_unix_nanos, record.max_unix_nanos].map(|time| intervals.index(time)) {
+            [Some(first), Some(last)] if first == last => by_step.entry(first).or_default().push(record),
+            _ => strata.push(vec![record]),
+        }
+    }
+    let mut picks = Vec::new();
+    for mut stratum in strata.into_iter().chain(by_step.into_values()) {
+        stratum.sort_by_key(|record| (record.min_unix_nanos, record.id));
+        let spans: f64 = stratum.iter().map(|record| record.spans as f64).sum();
+        // Blocks are picked by the position of a span, so that a small block does not stand for large ones.
+        let per_block = ROW_GROUP_SPANS.min(spans / stratum.len() as f64);
+        let count = ((spans * share / per_block) as usize).clamp(1, stratum.len());
+        let mut positions = evenly(count, spans as usize, 0.5).peekable();
+        let mut end = 0;
+        for record in stratum {
+            end += record.spans as usize;
+            let hits = std::iter::from_fn(|| positions.next_if(|position| *position < end)).count();
+            if hits > 0 {
+                picks.push(Pick {
+                    record: Arc::clone(record),
+                    weight: spans * hits as f64 / count as f64 / record.spans as f64,
+                });
+            }
+        }
+    }
+    picks
+}
+
+/// Estimates from about `share` of the stored spans. Leaders must have scanned for
+/// [`crate::remote_plan::RemotePlan::LiveMetrics`].
+///
+/// Errors: budget errors, if even one row group of each stratum is too much.
+pub async fn answer(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<MetricsPlan>,
+    share: f64,
+    context: &QueryContext,
+) -> Result<MetricsAnswer> {
+    let (intervals, budget) = (plan.intervals(), &context.budget);
+    let mut answer = measure_live(snapshot, plan, context).await?;
+    let (mut sum, mut held, mut sampled) = (MetricsPartial::new(plan), 0, 0);
+    for picks in pick_blocks(snapshot, &intervals, share).chunks(CONCURRENT_OPENS) {
+        let opening: Vec<_> = picks
+            .iter()
+            .map(|pick| context.blocks.open(&snapshot.view, &pick.record))
+            .collect();
+        let (mut jobs, mut weights) = (Vec::new(), BTreeMap::new());
+        for (Pick { record, weight }, opened) in picks.iter().zip(futures::future::join_all(opening).await) {
+            let block = match opened {
+                Ok(block) => block,
+                Err(error) => {
+                    answer.stats.missing.push(unreadable(record, &error));
+                    continue;
+                }
+            };
+            let fences = block.index().fences();
+            let count = ((fences.len() as f64 * share * weight).round() as usize)
+                .max(1)
+                .min(fences.len());
+            // Blocks differ in their phase, because some senders begin their trace ids with the time.
+            let groups = Vec::from_iter(evenly(count, fences.len(), (record.id.0 % 64) as f64 / 64.0));
+            let rows: u64 = groups.iter().map(|group| u64::from(fences[*group].rows)).sum();
+            let weight = weight * record.spans as f64 / rows.max(1) as f64;
+            weights.insert(record.id, (weight * ONE as f64).round() as u64);
+            jobs.extend(row_group_jobs(&block, Some(record.id), groups));
+            sampled += rows;
+        }
+        let partial = measure_sample(snapshot, plan, (jobs, weights), context, &mut answer.stats).await?;
+        sum.merge(partial, budget.limits().series_max);
+        budget.release(std::mem::replace(&mut held, sum.held_bytes()));
+        budget.hold(held)?;
+    }
+    answer.partial.merge(sum, budget.limits().series_max);
+    let mut spans = 0;
+    for record in snapshot.blocks_in(intervals.window()) {
+        answer.stats.blocks += 1;
+        answer.stats.block_bytes += record.bytes;
+        spans += record.spans;
+    }
+    if sampled < spans || plan.needs_whole_trace() {
+        let note = format!("estimated from a sample of {sampled} of {spans} stored spans (sample=true)");
+        answer.stats.missing.push(note);
+    }
+    answer.stats.missing.extend(snapshot.thinned_note(intervals.window()));
+    Ok(answer)
+}
