@@ -31,7 +31,7 @@ pub fn limits_hash(limits: &LimitSettings) -> String {
     let settings = NodeSettings {
         limits: LimitSettings {
             defaults: limits.defaults.clone().with_former_defaults(),
-            tenants: limits.tenants.clone(),
+            ..limits.clone()
         },
         ..NodeSettings::default()
     };
