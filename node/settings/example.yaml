@@ -33,6 +33,7 @@ listen:
 
 # Protocols other than OTLP; each is off until it is named. A port alone is on 127.0.0.1; 0.0.0.0:9411 is open to other machines.
 receivers:
+  # log_events: true # OTLP logs: events and exceptions are added to their spans, and other records dropped; absent: refused
   # zipkin:
   #   address: 9411 # v1 and v2, HTTP and gRPC
   #   allowed_origins: [] # as listen.allowed_origins

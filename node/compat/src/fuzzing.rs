@@ -1,10 +1,11 @@
 //! The bodies of the fuzz targets, shared with the test that replays their corpus. Each panics only on a bug.
 
 use model::ShardId;
+use model::proto::Malformed;
 use wire::ingest::{IngestLimits, scan};
 
 use crate::plan::{HOUR, Plan, Request};
-use crate::{Converter, jaeger, xray, zipkin};
+use crate::{Converter, jaeger, logs, xray, zipkin};
 
 const BYTES_MAX: usize = 1 << 20;
 const NOW: u64 = 1_700_000_000_000_000_000;
@@ -48,6 +49,26 @@ pub fn jaeger_json(bytes: &[u8]) {
 pub fn xray_segments(bytes: &[u8]) {
     check(xray::from_datagram, bytes);
     check(|body, bytes_max| Ok(xray::from_request(body, bytes_max)?.0), bytes);
+}
+
+/// The input is a log request, as JSON or protobuf. Ingest validates the attributes, so it may refuse the output.
+pub fn otlp_logs(bytes: &[u8]) {
+    let from_json = wire::json::logs_request(bytes);
+    let Ok(converted) = logs::from_protobuf(from_json.as_deref().unwrap_or(bytes), BYTES_MAX) else {
+        return;
+    };
+    assert!(converted.request.len() <= BYTES_MAX);
+    for span in model::otlp::spans(&converted.request) {
+        let span = model::otlp::read_span(span.expect("well-formed OTLP"), |_| Ok::<_, Malformed>(()));
+        let span = span.expect("a well-formed span");
+        assert!(span.name.is_empty() && span.end_unix_nanos == 0);
+    }
+    if let Ok(scan) = scan(&converted.request, &IngestLimits::default(), |_| ShardId(0)) {
+        assert_eq!(
+            scan.span_count() as u64 + scan.outcome().rejected(),
+            scan.outcome().received
+        );
+    }
 }
 
 pub fn jaeger_strategies(bytes: &[u8]) {

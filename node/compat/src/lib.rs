@@ -1,4 +1,4 @@
-//! The Zipkin, Jaeger and AWS X-Ray protocols, as pure functions.
+//! The Zipkin, Jaeger and AWS X-Ray protocols and OTLP's log events, as pure functions.
 //!
 //! ```text
 //! spans:    request body ─► Converter ─► OTLP bytes ─► ingest, as if OTLP had been sent
@@ -18,6 +18,7 @@ mod dependencies;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod jaeger;
+pub mod logs;
 pub mod otlp;
 pub mod plan;
 mod protobuf;

@@ -39,10 +39,12 @@ pub struct Span<'a> {
     pub name: &'a [u8],
     pub kind: SpanKind,
     pub start_unix_nanos: u64,
+    /// 0 for a part of a span (`model::parts`).
     pub end_unix_nanos: u64,
     pub status: Status,
     pub status_message: &'a [u8],
     pub flags: u32,
+    is_untimed_part: bool,
     trace_state: &'a [u8],
     scope_name: &'a [u8],
     scope_version: &'a [u8],
@@ -64,6 +66,7 @@ impl<'a> Span<'a> {
             status: Status::Unset,
             status_message: b"",
             flags: 0,
+            is_untimed_part: false,
             trace_state: b"",
             scope_name: b"",
             scope_version: b"",
@@ -108,6 +111,11 @@ impl<'a> Span<'a> {
         }
     }
 
+    /// Makes this a part of a span, which ingest gives no end.
+    pub(crate) fn set_start_only(&mut self, start_unix_nanos: u64) {
+        (self.start_unix_nanos, self.is_untimed_part) = (start_unix_nanos, start_unix_nanos == 0);
+    }
+
     /// Adds a Jaeger or Zipkin tag. OpenTelemetry's exporters carry span fields in tags; those become fields again.
     pub(crate) fn tag(&mut self, key: &[u8], value: Value<'a>) {
         let Value::Text(text) = value else {
@@ -150,6 +158,9 @@ impl<'a> Span<'a> {
             ..SpanParts::default()
         };
         write_span(out, &parts, |out| out.extend_from_slice(&self.attributes));
+        if self.is_untimed_part {
+            write_fixed64(out, span_field::END, 0);
+        }
     }
 }
 
@@ -296,7 +307,7 @@ fn write_attributes<'a>(out: &mut Vec<u8>, number: u32, attributes: impl IntoIte
     }
 }
 
-fn write_attribute(out: &mut Vec<u8>, number: u32, (key, value): Attribute<'_>) {
+pub(crate) fn write_attribute(out: &mut Vec<u8>, number: u32, (key, value): Attribute<'_>) {
     let value_len = match value {
         Value::Text(bytes) | Value::Bytes(bytes) => field_len(bytes.len()),
         Value::Bool(_) => 2,

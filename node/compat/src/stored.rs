@@ -65,6 +65,11 @@ impl<'a> StoredSpan<'a> {
         })
     }
 
+    pub(crate) fn has_end(&self) -> bool {
+        self.span.end_time_unix_nano != 0
+    }
+
+    /// 0 for a span without an end.
     pub(crate) fn duration_nanos(&self) -> u64 {
         self.span
             .end_time_unix_nano

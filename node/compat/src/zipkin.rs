@@ -1,6 +1,7 @@
 //! Zipkin: its v2 span model, which all four encodings decode to, and the mapping of that model to OTLP.
 //!
 //! Tags stay strings and stay on their span. Ids are kept as sent, also where client and server share one (`model::tree`).
+//! A span without a duration is a part (`model::parts`): late tags, or a span that was flushed before its end.
 //! The query API is [`api`].
 
 pub mod api;
@@ -36,6 +37,8 @@ struct Span<'a> {
     /// Microseconds, as all of Zipkin's times; 0 is absent.
     timestamp: u64,
     duration: u64,
+    /// A duration of 0 was sent or measured, and is not absent.
+    is_instant: bool,
     local: Endpoint<'a>,
     remote: Endpoint<'a>,
     annotations: Vec<(u64, Text<'a>)>,
@@ -59,13 +62,22 @@ impl Span<'_> {
             span.parent_span_id = self.parent_id;
         }
         span.name = &self.name;
-        span.kind = self.kind.unwrap_or(SpanKind::Unspecified);
+        // Tracers report a message that is sent or received in one way without a duration.
+        let is_message = matches!(self.kind, Some(SpanKind::Producer | SpanKind::Consumer)) && self.timestamp != 0;
+        let has_end = self.duration != 0 || self.is_instant || is_message;
+        span.kind = self.kind.unwrap_or(match self.shared && !has_end {
+            true => SpanKind::Server,
+            false => SpanKind::Unspecified,
+        });
         let times = self.annotations.iter().map(|(time, _)| *time);
         let start = match self.timestamp {
             0 => times.filter(|time| *time != 0).min().unwrap_or(0),
             start => start,
         };
-        span.set_times(start.saturating_mul(1000), self.duration.saturating_mul(1000));
+        match has_end {
+            true => span.set_times(start.saturating_mul(1000), self.duration.saturating_mul(1000)),
+            false => span.set_start_only(start.saturating_mul(1000)),
+        }
         for (key, value) in &self.tags {
             match (&**key, &**value) {
                 (b"error", b"false") => {}

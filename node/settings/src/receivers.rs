@@ -18,7 +18,7 @@ use crate::quantity::Period;
 use crate::section::section;
 
 section! {
-    /// Receivers for protocols other than OTLP.
+    /// Receivers for protocols other than OTLP traces.
     pub struct ReceiverSettings {
         /// Jaeger's collector and agent protocols.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,6 +29,9 @@ section! {
         /// The protocols of the X-Ray daemon.
         #[serde(skip_serializing_if = "Option::is_none")]
         xray: Option<XraySettings> = None,
+        /// Accept OTLP logs on the OTLP ports: events and exceptions are added to their spans, and other records dropped.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        log_events: bool = false,
     }
 }
 

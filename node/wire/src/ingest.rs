@@ -26,6 +26,7 @@ use crate::frame::{
 mod check;
 mod limits;
 mod partial_success;
+mod pending;
 mod rewrite;
 mod times;
 mod traces;
@@ -319,14 +320,19 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
         };
         let bytes_max = self.span_bytes_max();
         let mut shortened = 0;
-        let mut span = if findings == Findings::default() && !in_pieces && raw.len() <= bytes_max {
-            Cow::Borrowed(raw)
-        } else {
-            let rewritten = rewrite::fit(raw, |rewriter, message| rewriter.span(message), self.limits, bytes_max)
-                .map_err(|e| (raw, e))?;
+        let running = pending::as_running(raw, &view).map_err(|e| (raw, e))?;
+        let mut span = running.map_or(Cow::Borrowed(raw), Cow::Owned);
+        if findings != Findings::default() || in_pieces || span.len() > bytes_max {
+            let rewritten = rewrite::fit(
+                &span,
+                |rewriter, message| rewriter.span(message),
+                self.limits,
+                bytes_max,
+            )
+            .map_err(|e| (raw, e))?;
             shortened = rewritten.shortened;
-            Cow::Owned(rewritten.bytes)
-        };
+            span = Cow::Owned(rewritten.bytes);
+        }
         if span.len() > bytes_max {
             self.scan.outcome.reject(Rejection::SpanBytes, 1);
             return Ok(());

@@ -9,11 +9,13 @@
 mod base64;
 mod export;
 mod lexer;
+mod logs;
 mod read;
 mod text;
 mod write;
 
 pub use export::{ExportRequest, export};
+pub use logs::logs_request;
 pub use read::read;
 pub use text::{as_utf8, repaired};
 pub use write::{quote, write, write_as};

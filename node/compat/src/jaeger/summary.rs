@@ -61,7 +61,8 @@ impl Summary {
         }
         for stored_span in &spans {
             summary.start_unix_nanos = summary.start_unix_nanos.min(stored_span.span.start_time_unix_nano);
-            summary.end_unix_nanos = summary.end_unix_nanos.max(stored_span.span.end_time_unix_nano);
+            let end = stored_span.span.start_time_unix_nano + stored_span.duration_nanos();
+            summary.end_unix_nanos = summary.end_unix_nanos.max(end);
             summary.orphans += u64::from(stored_span.has_parent() && !ids.contains(&stored_span.span.parent_span_id));
         }
         Ok(summary)

@@ -1,7 +1,7 @@
 //! Maps a segment document to spans: one for the segment, and one for each nested subsegment.
 //!
 //! Ids and times must be valid. Other members may have any type, because SDKs differ and users set some of them freely.
-//! A part that is invalid or still in progress is skipped, and its subsegments are kept.
+//! A segment in progress becomes a span without an end. An invalid one is skipped, and its subsegments are kept.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -83,7 +83,6 @@ struct Document {
     resource: ResourceId,
     trace_id: TraceId,
     spans: u64,
-    in_progress: u64,
     invalid: u64,
     /// The reason for the first invalid part.
     flaw: Option<Error>,
@@ -121,7 +120,6 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
         resource: builder.resource(segment.take_resource().iter())?,
         builder,
         spans: 0,
-        in_progress: 0,
         invalid: 0,
         flaw: None,
     };
@@ -129,12 +127,9 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
     if let Some(flaw) = document.flaw.filter(|_| document.spans == 0) {
         return Err(flaw);
     }
-    let skipped = [
-        ("in_progress", document.in_progress),
-        ("invalid_segment", document.invalid),
-    ];
+    let skipped = (document.invalid > 0).then_some(("invalid_segment", document.invalid));
     Ok(Converted {
-        skipped: skipped.into_iter().filter(|(_, count)| *count > 0).collect(),
+        skipped: Vec::from_iter(skipped),
         ..document.builder.finish()
     })
 }
@@ -142,15 +137,10 @@ pub fn from_document(text: &str, bytes_max: usize) -> Result<Converted> {
 impl Document {
     /// Adds a segment and its subsegments. Fails only at the size limit.
     fn add(&mut self, segment: &Segment<'_>, enclosing: SpanId, depth: usize) -> Result<()> {
-        // The complete segment follows under the same id, and a stored span cannot be replaced.
-        if segment.in_progress == true {
-            self.in_progress += 1;
-        } else {
-            match self.add_span(segment, enclosing, depth) {
-                Ok(()) => self.spans += 1,
-                Err(error @ Error::TooLarge { .. }) => return Err(error),
-                Err(flaw) => self.skip(flaw),
-            }
+        match self.add_span(segment, enclosing, depth) {
+            Ok(()) => self.spans += 1,
+            Err(error @ Error::TooLarge { .. }) => return Err(error),
+            Err(flaw) => self.skip(flaw),
         }
         let children = segment
             .subsegments
@@ -186,7 +176,9 @@ impl Document {
         span.parent_span_id = span_id(&segment.parent_id).unwrap_or(enclosing);
         span.name = text(&segment.name).as_bytes();
         span.start_unix_nanos = time(segment.start_time, "start_time")?;
-        span.end_unix_nanos = time(segment.end_time, "end_time")?.max(span.start_unix_nanos);
+        if segment.in_progress != true {
+            span.end_unix_nanos = time(segment.end_time, "end_time")?.max(span.start_unix_nanos);
+        }
         span.kind = match segment.namespace.as_str() {
             _ if depth == 0 && segment.r#type != "subsegment" => SpanKind::Server,
             // The SDK for Python gives every other subsegment the namespace "local".
@@ -264,7 +256,11 @@ impl Segment<'_> {
             );
             attributes.add("exception.stacktrace", stack.strip_suffix('\n'));
             span.status = Status::Error;
-            span.event(span.end_unix_nanos, b"exception", attributes.iter());
+            span.event(
+                span.end_unix_nanos.max(span.start_unix_nanos),
+                b"exception",
+                attributes.iter(),
+            );
         }
     }
 

@@ -27,7 +27,9 @@ struct JsonSpan<'a> {
     #[serde(skip_serializing_if = "is_default")]
     name: String,
     timestamp: u64,
-    duration: u64,
+    /// Absent for a span without an end.
+    #[serde(skip_serializing_if = "is_default")]
+    duration: Option<u64>,
     local_endpoint: Endpoint,
     #[serde(skip_serializing_if = "is_default")]
     remote_endpoint: Endpoint,
@@ -122,7 +124,7 @@ fn json_span<'a>(stored: &'a StoredSpan<'a>, clients: &SpansById<'a>) -> JsonSpa
         kind: (stored.kind() > SpanKind::Internal).then(|| stored.kind().word().to_uppercase()),
         name: span.name.to_lowercase(),
         timestamp: span.start_time_unix_nano / 1000,
-        duration: (stored.duration_nanos() / 1000).max(1),
+        duration: stored.has_end().then(|| (stored.duration_nanos() / 1000).max(1)),
         local_endpoint: endpoint(
             stored.service,
             take(&mut tags, &["network.local.address", "net.host.ip"]),

@@ -140,7 +140,7 @@ struct JsonSpan<'a> {
     kind: Scalar<'a>,
     name: Scalar<'a>,
     timestamp: Number,
-    duration: Number,
+    duration: Option<Number>,
     local_endpoint: Option<JsonEndpoint<'a>>,
     remote_endpoint: Option<JsonEndpoint<'a>>,
     annotations: Option<List<JsonAnnotation<'a>>>,
@@ -187,7 +187,8 @@ impl<'a> JsonSpan<'a> {
             parent_id: parent_id.unwrap_or_default(),
             name: std::mem::take(&mut self.name.0),
             timestamp: self.timestamp.0,
-            duration: self.duration.0,
+            duration: self.duration.as_ref().map_or(0, |micros| micros.0),
+            is_instant: self.duration.is_some() && self.timestamp.0 != 0,
             debug: self.debug.unwrap_or(false),
             ..Span::default()
         }

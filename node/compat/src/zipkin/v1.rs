@@ -137,8 +137,10 @@ impl<'a> Parts<'a> {
         let owns_times = is_first && (kind != SpanKind::Producer || source.core(b"mr").is_none());
         if owns_times && base.timestamp != 0 && (base.duration != 0 || start.and(end).is_none()) {
             (span.timestamp, span.duration) = (base.timestamp, base.duration);
+            span.is_instant = base.is_instant;
         } else if let Some(start) = start {
             (span.timestamp, span.duration) = (start, end.unwrap_or(0).saturating_sub(start));
+            span.is_instant = end.is_some();
         }
         if start.is_some() || end == span.timestamp.checked_add(span.duration) {
             self.used.extend([start_name, end_name]);
@@ -179,6 +181,7 @@ impl<'a> Parts<'a> {
         let source = self.source;
         let first = self.span_of(None);
         (first.timestamp, first.duration) = (source.base.timestamp, source.base.duration);
+        first.is_instant = source.base.is_instant;
         match (source.address(b"ca"), source.address(b"sa")) {
             (client, Some(server)) => self.span_of(client).remote = server.clone(),
             (Some(client), None) => (first.kind, first.remote) = (Some(SpanKind::Server), client.clone()),

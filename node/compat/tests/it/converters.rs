@@ -137,7 +137,7 @@ fn zipkin_json_is_read_leniently() {
         (r#""timestamp":5,"duration":-1"#, "5000-5000 {}"),
         (
             r#""annotations":[{"timestamp":7,"value":"b"},{"timestamp":6,"value":"a"}]"#,
-            "6000-6000 {} b@7000{} a@6000{}",
+            "6000-0 {} b@7000{} a@6000{}",
         ),
         (
             r#""tags":{"z":1,"\u00e4":true,"no":null,"error":"false"}"#,
@@ -157,6 +157,26 @@ fn zipkin_json_is_read_leniently() {
     }
     let broken = zipkin::from_json(b"[{\"name\":\"\\ud83d \xe4\",\"parentId\":\"x\"}]", 1 << 20).unwrap();
     assert_eq!(broken.cut, [("invalid_parent_id", 1), ("invalid_utf8", 1)]);
+}
+
+#[test]
+fn a_zipkin_span_without_a_duration_has_no_end() {
+    for (members, expected) in [
+        (r#""timestamp":5"#, "Unspecified 5000-0 {}"),
+        (r#""timestamp":5,"kind":"CLIENT""#, "Client 5000-0 {}"),
+        (r#""timestamp":5,"duration":null"#, "Unspecified 5000-0 {}"),
+        (r#""timestamp":5,"duration":0"#, "Unspecified 5000-5000 {}"),
+        (r#""timestamp":5,"kind":"PRODUCER""#, "Producer 5000-5000 {}"),
+        (r#""timestamp":5,"kind":"CONSUMER""#, "Consumer 5000-5000 {}"),
+        (
+            r#""kind":"CONSUMER","annotations":[{"timestamp":7,"value":"a"}]"#,
+            "Consumer 7000-0 {} a@7000{}",
+        ),
+        (r#""shared":true"#, "Server 0-0 {zipkin.shared=true}"),
+    ] {
+        let spans = convert(zipkin::from_json, format!(r#"[{{"traceId":"1","id":"2",{members}}}]"#));
+        assert_eq!(spans, [format!("{{}} 1/2<0 '' {expected}")], "{members}");
+    }
 }
 
 #[test]
@@ -189,7 +209,7 @@ fn zipkin_v1_spans_are_split_by_side_and_service() {
             "{'a'} Producer 1000-2000 {}; {'b'} Consumer 3000-4000 {zipkin.shared=true}",
         ),
         ("mr@b", "ma@q", 0, "{'b'} Consumer 1000-1000 {peer.service='q'}"),
-        ("cr@a", "", 0, "{'a'} Client 1000-1000 {} cr@1000{}"),
+        ("cr@a", "", 0, "{'a'} Client 1000-0 {} cr@1000{}"),
         ("", "lc@a", 5, "{'a'} Unspecified 5000-10000 {}"),
         ("", "ca@a", 5, "{} Server 5000-10000 {peer.service='a'}"),
     ] {

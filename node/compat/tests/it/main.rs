@@ -4,6 +4,7 @@
 
 mod converters;
 mod corpus;
+mod logs;
 mod queries;
 #[path = "../../../fuzz/replay.rs"]
 mod replay;

@@ -134,7 +134,7 @@ fn a_subsegment_sent_alone_has_a_parent_and_is_marked() {
 }
 
 #[test]
-fn an_open_or_invalid_part_costs_only_itself() {
+fn an_open_part_has_no_end_and_an_invalid_one_costs_only_itself() {
     let below = |mut members: Value, name: &str| {
         members["subsegments"] = json!([segment(json!({"name": name}))]);
         segment(members)
@@ -148,10 +148,13 @@ fn an_open_or_invalid_part_costs_only_itself() {
     let document = segment(json!({"in_progress": true, "subsegments": parts})).to_string();
     let document = document.replace("HALF", "\\ud83d").replace("\"NAN\"", "NaN");
     let (_, spans) = otlp(&document);
-    let names = Vec::from_iter(spans.as_array().unwrap().iter().map(|span| &span["name"]));
+    let spans = spans.as_array().unwrap().iter();
+    let (open, ended): (Vec<_>, Vec<_>) = spans.partition(|span| span.get("endTimeUnixNano").is_none());
+    let names = Vec::from_iter(ended.iter().map(|span| &span["name"]));
     assert_eq!(json!(names), json!(["below open", "below invalid", "cut \u{fffd}"]));
+    assert_eq!(open.len(), 2);
     let converted = convert(&document).unwrap();
-    assert_eq!(converted.skipped, [("in_progress", 2), ("invalid_segment", 3)]);
+    assert_eq!(converted.skipped, [("invalid_segment", 3)]);
     let request = format!("\u{feff}{}", json!({"TraceSegmentDocuments": [document]}));
     assert_eq!(from_request(request.as_bytes(), 1 << 20), Ok((converted, Vec::new())));
 }

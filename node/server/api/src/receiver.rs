@@ -13,6 +13,7 @@ pub(crate) mod cors;
 pub mod datagram;
 mod import;
 pub(crate) mod jaeger;
+mod logs;
 pub mod otlp_grpc;
 pub mod otlp_http;
 pub mod sampling;
@@ -68,6 +69,8 @@ pub struct Receiver {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) cpu: CpuPool,
+    /// `receivers.log_events`
+    pub(crate) takes_logs: bool,
 }
 
 impl std::fmt::Debug for Receiver {
@@ -102,6 +105,7 @@ impl Receiver {
             clock: Arc::clone(&context.clock),
             metrics: Arc::clone(&context.metrics),
             cpu: context.cpu.clone(),
+            takes_logs: context.settings.receivers.log_events,
         }
     }
 

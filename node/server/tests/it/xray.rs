@@ -42,7 +42,7 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
     let targets = call(post("/SamplingTargets", &json!({})), 200).await;
     assert_eq!(targets["SamplingTargetDocuments"][0]["ReservoirQuota"], 1);
 
-    let in_progress = json!({"id": "a3", "trace_id": TRACE, "in_progress": true}).to_string();
+    let in_progress = segment("a3").replace('{', r#"{"in_progress":true,"#);
     let body = json!({"TraceSegmentDocuments": [segment("wrong"), segment("a1"), in_progress]});
     call(post("/TraceSegments", &body), 401).await;
     call(
@@ -78,14 +78,14 @@ async fn segments_of_both_ports_reach_the_configured_tenant() {
         while count_by_trace(&trace("shop").await.unwrap().bytes().await.unwrap())
             .values()
             .sum::<usize>()
-            != 2
+            != 3
         {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
     tokio::time::timeout(Duration::from_secs(60), arrival)
         .await
-        .expect("one span from each port");
+        .expect("the spans of both ports");
     assert_eq!(trace("bank").await.unwrap().status(), 404);
     node.stop().await;
 }

@@ -2,6 +2,7 @@
 
 mod limits;
 mod live_traces;
+mod pending;
 mod protobuf;
 mod stored;
 mod texts;

@@ -3,6 +3,9 @@
 //! A span that has only an end starts at its end. A span with neither time starts and ends at the start of the earliest
 //! span of its trace in the same request, or else at the time of receipt. A retry is still recognised, because the hash
 //! covers the bytes as sent.
+//!
+//! A part of a span (`model::parts`) gets a start but no end. It is known by its missing name, or by an end that is
+//! encoded although it is 0, which is how Zipkin's converter marks a named part without a time.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,23 +16,23 @@ use model::proto::{self, Fields, Malformed};
 
 use super::{Scan, rows_of};
 
-/// Sets the span's start to `start_unix_nanos`, and also its end if it has none.
+/// Sets the span's start to `start_unix_nanos`, and also its end if it has none and is no part.
 pub(super) fn with_start(span: &[u8], start_unix_nanos: u64) -> Result<Vec<u8>, Malformed> {
     let mut out = Vec::with_capacity(span.len() + 18);
-    let mut has_end = false;
+    let (mut has_name, mut has_end_field) = (false, false);
     let mut fields = Fields::new(span);
     while let Some(entry) = fields.next_field()? {
         match entry.number {
             span_field::START => {}
-            span_field::END if entry.fixed64()? == 0 => {}
             number => {
-                has_end |= number == span_field::END;
+                has_end_field |= number == span_field::END;
+                has_name |= number == span_field::NAME && !entry.bytes()?.is_empty();
                 out.extend_from_slice(entry.raw);
             }
         }
     }
     proto::write_fixed64(&mut out, span_field::START, start_unix_nanos);
-    if !has_end {
+    if has_name && !has_end_field {
         proto::write_fixed64(&mut out, span_field::END, start_unix_nanos);
     }
     Ok(out)

@@ -59,7 +59,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn document(&mut self, message: &'static Message) -> Result<(), JsonReason> {
+    pub(super) fn document(&mut self, message: &'static Message) -> Result<(), JsonReason> {
         self.object(message)?;
         if self.lexer.is_finished() {
             Ok(())

@@ -1,4 +1,4 @@
-//! The OTLP/gRPC receiver: `TraceService/Export`, implemented directly on HTTP/2.
+//! The OTLP/gRPC receiver: `TraceService/Export` and `LogsService/Export`, implemented directly on HTTP/2.
 //!
 //! The service is handwritten because the message must stay bytes: a generated service decodes every span into structs, which
 //! costs more than all the rest of ingest. A unary call is simple: a five-byte prefix, a message, and a status in the
@@ -24,15 +24,16 @@ use crate::net::rpc_status::ExportResponse;
 use crate::telemetry::metrics::RequestLabels;
 
 const PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
+const LOGS_PATH: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
 /// Serves one request of the OTLP/gRPC port.
 pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Reply> {
     let started = Instant::now();
-    let is_known = request.uri().path() == PATH;
+    let route = receiver.route_of(request.uri().path(), [PATH, LOGS_PATH]);
     let format = (!is_call(request.headers()))
         .then(|| otlp_response::body_format(request.headers()).unwrap_or(BodyFormat::Json));
     let mut tenant = receiver.unverified_tenant(request.headers());
-    let result = export(&receiver, request, &mut tenant).await;
+    let result = export(&receiver, route, request, &mut tenant).await;
     let code = result.as_ref().map_or_else(|refusal| refusal.kind.grpc_code(), |_| 0);
     let response = match result {
         Ok(response) => reply(&response.encode_to_vec()),
@@ -46,7 +47,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
         }
     };
     let labels = RequestLabels {
-        route: if is_known { PATH } else { "other" },
+        route: route.unwrap_or("other"),
         method: "gRPC",
         status_code: u16::try_from(code).unwrap_or_default(),
     };
@@ -61,6 +62,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
 /// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn export(
     receiver: &Receiver,
+    route: Option<&str>,
     request: Request<Received>,
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<ExportResponse, ApiError> {
@@ -79,7 +81,7 @@ async fn export(
     if Purpose::of_call(path) == Some(Purpose::Queries) {
         return Err(receiver.ports.refuse(Purpose::OtlpGrpc, Purpose::Queries));
     }
-    if path != PATH {
+    if route.is_none() {
         let other = || ApiError::new(Kind::UnknownEncoding, "only the OTLP trace service is here");
         return Err(signals::refusal(path).unwrap_or_else(other));
     }
@@ -97,6 +99,10 @@ async fn export(
     let encoding = framing::open(&mut body, declared)?;
     if body.is_empty() {
         return Ok(ExportResponse::default());
+    }
+    if route == Some(LOGS_PATH) {
+        let stored = receiver.ingest_logs(tenant, encoding, BodyFormat::Protobuf, body, &mut permit);
+        return Ok(Box::pin(stored).await?.into());
     }
     let outcome = receiver
         .ingest_otlp("otlp_grpc", tenant, encoding, BodyFormat::Protobuf, body, &mut permit)

@@ -1,4 +1,4 @@
-//! OTLP over HTTP: `POST /v1/traces`, protobuf or JSON, also from web pages ([`super::cors`]).
+//! OTLP over HTTP: `POST /v1/traces` and `/v1/logs`, protobuf or JSON, also from web pages ([`super::cors`]).
 //!
 //! As the OTLP specification requires, responses have the encoding of the request, and errors are a
 //! `google.rpc.Status`. A request with an unknown content type gets its error as JSON, which is human-readable.
@@ -23,6 +23,7 @@ use crate::net::rpc_status::ExportResponse;
 use crate::telemetry::metrics::RequestLabels;
 
 const PATH: &str = "/v1/traces";
+const LOGS_PATH: &str = "/v1/logs";
 
 /// Serves one request of the OTLP/HTTP port.
 pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Response<Full<Bytes>> {
@@ -30,7 +31,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
         return Box::pin(super::import::serve(&receiver, request)).await;
     }
     let started = Instant::now();
-    let is_known = request.uri().path() == PATH;
+    let route = receiver.route_of(request.uri().path(), [PATH, LOGS_PATH]);
     let is_call = grpc::is_call(request.headers());
     let format = body_format(request.headers());
     let origin = request.headers().get(ORIGIN).cloned();
@@ -40,8 +41,12 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     let result = match preflight {
         Some(response) => response,
         None => {
-            let exported = export(&receiver, request, &format, &mut tenant).await;
-            exported.map(|response| success(&response, format.clone().unwrap_or(BodyFormat::Json)))
+            let exported = export(&receiver, route, request, &format, &mut tenant).await;
+            let counted = match route {
+                Some(LOGS_PATH) => "rejectedLogRecords",
+                _ => "rejectedSpans",
+            };
+            exported.map(|response| success(&response, counted, format.clone().unwrap_or(BodyFormat::Json)))
         }
     };
     let mut response = result.unwrap_or_else(|refusal| {
@@ -54,7 +59,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
     });
     receiver.cors.add_headers(origin, response.headers_mut());
     let labels = RequestLabels {
-        route: if is_known { PATH } else { "other" },
+        route: route.unwrap_or("other"),
         method,
         status_code: response.status().as_u16(),
     };
@@ -69,6 +74,7 @@ pub async fn serve(receiver: Arc<Receiver>, request: Request<Received>) -> Respo
 /// Sets `authorized_tenant` as soon as the request's tenant is known.
 async fn export(
     receiver: &Receiver,
+    route: Option<&str>,
     request: Request<Received>,
     format: &Result<BodyFormat, ApiError>,
     authorized_tenant: &mut Option<TenantId>,
@@ -82,7 +88,7 @@ async fn export(
     if let Some(wanted) = elsewhere {
         return Err(receiver.ports.refuse(Purpose::OtlpHttp, wanted));
     }
-    if path != PATH {
+    if route.is_none() {
         let other = || ApiError::new(Kind::NotFound, "only /v1/traces is here");
         return Err(signals::refusal(path).unwrap_or_else(other));
     }
@@ -99,6 +105,10 @@ async fn export(
     let body = receiver.read_body(request.into_body(), &mut permit).await?;
     if body.is_empty() && encoding == Encoding::Identity {
         return Ok(ExportResponse::default());
+    }
+    if route == Some(LOGS_PATH) {
+        let stored = receiver.ingest_logs(tenant, encoding, format, body, &mut permit);
+        return Ok(Box::pin(stored).await?.into());
     }
     let outcome = receiver
         .ingest_otlp("otlp_http", tenant, encoding, format, body, &mut permit)

@@ -1,4 +1,4 @@
-//! Rejects OTLP metrics and logs. SDKs that are given only an address export them too, and log the error every minute,
+//! Rejects OTLP metrics, and logs unless [`super::logs`] takes them. SDKs that are given only an address export them too, and log the error every minute,
 //! so the error explains how to turn these exporters off.
 
 use super::{ApiError, Kind};
@@ -16,9 +16,13 @@ pub(super) fn refusal(path: &str) -> Option<ApiError> {
     } else {
         return None;
     };
+    let or_else = match signal {
+        "logs" => ", or set receivers.log_events on the node to add events and exceptions to their spans",
+        _ => "",
+    };
     let message = format!(
         "no {signal} are accepted here, only traces: set OTEL_METRICS_EXPORTER=none and OTEL_LOGS_EXPORTER=none in the \
-         environment of the sending program"
+         environment of the sending program{or_else}"
     );
     let kind = if path.starts_with("/v1/") {
         Kind::NotFound

@@ -39,10 +39,11 @@ pub fn body_format(headers: &HeaderMap) -> Result<BodyFormat, ApiError> {
     }
 }
 
-pub fn success(response: &ExportResponse, format: BodyFormat) -> Response<Full<Bytes>> {
+/// `counted` is the JSON name of the number of rejected items, which differs between signals.
+pub fn success(response: &ExportResponse, counted: &str, format: BodyFormat) -> Response<Full<Bytes>> {
     let body = match format {
         BodyFormat::Protobuf => response.encode_to_vec(),
-        BodyFormat::Json => response.to_json().to_string().into_bytes(),
+        BodyFormat::Json => response.to_json(counted).to_string().into_bytes(),
     };
     with_format(StatusCode::OK, format, body)
 }

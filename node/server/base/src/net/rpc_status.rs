@@ -97,11 +97,12 @@ impl From<IngestOutcome> for ExportResponse {
 }
 
 impl ExportResponse {
-    pub fn to_json(&self) -> serde_json::Value {
+    /// `counted` names the number of rejected items. The responses for traces and logs differ in nothing else.
+    pub fn to_json(&self, counted: &str) -> serde_json::Value {
         match &self.partial_success {
             None => serde_json::json!({}),
             Some(partial) => serde_json::json!({"partialSuccess": {
-                "rejectedSpans": partial.rejected_spans.to_string(), "errorMessage": partial.error_message}}),
+                counted: partial.rejected_spans.to_string(), "errorMessage": partial.error_message}}),
         }
     }
 }

@@ -95,6 +95,7 @@ pub struct Metrics {
     pub received_spans: Family<ReceiverLabels, Count>,
     /// Spans of acknowledged requests that were rejected.
     pub discarded_spans: Family<DiscardLabels, Count>,
+    pub dropped_log_records: Family<DiscardLabels, Count>,
     /// Attributes, events, links, keys and values that were dropped or truncated in accepted spans.
     pub cut: Family<DiscardLabels, Count>,
     /// [`Metrics::received_bytes`] and [`Metrics::received_spans`] of all transports and tenants, and their requests,
@@ -178,6 +179,7 @@ impl Metrics {
             received_bytes: registry.add("receiver_bytes", "Decompressed OTLP bytes of acknowledged requests"),
             received_spans: registry.add("receiver_accepted_spans", "Spans acknowledged"),
             discarded_spans: registry.add("discarded_spans", "Spans named in partial_success as refused, by reason"),
+            dropped_log_records: registry.add("receiver_dropped_log_records", "OTLP log records that are no event or exception of a span, by reason"),
             cut: registry.add("receiver_cut", "Parts of accepted spans that were cut, left out or repaired, by kind"),
             refused_requests: registry.add("receiver_refused_requests", "Ingest requests not acknowledged, by reason"),
             dropped_datagrams: registry.add("receiver_dropped_datagrams", "UDP datagrams whose spans were not stored, by transport and reason"),
@@ -245,20 +247,27 @@ impl Metrics {
 
     /// Counts spans, and parts of spans, that were not stored, by reason.
     pub fn count_left_out(&self, tenant: &TenantId, spans: &[(&'static str, u64)], parts: &[(&'static str, u64)]) {
-        for (counted, family) in [(spans, &self.discarded_spans), (parts, &self.cut)] {
-            for (reason, count) in counted {
-                let labels = DiscardLabels {
-                    reason,
-                    tenant: tenant.to_string(),
-                };
-                family.get_or_create(&labels).inc_by(*count);
-            }
-        }
+        count_by_reason(&self.discarded_spans, tenant, spans);
+        count_by_reason(&self.cut, tenant, parts);
+    }
+
+    pub fn count_dropped_log_records(&self, tenant: &TenantId, records: &[(&'static str, u64)]) {
+        count_by_reason(&self.dropped_log_records, tenant, records);
     }
 
     pub fn count_refused(&self, kind: Kind) {
         self.refused_requests
             .get_or_create(&ReasonLabels { reason: kind.label() })
             .inc();
+    }
+}
+
+fn count_by_reason(family: &Family<DiscardLabels, Count>, tenant: &TenantId, counts: &[(&'static str, u64)]) {
+    for (reason, count) in counts {
+        let labels = DiscardLabels {
+            reason,
+            tenant: tenant.to_string(),
+        };
+        family.get_or_create(&labels).inc_by(*count);
     }
 }

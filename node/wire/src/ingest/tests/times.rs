@@ -75,3 +75,18 @@ fn spans_without_a_start_time_are_assigned_one() {
     // The time of receipt is unknown.
     assert_eq!(stored_times(&[(1, 0, 0)], 0).0, [(1, 0, 0)]);
 }
+
+#[test]
+fn a_part_without_a_time_gets_a_start_but_no_end() {
+    let untimed = |name: &str| Span {
+        name: name.into(),
+        start_time_unix_nano: 0,
+        ..span()
+    };
+    let mut with_zero_end = untimed("op").encode_to_vec();
+    model::proto::write_fixed64(&mut with_zero_end, otlp::span_field::END, 0);
+    for part in [untimed("").encode_to_vec(), with_zero_end] {
+        let kept = Span::decode(&crate::ingest::times::with_start(&part, RECEIVED).unwrap()[..]).unwrap();
+        assert_eq!((kept.start_time_unix_nano, kept.end_time_unix_nano), (RECEIVED, 0));
+    }
+}
