@@ -7,6 +7,7 @@ mod calls;
 mod exceptions;
 pub mod incidents;
 mod piece;
+pub mod queues;
 mod recorder;
 mod requests;
 pub mod rollout;

@@ -119,6 +119,21 @@ impl Templates {
         }
     }
 
+    /// One request that is sent as it is.
+    pub(crate) fn of_request(request: &[u8], spans: u32, start_unix_nanos: u64) -> Self {
+        let length = u32::try_from(request.len()).expect("a request is far smaller than 4 GiB");
+        let template = Template {
+            framed: [&[0][..], &length.to_be_bytes(), request].concat(),
+            patches: Vec::new(),
+            spans,
+            ends: 0,
+        };
+        Self {
+            start_unix_nanos: Some(start_unix_nanos),
+            ..Self::of(vec![template], Layout::default(), 0, 0)
+        }
+    }
+
     fn of(requests: Vec<Template>, layout: Layout, trace_count: u32, seed: u64) -> Self {
         Self {
             start_unix_nanos: None,

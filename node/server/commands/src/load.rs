@@ -216,12 +216,13 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
     );
     let scenario = args.rollout.rollout.or(args.rollout.incident);
     anyhow::ensure!(
-        scenario.is_none() || (plans.len() == 1 && args.sender.is_none()),
-        "--rollout and --incident take one endpoint, and no --sender"
+        (scenario.is_none() && !args.rollout.queues) || (plans.len() == 1 && args.sender.is_none()),
+        "--rollout, --incident and --queues take one endpoint, and no --sender"
     );
     let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
     let report = match scenario {
         Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
+        None if args.rollout.queues => rollout::run_queues(&args, plans.remove(0), &tally).await,
         None => run_copies(&args, plans, &tally).await,
     };
     reporter.abort();

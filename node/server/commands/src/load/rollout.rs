@@ -1,6 +1,7 @@
-//! `vivace load --rollout` and `--incident`: send the history of a scenario at once, and with `--duration` continue in
+//! `vivace load --rollout`, `--incident` and `--queues`: send the history of a scenario at once, and with `--duration` continue in
 //! real time.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use clap::Args;
 use settings::Period;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;
+use traffic::template::Templates;
 
 use super::report::{Report, Tally};
 use super::send::unix_nanos;
@@ -26,6 +28,9 @@ pub struct RolloutArgs {
     #[arg(long, group = "scenario", value_name = "SERVICE=FAULT", value_parser = traffic::incidents::named)]
     #[arg(conflicts_with_all = ["rate", "spans", "dry_run"])]
     pub incident: Option<Scenario>,
+    /// Send ten minutes of messages that cross two queues by span links, and of long jobs that are sent in parts
+    #[arg(long, conflicts_with_all = ["scenario", "rate", "spans", "dry_run"])]
+    pub queues: bool,
     /// Traces per second that reach the service of --rollout [default: 50], or the shop of --incident [default: 10]
     #[arg(long, requires = "scenario", value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub requests: Option<u32>,
@@ -37,15 +42,38 @@ pub struct RolloutArgs {
     pub hashes: Vec<String>,
 }
 
-/// Sends the scenario slice by slice, and stops at the first slice that is not acknowledged.
-pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, mut plan: Plan, tally: &Arc<Tally>) -> Report {
-    let begun = Instant::now();
-    let nanos = |period: Period| u64::try_from(period.duration().as_nanos()).unwrap_or(u64::MAX);
+pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
     if let Some(requests) = args.rollout.requests {
         scenario.requests_per_second = requests.into();
     }
     let mut rollout = Rollout::new(scenario, args.seed, args.rollout.hashes.clone().try_into().ok());
     let past = BASELINE_NANOS.saturating_add(nanos(args.rollout.elapsed));
+    let record = |start, slice| {
+        let visits = rollout.visits(slice);
+        (!visits.is_empty()).then(|| rollout.record(&visits, start))
+    };
+    send_slices(past, record, args, plan, tally).await
+}
+
+pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+    let record = |start, slice| traffic::queues::record(args.seed, start, slice);
+    send_slices(BASELINE_NANOS, record, args, plan, tally).await
+}
+
+fn nanos(period: Period) -> u64 {
+    u64::try_from(period.duration().as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// Sends traffic that began `past` nanoseconds ago slice by slice, and stops at the first slice that is not
+/// acknowledged. `record` takes the Unix time of the beginning, and a slice relative to it.
+async fn send_slices(
+    past: u64,
+    mut record: impl FnMut(u64, Range<u64>) -> Option<Templates>,
+    args: &LoadArgs,
+    mut plan: Plan,
+    tally: &Arc<Tally>,
+) -> Report {
+    let begun = Instant::now();
     let (start, length) = (
         unix_nanos().saturating_sub(past),
         past.saturating_add(args.duration.map_or(0, nanos)),
@@ -53,11 +81,9 @@ pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, mut plan: Plan,
     for from in (0..length).step_by(SLICE_NANOS as usize) {
         let to = length.min(from + SLICE_NANOS);
         tokio::time::sleep(Duration::from_nanos((start + to).saturating_sub(unix_nanos()))).await;
-        let visits = rollout.visits(from..to);
-        if visits.is_empty() {
+        let Some(templates) = record(start, from..to) else {
             continue;
-        }
-        let templates = rollout.record(&visits, start);
+        };
         plan.until = LoadEnd::Spans(templates.spans());
         if super::run(&plan, Arc::new(templates), tally).await.spans_failed > 0 {
             break;
