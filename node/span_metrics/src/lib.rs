@@ -12,6 +12,7 @@
 //! Out of scope: which spans a node counts (`shard::span_counter`), and exporting the series (`server::span_metrics`).
 
 mod attributes;
+mod edge_labels;
 mod edges;
 mod endpoint_slots;
 mod endpoints;
