@@ -663,6 +663,35 @@ spec:
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
+                            signIn:
+                              description: "Lets people sign in to the web UI with this issuer. Default: the UI only takes pasted tokens. Change: live."
+                              properties:
+                                clientId:
+                                  description: "The client's ID at the provider; it is accepted as an audience too. Required. Change: live."
+                                  maxLength: 256
+                                  minLength: 1
+                                  type: string
+                                clientSecretName:
+                                  description: "Name of a Secret with the client's secret under the key client-secret. Default: a public client. Change: rolling restart."
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                scopes:
+                                  description: "Scopes to request besides openid, such as groups. Default: profile and email. Change: live."
+                                  items:
+                                    maxLength: 256
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  type: array
+                                tokenUrl:
+                                  description: "The token endpoint, if it is on another host than the issuer. Default: from its discovery document. Change: live."
+                                  maxLength: 512
+                                  pattern: ^https://[^ ]+$
+                                  type: string
+                              required:
+                              - clientId
+                              type: object
                             tokenHeader:
                               description: 'Header that carries the token instead
                                 of Authorization, such as Grafana''s X-ID-Token. Default:

@@ -43,6 +43,8 @@ pub enum Tool {
     Telemetrygen,
     /// Azure Blob Storage in memory; the path is its script, to be run by `node`.
     Azurite,
+    /// An OpenID Connect provider; the path is its module, to be imported by a script.
+    OidcProvider,
     /// An in-memory mock of AWS, including S3; the path is a Python interpreter that has the module `moto.server`.
     Moto,
     /// A Python interpreter with pyarrow and duckdb.
@@ -102,7 +104,7 @@ enum Source {
 
 impl Tool {
     /// The tools of `.ci/run`: ready builds, which install in about two minutes.
-    pub const DEFAULT: [Self; 15] = [
+    pub const DEFAULT: [Self; 16] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
@@ -118,6 +120,7 @@ impl Tool {
         Self::Minio,
         Self::PackagedPrometheus,
         Self::Readers,
+        Self::OidcProvider,
     ];
 
     /// The further tools of `.ci/run full`. The last four are compiled, for minutes each.
@@ -137,6 +140,7 @@ impl Tool {
             Self::Collector => "otelcol",
             Self::Telemetrygen => "telemetrygen",
             Self::Azurite => "azurite",
+            Self::OidcProvider => "oidc-provider",
             Self::Moto => "moto",
             Self::Readers => "parquet-readers",
             Self::Minio => "minio",
@@ -183,6 +187,7 @@ impl Tool {
             Self::Minio => ("2025.01.20.14.49.07", Source::Conda("minio-server")),
             Self::CargoDeny => ("0.19.0", Source::Conda("cargo-deny")),
             Self::Azurite => ("3.37.0", Source::Npm),
+            Self::OidcProvider => ("9.16.1", Source::Npm),
             Self::Moto => ("5.2.5", Source::Python(&["moto[s3,server]==5.2.5"])),
             Self::Readers => (
                 "pyarrow-26.0.1-duckdb-2.0.0",
@@ -238,6 +243,7 @@ impl Tool {
         match (self, self.package().source) {
             (Self::NodePrograms, _) => "usr/sbin/runc".into(),
             (Self::PackagedPrometheus, _) => "usr/bin/prometheus".into(),
+            (Self::OidcProvider, _) => "node_modules/oidc-provider/lib/index.js".into(),
             (_, Source::Debian(_)) => Path::new("usr/bin").join(name),
             (_, Source::Conda(_)) => Path::new("env/bin").join(name),
             (_, Source::Python(_)) => "venv/bin/python".into(),

@@ -47,7 +47,7 @@ use crate::token::Token;
 
 pub(crate) use config_map::FILE as SETTINGS_FILE;
 pub use overlay::Ignored;
-pub(crate) use pod::{issuer_ca_file, service_account_keys, tls_secret};
+pub(crate) use pod::{client_secret_file, issuer_ca_file, service_account_keys, tls_secret};
 pub(crate) use policy::dns_names;
 
 /// The optional third-party kinds that the API server serves, as `group/version/Kind`.

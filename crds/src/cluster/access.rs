@@ -60,6 +60,30 @@ pub struct AccessIssuer {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100), regex(pattern = "^[-_A-Za-z0-9]+$"))]
     pub token_header: Option<String>,
+    /// Lets people sign in to the web UI with this issuer. Default: the UI only takes pasted tokens. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sign_in: Option<SignIn>,
+}
+
+/// The web UI as a client of an OpenID Connect provider. Its redirect URI is the address of the UI.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SignIn {
+    /// The client's ID at the provider; it is accepted as an audience too. Required. Change: live.
+    #[schemars(length(min = 1, max = 256))]
+    pub client_id: String,
+    /// Name of a Secret with the client's secret under the key client-secret. Default: a public client. Change: rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub client_secret_name: Option<String>,
+    /// Scopes to request besides openid, such as groups. Default: profile and email. Change: live.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 256)))]
+    pub scopes: Vec<String>,
+    /// The token endpoint, if it is on another host than the issuer. Default: from its discovery document. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 512), regex(pattern = "^https://[^ ]+$"))]
+    pub token_url: Option<String>,
 }
 
 /// The claims that a JWT must have.

@@ -16,7 +16,7 @@ use crate::limits::is_tenant_id;
 use crate::problem::Problems;
 use crate::section::{named, section};
 use issuer::ISSUERS_MAX;
-pub use issuer::{IssuerSettings, JwtProof};
+pub use issuer::{IssuerSettings, JwtProof, SignInSettings};
 
 /// More grants would not fit into a ConfigMap.
 const GRANTS_MAX: usize = 5_000;

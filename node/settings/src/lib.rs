@@ -35,7 +35,9 @@ mod shape;
 pub mod span_metrics;
 pub mod storage;
 
-pub use access::{AccessMode, AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, TokenDigest};
+pub use access::{
+    AccessMode, AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, SignInSettings, TokenDigest,
+};
 pub use cluster::{ClusterSettings, PeerTlsSettings};
 pub use file::{check_secret_files, load, parse, read, read_text};
 pub use lifecycle::{CompactionSettings, FlushSettings, RetentionSettings};

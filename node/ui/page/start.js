@@ -9,7 +9,8 @@ import { between, edges, go, href, parse, read, windowOf } from './core/url_stat
 import { endRequests } from './core/api_client.js';
 import { loadSettings } from './core/settings.js';
 import { loadThinning } from './core/thinning.js';
-import { shareToken } from './core/token.js';
+import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
+import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
 import { copyButton } from './components/clipboard.js';
 import { dialog } from './components/dialog.js';
 import { queryInput, rememberSearch } from './components/query_input.js';
@@ -299,10 +300,21 @@ set(byId('window'), {
 });
 set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').value.trim() || null }) });
 set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
-addEventListener('popstate', draw);
+set(byId('sign-out'), { onclick: signOut });
+addEventListener('token', showUser);
+// A link that differs only in its fragment does not load the document again.
+addEventListener('popstate', () => (takeTokenFromUrl() ? location.reload() : draw()));
+
+function showUser() {
+  const token = sessionToken();
+  const { email, preferred_username: name, sub } = claimsOf(token);
+  set(byId('sign-out'), { hidden: !token, title: `Signed in ${sub ? `as ${email ?? name ?? sub}` : 'with a token'}` });
+}
 
 useTheme(dataset.theme ?? 'system');
 replace(byId('ask'), queryBox.element);
 replace(byId('share'), copyButton(permalink, 'Copy link', 'Copy link with fixed times'));
 shareToken();
-draw();
+takeTokenFromUrl();
+showUser();
+finishSignIn().then(draw);

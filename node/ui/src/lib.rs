@@ -41,6 +41,7 @@ files![
     "components/line_chart.js",
     "components/plot.js",
     "components/query_input.js",
+    "components/sign_in_form.js",
     "components/virtual_list.js",
     "core/api_client.js",
     "core/comparison.js",
@@ -49,6 +50,7 @@ files![
     "core/format.js",
     "core/metrics.js",
     "core/settings.js",
+    "core/sign_in.js",
     "core/thinning.js",
     "core/time_range.js",
     "core/token.js",
@@ -213,7 +215,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 225_000;
+    const BYTES_MAX: usize = 250_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

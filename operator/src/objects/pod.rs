@@ -16,8 +16,8 @@ use crds::cluster::storage::{ConfigMapKey, CredentialsMode, StorageType};
 use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMapProjection, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, HTTPGetAction,
     KeyToPath, Lifecycle, LifecycleHandler, LocalObjectReference, PodSecurityContext, PodSpec, PodTemplateSpec, Probe,
-    ProjectedVolumeSource, SeccompProfile, SecretVolumeSource, SecurityContext, ServiceAccountTokenProjection,
-    SleepAction, Volume, VolumeMount, VolumeProjection,
+    ProjectedVolumeSource, SeccompProfile, SecretProjection, SecretVolumeSource, SecurityContext,
+    ServiceAccountTokenProjection, SleepAction, Volume, VolumeMount, VolumeProjection,
 };
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::core::ObjectMeta;
@@ -47,7 +47,7 @@ const STORAGE_CA: &str = "/etc/vivace/storage-ca";
 const CA_FILE_VARIABLE: &str = "SSL_CERT_FILE";
 /// The folder of the public CAs in the image.
 const SYSTEM_CAS: &str = "/etc/ssl/certs";
-/// Volume with the CAs of token issuers, one file per issuer.
+/// Volume with the CAs and client secrets of token issuers, one file for each.
 pub(super) const ISSUER_CA: &str = "issuer-ca";
 const ISSUER_CA_FOLDER: &str = "/etc/vivace/issuer-ca";
 /// Volume with the remote-write credentials.
@@ -96,6 +96,16 @@ pub(crate) fn issuer_ca_file(issuer: &AccessIssuer) -> Option<PathBuf> {
 
 fn issuer_ca_name(issuer: &AccessIssuer) -> String {
     format!("{}.crt", issuer.name)
+}
+
+/// The file with the secret of an issuer's sign-in client.
+pub(crate) fn client_secret_file(issuer: &AccessIssuer) -> Option<PathBuf> {
+    let secret = issuer.sign_in.as_ref()?.client_secret_name.as_ref();
+    secret.map(|_| Path::new(ISSUER_CA_FOLDER).join(client_secret_name(issuer)))
+}
+
+fn client_secret_name(issuer: &AccessIssuer) -> String {
+    format!("{}.secret", issuer.name)
 }
 
 /// The node's `--config` argument.
@@ -455,10 +465,10 @@ fn only_key(reference: &ConfigMapKey, path: String) -> Option<Vec<KeyToPath>> {
     Some(vec![KeyToPath { key, path, mode: None }])
 }
 
-/// The CA bundles of token issuers. They are optional: nodes start without them and load them later.
+/// The CA bundles and client secrets of token issuers. They are optional: nodes start without them and load them later.
 fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
-    let sources = issuers.filter_map(|issuer| {
+    let sources = issuers.clone().filter_map(|issuer| {
         let reference = issuer.ca_config_map_ref.as_ref()?;
         Some(VolumeProjection {
             config_map: Some(ConfigMapProjection {
@@ -469,7 +479,21 @@ fn issuer_authorities(cluster: &Cluster, mode: Option<i32>) -> Option<Volume> {
             ..VolumeProjection::default()
         })
     });
-    let sources: Vec<VolumeProjection> = sources.collect();
+    let secrets = issuers.filter_map(|issuer| {
+        Some(VolumeProjection {
+            secret: Some(SecretProjection {
+                name: issuer.sign_in.as_ref()?.client_secret_name.clone()?,
+                items: Some(vec![KeyToPath {
+                    key: "client-secret".to_owned(),
+                    path: client_secret_name(issuer),
+                    mode: None,
+                }]),
+                optional: Some(true),
+            }),
+            ..VolumeProjection::default()
+        })
+    });
+    let sources: Vec<VolumeProjection> = sources.chain(secrets).collect();
     (!sources.is_empty()).then(|| Volume {
         name: ISSUER_CA.to_owned(),
         projected: Some(ProjectedVolumeSource {

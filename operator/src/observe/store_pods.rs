@@ -69,8 +69,13 @@ pub(crate) async fn store(client: &Client, cluster: &Cluster) -> Result<StorePod
 /// The ports to which nodes send metrics and from which they fetch the keys of issuers, with the pods behind them.
 pub(crate) async fn receivers(client: &Client, cluster: &Cluster) -> Result<Vec<(i32, StorePods)>, kube::Error> {
     let issuers = cluster.spec.auth.access.iter().flat_map(|access| &access.issuers);
-    let issuers = issuers.filter_map(|issuer| {
-        let url = reqwest::Url::parse(issuer.jwks_url.as_ref().unwrap_or(&issuer.issuer)).ok()?;
+    let urls = issuers.flat_map(|issuer| {
+        let sign_in = issuer.sign_in.iter();
+        let sign_in = sign_in.flat_map(|sign_in| sign_in.token_url.iter().chain([&issuer.issuer]));
+        sign_in.chain([issuer.jwks_url.as_ref().unwrap_or(&issuer.issuer)])
+    });
+    let issuers = urls.filter_map(|url| {
+        let url = reqwest::Url::parse(url).ok()?;
         Some((url.host_str()?.to_owned(), url.port_or_known_default()?))
     });
     let endpoints: BTreeSet<(String, u16)> = all_receivers(&cluster.settings.span_metrics)

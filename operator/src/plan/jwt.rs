@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 use crds::cluster::access;
 use crds::cluster::security::AuthMode;
 use crds::tenant::TenantAccess;
-use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role};
+use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, SignInSettings};
 
 use crate::cluster::Cluster;
 use crate::cluster::tenants::{Candidate, Verdict, namespaced_name, oldest_first};
 use crate::ledger::{role, settings_name};
 use crate::names;
-use crate::objects::{issuer_ca_file, service_account_keys};
+use crate::objects::{client_secret_file, issuer_ca_file, service_account_keys};
 use crate::observe::service_accounts::{KUBERNETES, ServiceAccountIssuer};
 
 /// Size limits of one tenant's grants and of all grants, as JSON. They share one ConfigMap of at most 1 MiB with all
@@ -176,9 +176,27 @@ pub(super) fn add(
 }
 
 fn in_settings(issuer: &access::AccessIssuer) -> IssuerSettings {
+    let mut audiences = issuer.audiences.clone();
+    let sign_in = issuer.sign_in.as_ref().map(|sign_in| {
+        if !audiences.contains(&sign_in.client_id) {
+            audiences.push(sign_in.client_id.clone());
+        }
+        let mut settings = SignInSettings {
+            client_id: sign_in.client_id.clone(),
+            client_secret_file: client_secret_file(issuer),
+            token_url: sign_in.token_url.clone(),
+            ..SignInSettings::default()
+        };
+        if !sign_in.scopes.is_empty() {
+            let others = sign_in.scopes.iter().filter(|scope| *scope != "openid").cloned();
+            settings.scopes = std::iter::once("openid".to_owned()).chain(others).collect();
+        }
+        settings
+    });
     IssuerSettings {
         issuer: issuer.issuer.clone(),
-        audiences: issuer.audiences.clone(),
+        audiences,
+        sign_in,
         jwks_url: issuer.jwks_url.clone(),
         ca_file: issuer_ca_file(issuer),
         token_header: issuer.token_header.clone(),

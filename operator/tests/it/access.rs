@@ -438,3 +438,28 @@ fn too_many_grants_affect_only_their_tenant() {
             .any(|grant| grant.starts_with("tracing/modest@app "))
     );
 }
+
+#[test]
+fn an_issuer_with_sign_in_gets_its_audience_scopes_and_secret() {
+    let text = format!("{CLUSTER}{TENANTS}").replace(
+        "grants: [",
+        "issuers: [{name: sso, issuer: 'https://sso.example', audiences: [grafana], \
+         signIn: {clientId: page, clientSecretName: oidc, scopes: [groups]}}], grants: [",
+    );
+    let (access, _) = planned(&text, None);
+    assert_eq!(access.issuers["sso"].audiences, ["grafana", "page"]);
+    let expected = settings::SignInSettings {
+        client_id: "page".to_owned(),
+        client_secret_file: Some("/etc/vivace/issuer-ca/sso.secret".into()),
+        scopes: vec!["openid".to_owned(), "groups".to_owned()],
+        token_url: None,
+    };
+    assert_eq!(access.issuers["sso"].sign_in, Some(expected));
+    let input = input(&text);
+    let sets = serde_json::to_string(&build(&validated(&input), &input.given).stateful_sets).unwrap();
+    assert!(
+        sets.contains(r#"{"key":"client-secret","path":"sso.secret"}"#),
+        "{sets}"
+    );
+    assert!(sets.contains(r#""mountPath":"/etc/vivace/issuer-ca""#), "{sets}");
+}

@@ -289,6 +289,7 @@ impl Api {
             Route::Echo => status::text("echo"),
             Route::BuildInfo => status::build_info(),
             Route::PageSettings => self.ui_settings(headers)?,
+            Route::SignIn => self.sign_in(query).await?,
             Route::IngestStatus => self.ingest_status(headers)?,
             Route::Usage => self.usage(headers, query).await?,
             Route::StatusUsage => self.usage_of_all().await?,
@@ -325,7 +326,7 @@ impl Api {
             Route::MetricsInstant => self.metrics(Shape::Instant, headers, query, format).await?,
             Route::Compare => self.compare(headers, &Params::parse(query)?, &[]).await?,
             Route::Changes => self.changes(headers, &Params::parse(query)?).await?,
-            Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial => {
+            Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial | Route::SignInToken => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             Route::Tags => {
@@ -361,6 +362,7 @@ impl Api {
                 self.compare(&head.headers, &params, &body).await
             }
             Route::AdminCommand => self.admin_command(&head.headers, &body).await,
+            Route::SignInToken => self.sign_in_token(&body).await,
             Route::RetentionTrial => self.try_rules(&head.headers, &body).await,
             _ => self.mcp(&head.headers, &body).await,
         }

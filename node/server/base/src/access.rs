@@ -2,8 +2,8 @@
 //! read. [`verify_token`] is the token check, and [`Access::authorize`] checks roles and tenants.
 //!
 //! Owns [`Access`]. [`credential`] parses credentials, [`policy`] holds the active grants, and [`denial`] builds error
-//! responses; all three are pure. A [`verifier`] verifies JWTs with the [`keys`] of their issuers. This module holds
-//! the active policy, updates metrics and logs.
+//! responses; all three are pure. A [`verifier`] verifies JWTs with the [`keys`] of their issuers, and [`sign_in`]
+//! gets one for a user of the web UI. This module holds the active policy, updates metrics and logs.
 //!
 //! Invariants:
 //! - identity belongs to the request, not to the connection: proxies and Grafana send many users' requests over one
@@ -24,6 +24,7 @@ pub mod jwks;
 pub mod jwt;
 pub mod keys;
 mod policy;
+pub mod sign_in;
 pub mod tenant;
 mod verifier;
 

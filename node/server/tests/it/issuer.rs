@@ -55,6 +55,7 @@ pub(crate) struct Issuer {
     /// By path: the status, with optional header lines, and the body.
     responses: Arc<Mutex<BTreeMap<String, (String, String)>>>,
     requested: Arc<Mutex<Vec<String>>>,
+    last_request: Arc<Mutex<String>>,
 }
 
 impl Issuer {
@@ -65,6 +66,7 @@ impl Issuer {
             url: format!("{scheme}://{}", listener.local_addr().unwrap()),
             responses: Arc::default(),
             requested: Arc::default(),
+            last_request: Arc::default(),
         };
         let served = issuer.clone();
         tokio::spawn(async move {
@@ -92,7 +94,12 @@ impl Issuer {
                 Err(_) => return,
             }
         }
-        let path = String::from_utf8(head).unwrap().split(' ').nth(1).unwrap().to_owned();
+        let head = String::from_utf8(head).unwrap();
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+        stream.read_exact(&mut body).await.unwrap();
+        let path = head.split(' ').nth(1).unwrap().to_owned();
+        *self.last_request.lock() = head + str::from_utf8(&body).unwrap();
         let response = self.responses.lock().get(&path).cloned();
         let (status, body) = response.unwrap_or_else(|| ("503 Away".to_owned(), String::new()));
         self.requested.lock().push(path);
@@ -124,6 +131,11 @@ impl Issuer {
     /// Takes the paths that were requested since the last call.
     pub(crate) fn take_requests(&self) -> Vec<String> {
         std::mem::take(&mut self.requested.lock())
+    }
+
+    /// The head and body of the last request.
+    pub(crate) fn last_request(&self) -> String {
+        self.last_request.lock().clone()
     }
 
     /// Claims of a token issued at `seconds` of a server's clock.

@@ -40,6 +40,7 @@ mod resharding;
 mod restore;
 mod revision;
 mod shown_and_found;
+mod sign_in;
 mod single_node;
 mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]

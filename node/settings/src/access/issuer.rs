@@ -1,6 +1,6 @@
 //! Trusted JWT issuers, and the claims that a grant requires.
 //!
-//! Owns [`IssuerSettings`] and [`JwtProof`]. How keys are fetched and tokens are checked is in `server::access`.
+//! Owns [`IssuerSettings`], [`SignInSettings`] and [`JwtProof`]. How keys are fetched and tokens are checked is in `server::access`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -38,6 +38,26 @@ section! {
         /// with this header is authenticated by it alone.
         #[serde(skip_serializing_if = "Option::is_none")]
         token_header: Option<String> = None,
+        /// Lets people sign in to the web UI with this issuer. Absent: the UI only takes pasted tokens.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        sign_in: Option<SignInSettings> = None,
+    }
+}
+
+section! {
+    /// The web UI as a client of an OpenID Connect provider: the authorization code flow with PKCE. The client's
+    /// redirect URI is the address of the UI.
+    pub struct SignInSettings {
+        /// The client's ID at the provider. ID tokens have it as their audience, so it must be in `audiences`.
+        client_id: String = String::new(),
+        /// A file with the client's secret, read at each sign-in. Absent: a public client.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        client_secret_file: Option<PathBuf> = None,
+        /// The scopes to request, `openid` among them. Some providers need one for the claims of grants, such as `groups`.
+        scopes: Vec<String> = ["openid", "profile", "email"].map(String::from).into(),
+        /// The token endpoint, if it is on another host than the issuer. Absent: from the discovery document.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        token_url: Option<String> = None,
     }
 }
 
@@ -70,12 +90,15 @@ impl IssuerSettings {
         match (&self.jwks_file, &self.jwks_url) {
             (Some(_), Some(_)) => problems.add("jwks_file", "excludes jwks_url: the keys come from one of them"),
             (Some(file), None) if file.as_os_str().is_empty() => problems.add("jwks_file", "is empty"),
-            (Some(_), None) if self.ca_file.is_some() => {
+            (Some(_), None) if self.ca_file.is_some() && self.sign_in.is_none() => {
                 problems.add("ca_file", "has no effect: the keys come from a file");
             }
             (Some(_), None) => {}
             (None, Some(url)) => check_url("jwks_url", url, problems),
             (None, None) => check_url("issuer", &self.issuer, problems),
+        }
+        if let Some(sign_in) = &self.sign_in {
+            self.check_sign_in(sign_in, problems);
         }
         if let Some(header) = &self.token_header {
             let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
@@ -87,6 +110,24 @@ impl IssuerSettings {
                     "is a reserved header; without this setting, tokens come in Authorization",
                 );
             }
+        }
+    }
+
+    fn check_sign_in(&self, sign_in: &SignInSettings, problems: &mut Problems) {
+        if !is_protected_url(&self.issuer) {
+            problems.add("sign_in", "needs an issuer that is a URL with https, for discovery");
+        }
+        if !self.audiences.contains(&sign_in.client_id) {
+            problems.add(
+                "sign_in.client_id",
+                "must be one of audiences: ID tokens are issued for it",
+            );
+        }
+        if !sign_in.scopes.iter().any(|scope| scope == "openid") {
+            problems.add("sign_in.scopes", "must include openid");
+        }
+        if let Some(url) = &sign_in.token_url {
+            check_url("sign_in.token_url", url, problems);
         }
     }
 }
@@ -128,15 +169,20 @@ fn is_text(text: &str) -> bool {
     (1..=TEXT_BYTES_MAX).contains(&text.len())
 }
 
-/// The keys decide access, so they must be protected in transit.
-fn check_url(field: &str, url: &str, problems: &mut Problems) {
+/// Whether a URL has https or stays on this machine.
+fn is_protected_url(url: &str) -> bool {
     let host = |scheme: &str| {
         let rest = url.strip_prefix(scheme)?;
         let authority = rest.get(..rest.find(['/', '?']).unwrap_or(rest.len()))?;
         is_host(authority).then_some(authority)
     };
     let is_plain = url.len() <= TEXT_BYTES_MAX && url.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#');
-    if !is_plain || (host("https://").is_none() && !host("http://").is_some_and(is_loopback)) {
+    is_plain && (host("https://").is_some() || host("http://").is_some_and(is_loopback))
+}
+
+/// Keys and codes decide access, so they must be protected in transit.
+fn check_url(field: &str, url: &str, problems: &mut Problems) {
+    if !is_protected_url(url) {
         let message = if field == "issuer" {
             "must be a URL with https, where the keys are found; or write jwks_url or jwks_file"
         } else {
@@ -180,6 +226,19 @@ mod tests {
             (
                 "issuer: anything, audiences: [a], jwks_url: 'https://a.example/keys?v=1', token_header: X-ID-Token",
                 &[],
+            ),
+            ("issuer: 'https://a', audiences: [a], sign_in: {client_id: a}", &[]),
+            (
+                "issuer: 'https://a', audiences: [a], sign_in: {client_id: b}",
+                &["sign_in.client_id"],
+            ),
+            (
+                "issuer: a, audiences: [a], jwks_file: /k, sign_in: {client_id: a}",
+                &["sign_in"],
+            ),
+            (
+                "issuer: 'https://a', audiences: [a], sign_in: {client_id: a, scopes: [email], token_url: 'http://b'}",
+                &["sign_in.scopes", "sign_in.token_url"],
             ),
             ("audiences: [a], jwks_file: /keys.json", &["issuer"]),
             ("issuer: 'https://a.example'", &["audiences"]),

@@ -4,8 +4,8 @@
 
 import { go, read } from '../core/url_state.js';
 import { ApiError } from '../core/api_client.js';
-import { keepToken, requestToken } from '../core/token.js';
 import { button, el, replace } from '../core/dom.js';
+import { signInForm } from './sign_in_form.js';
 
 const AGAIN_MS = 5000;
 
@@ -41,25 +41,8 @@ export function errorView(error, again) {
   const { status, wants, message } = /** @type {ApiError} */ (error);
   // A bug of the page: the console gets the stack trace.
   if (!(error instanceof ApiError)) console.error(error);
-  if (wants === 'tenant') {
-    return field('This node keeps tenants apart. Whose traces do you want to see?', 'Tenant', 'acme or acme|beta', (tenant) =>
-      go({ ...read(), tenant }, { push: false }),
-    );
-  }
-  if (wants === 'token') {
-    const why = message.startsWith('no credential') ? '' : `${message}. `;
-    const form = field(`${why}A token is needed here. It is kept until this page's tabs are closed.`, 'Token', '', (token) => {
-      keepToken(token);
-      signedIn();
-    });
-    const signedIn = () => {
-      if (!form.isConnected) return;
-      form.remove();
-      again();
-    };
-    requestToken(signedIn);
-    return form;
-  }
+  if (wants === 'tenant') return tenantForm();
+  if (wants === 'token') return signInForm(message, again);
   // A restarting node is unreachable, then unavailable; a proxy in front of it answers 502.
   const isTransient = [0, 502, 503].includes(status);
   const shown = el(
@@ -80,18 +63,13 @@ export function partialNotice(...lacks) {
   return told.length > 0 && el('p.partial', { role: 'status' }, `This result is partial: ${told.join('; ')}`);
 }
 
-/**
- * @param {string} text
- * @param {string} label
- * @param {string} placeholder
- * @param {(value: string) => void} done
- */
-function field(text, label, placeholder, done) {
-  const input = el('input', { 'aria-label': label, placeholder, type: label === 'Token' ? 'password' : 'text', autocomplete: 'off' });
+function tenantForm() {
+  const input = el('input', { 'aria-label': 'Tenant', placeholder: 'acme or acme|beta', autocomplete: 'off' });
   /** @param {Event} event */
   const onsubmit = (event) => {
     event.preventDefault();
-    if (input.value.trim()) done(input.value.trim());
+    if (input.value.trim()) go({ ...read(), tenant: input.value.trim() }, { push: false });
   };
-  return el('form.problem', { onsubmit }, el('p', text), input, el('button', 'Show'));
+  const question = el('p', 'This node keeps tenants apart. Whose traces do you want to see?');
+  return el('form.problem', { onsubmit }, question, input, el('button', 'Show'));
 }

@@ -1,9 +1,10 @@
 /**
- * The bearer token. It lives in `sessionStorage`, never in a URL or in persistent storage. A new tab starts with empty
+ * The bearer token. It lives in `sessionStorage`, never in persistent storage. A new tab starts with empty
  * session storage, so it requests the token from the open tabs of the same page.
  */
 
 const KEY = 'vivace.token';
+const SIGN_OUT = 0;
 
 /** @type {BroadcastChannel | undefined} */
 let channel;
@@ -18,15 +19,40 @@ export function sessionToken() {
   }
 }
 
-/** @param {string} token */
-export const keepToken = (token) => sessionStorage.setItem(KEY, token);
+/** Ignores text that no header can carry, with which every request would fail. @param {string} token */
+export function keepToken(token) {
+  if (/^[ -~]+$/.test(token)) sessionStorage.setItem(KEY, token);
+  dispatchEvent(new Event('token'));
+}
 
-/** Starts to answer other tabs. An empty message is a request; any other is a token. */
+export const dropToken = () => sessionStorage.removeItem(KEY);
+
+/** Drops the token in all tabs, or they would hand it back. The session at a provider stays. */
+export function signOut() {
+  channel?.postMessage(SIGN_OUT);
+  dropToken();
+  location.reload();
+}
+
+/** The unverified claims of a JWT; none for any other token. @param {string | null} token @returns {Record<string, any>} */
+export function claimsOf(token) {
+  try {
+    const bytes = atob((token?.split('.')[1] ?? '').replace(/-/g, '+').replace(/_/g, '/'));
+    return { ...JSON.parse(new TextDecoder().decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)))) };
+  } catch {
+    return {};
+  }
+}
+
+/** Starts to answer other tabs. An empty message is a request; any other text is a token. */
 export function shareToken() {
   channel = new BroadcastChannel(KEY + location.pathname);
   channel.addEventListener('message', ({ data }) => {
     const token = sessionToken();
-    if (token && !data) channel?.postMessage(token);
+    if (data === SIGN_OUT) {
+      dropToken();
+      location.reload();
+    } else if (token && !data) channel?.postMessage(token);
     else if (data && !token && onReceived) {
       keepToken(data);
       onReceived();

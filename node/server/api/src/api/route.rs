@@ -17,6 +17,10 @@ pub(crate) enum Route {
     IngestStatus,
     Usage,
     PageSettings,
+    /// The issuers that people can sign in with, or one issuer's authorization request.
+    SignIn,
+    /// The exchange of an authorization code for a token.
+    SignInToken,
     TraceV1(String),
     TraceV2(String),
     Search,
@@ -60,6 +64,8 @@ static ROUTES: &[Route] = &[
     Route::IngestStatus,
     Route::Usage,
     Route::PageSettings,
+    Route::SignIn,
+    Route::SignInToken,
     Route::TraceV1(String::new()),
     Route::TraceV2(String::new()),
     Route::Search,
@@ -175,7 +181,12 @@ impl Route {
     pub(crate) fn is_posted(&self) -> bool {
         matches!(
             self,
-            Self::TraceDiff | Self::TraceFile | Self::Mcp | Self::RetentionTrial | Self::AdminCommand
+            Self::TraceDiff
+                | Self::TraceFile
+                | Self::Mcp
+                | Self::RetentionTrial
+                | Self::AdminCommand
+                | Self::SignInToken
         )
     }
 
@@ -183,7 +194,9 @@ impl Route {
     /// credential.
     pub(crate) fn roles(&self) -> &'static [Role] {
         match self {
-            Self::Page | Self::PageFile(..) | Self::Ready | Self::StatusVersion => &[],
+            Self::Page | Self::PageFile(..) | Self::SignIn | Self::SignInToken | Self::Ready | Self::StatusVersion => {
+                &[]
+            }
             Self::Metrics => &[Role::Metrics],
             // The page names a tenant's services and spans, so the tenant's readers and scrapers may see it.
             Self::SpanMetrics => &[Role::Read, Role::Metrics],
@@ -233,6 +246,8 @@ impl Route {
             Self::IngestStatus => "/api/status/ingest",
             Self::Usage => "/api/usage",
             Self::PageSettings => "/api/status/ui",
+            Self::SignIn => "/api/sign-in",
+            Self::SignInToken => "/api/sign-in/token",
             Self::TraceV1(_) => "/api/traces/{traceID}",
             Self::TraceV2(_) => "/api/v2/traces/{traceID}",
             Self::Search => "/api/search",

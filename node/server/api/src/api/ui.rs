@@ -1,11 +1,12 @@
-//! Serves the web UI: the HTML document at `/`, its files at `/ui/REVISION/FILE`, and its settings at `/api/status/ui`.
-//! The files are in the crate `ui`.
+//! Serves the web UI: the HTML document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`, and
+//! its sign-in at `/api/sign-in`. The files are in the crate `ui`.
 
 use ::http::header::CACHE_CONTROL;
 use ::http::{HeaderMap, HeaderValue};
 
 use super::Api;
 use super::answer::EncodedAnswer;
+use super::params::{Params, refuse};
 use super::status::json_page;
 use crate::api_error::{ApiError, Kind};
 
@@ -38,6 +39,28 @@ impl Api {
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
         })))
+    }
+
+    /// With `issuer`, the URL at which a user signs in; without, the issuers that offer it.
+    pub(super) async fn sign_in(&self, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        Ok(json_page(&match Params::parse(query)?.get("issuer") {
+            Some(name) => serde_json::json!({"url": self.access.authorization_url(name).await?}),
+            None => {
+                let issuers = self.access.sign_in_issuers().into_iter();
+                let issuers = issuers.map(|(name, issuer)| serde_json::json!({"name": name, "issuer": issuer}));
+                serde_json::json!({"issuers": issuers.collect::<Vec<_>>()})
+            }
+        }))
+    }
+
+    pub(super) async fn sign_in_token(&self, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        let code = serde_json::from_slice(body)
+            .map_err(|_| refuse("the body must have the strings issuer, code, code_verifier and redirect_uri"))?;
+        Ok(json_page(
+            &serde_json::json!({"id_token": self.access.redeem(&code).await?}),
+        ))
     }
 
     fn check_ui(&self) -> Result<(), ApiError> {

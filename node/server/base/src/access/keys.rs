@@ -1,12 +1,12 @@
 //! Issuers' keys (OIDC discovery, JWKS): fetching, caching and key rotation.
 //!
-//! Owns [`IssuerKeys`], and [`refresh_keys`], the only task that fetches. Keys are read from a file, from a configured URL, or
+//! Owns [`IssuerKeys`], and [`refresh_keys`], the only task that fetches keys. They are read from a file, from a configured URL, or
 //! from the URL in the issuer's discovery document.
 //!
 //! Invariants:
 //! - only configured hosts are contacted: redirects are not followed, and a discovery document may only name a URL of
 //!   its own origin;
-//! - regardless of the tokens presented, an issuer is contacted at most once per [`REFETCH_MIN`];
+//! - regardless of the tokens presented, an issuer's keys are fetched at most once per [`REFETCH_MIN`];
 //! - after a failed fetch the previous keys stay valid for [`KEYS_VALID_FOR`]. They are cached in the data directory,
 //!   so they survive a restart; an unreadable cache file is ignored.
 
@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::Access;
 use super::jwks::{BYTES_MAX, KeySet};
 use super::jwt::LEEWAY;
+use super::sign_in::Provider;
 use crate::telemetry::request_error;
 
 /// How often an issuer's keys are fetched; a key file is polled every [`POLL_INTERVAL`].
@@ -54,6 +55,7 @@ const VERSION: u32 = 1;
 pub(super) struct IssuerKeys {
     pub(super) name: String,
     pub(super) settings: IssuerSettings,
+    pub(super) provider: Provider,
     known: ArcSwapOption<FetchedKeys>,
     /// The cache of the last fetched keys; `None` if the keys are read from `jwks_file`.
     cache_file: Option<PathBuf>,
@@ -111,6 +113,7 @@ impl IssuerKeys {
         let issuer = Self {
             name: name.to_owned(),
             settings: settings.clone(),
+            provider: Provider::default(),
             known: ArcSwapOption::empty(),
             cache_file: is_fetched.then(|| access.data_dir.join(FOLDER).join(format!("{id:016x}.json"))),
             refresh: Mutex::default(),
@@ -311,7 +314,7 @@ fn load_stored(file: &Path) -> Option<FetchedKeys> {
     })
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, String> {
+pub(super) fn read(file: &Path) -> Result<Vec<u8>, String> {
     use std::io::Read as _;
     let failed = |error: std::io::Error| format!("cannot read {}: {error}", file.display());
     let mut text = Vec::new();
@@ -323,51 +326,63 @@ fn read(file: &Path) -> Result<Vec<u8>, String> {
 
 async fn download(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
     let http = client(settings.ca_file.as_deref())?;
-    let url = |text: &str| Url::parse(text).map_err(|_| "its address is no URL".to_owned());
-    match &settings.jwks_url {
-        Some(address) => get(&http, url(address)?).await,
+    let url = match &settings.jwks_url {
+        Some(address) => parse_url(address)?,
         None => {
-            let document = format!(
-                "{}/.well-known/openid-configuration",
-                settings.issuer.trim_end_matches('/')
-            );
-            let document = url(&document)?;
-            let found = get(&http, document.clone()).await?;
-            get(&http, jwks_url_of(&found, &settings.issuer, &document)?).await
+            let document = discover(&http, &settings.issuer).await?;
+            let url = document.own_url(&document.jwks_uri);
+            url.ok_or_else(|| {
+                format!(
+                    "its keys are on another host: write jwks_url, {}",
+                    quoted(&document.jwks_uri)
+                )
+            })?
         }
+    };
+    get(&http, url).await
+}
+
+/// An issuer's discovery document. Issuers for machines, such as Kubernetes, have no endpoints.
+#[derive(Deserialize)]
+pub(super) struct Discovery {
+    issuer: String,
+    jwks_uri: String,
+    #[serde(default)]
+    pub(super) authorization_endpoint: String,
+    #[serde(default)]
+    pub(super) token_endpoint: String,
+}
+
+impl Discovery {
+    /// Parses a URL of the document; `None` unless it has the issuer's origin.
+    pub(super) fn own_url(&self, text: &str) -> Option<Url> {
+        let origin = Url::parse(&self.issuer).ok()?.origin();
+        Url::parse(text).ok().filter(|url| url.origin() == origin)
     }
 }
 
-/// The JWKS URL in a discovery document.
-fn jwks_url_of(json: &[u8], issuer: &str, document: &Url) -> Result<Url, String> {
-    #[derive(Deserialize)]
-    struct Document {
-        issuer: String,
-        jwks_uri: String,
-    }
-    let found: Document =
-        serde_json::from_slice(json).map_err(|_| "its discovery document cannot be read".to_owned())?;
+pub(super) async fn discover(http: &Client, issuer: &str) -> Result<Discovery, String> {
+    let address = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+    let json = get(http, parse_url(&address)?).await?;
+    let found: Discovery =
+        serde_json::from_slice(&json).map_err(|_| "its discovery document cannot be read".to_owned())?;
     if found.issuer != issuer {
         return Err(format!("its discovery document is that of {}", quoted(&found.issuer)));
     }
-    let url = Url::parse(&found.jwks_uri)
-        .ok()
-        .filter(|url| url.origin() == document.origin());
-    url.ok_or_else(|| {
-        format!(
-            "its keys are on another host: write jwks_url, {}",
-            quoted(&found.jwks_uri)
-        )
-    })
+    Ok(found)
+}
+
+fn parse_url(text: &str) -> Result<Url, String> {
+    Url::parse(text).map_err(|_| "its address is no URL".to_owned())
 }
 
 /// Quotes and truncates external text for a message.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(200).collect::<String>())
 }
 
 async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
-    let mut response = http.get(url).send().await.map_err(request_error)?;
+    let response = http.get(url).send().await.map_err(request_error)?;
     if response.status() != reqwest::StatusCode::OK {
         let hint = if response.status().is_redirection() {
             ": redirects are not followed"
@@ -376,6 +391,10 @@ async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
         };
         return Err(format!("its answer was {}{hint}", response.status().as_u16()));
     }
+    read_body(response).await
+}
+
+pub(super) async fn read_body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(request_error)? {
         body.extend_from_slice(&chunk);
@@ -386,7 +405,7 @@ async fn get(http: &Client, url: Url) -> Result<Vec<u8>, String> {
     Ok(body)
 }
 
-fn client(ca_file: Option<&Path>) -> Result<Client, String> {
+pub(super) fn client(ca_file: Option<&Path>) -> Result<Client, String> {
     let mut builder = Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
