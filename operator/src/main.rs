@@ -9,6 +9,8 @@ use anyhow::Context as _;
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
 use axum::routing::get;
 use clap::{Parser, ValueEnum};
 use kube::Config;
@@ -224,8 +226,9 @@ fn health(context: Arc<Context>, leads: Arc<AtomicBool>) -> Router {
         .with_state((context, leads))
 }
 
-async fn metrics(State((context, leads)): State<(Arc<Context>, Arc<AtomicBool>)>) -> String {
+async fn metrics(State((context, leads)): State<(Arc<Context>, Arc<AtomicBool>)>) -> impl IntoResponse {
     let clusters = context.clusters();
     let clusters = clusters.iter().map(|cluster| &**cluster);
-    metrics::text(&context.counters, leads.load(Ordering::Relaxed), clusters)
+    let text = metrics::text(&context.counters, leads.load(Ordering::Relaxed), clusters);
+    ([(CONTENT_TYPE, metrics::CONTENT_TYPE)], text)
 }

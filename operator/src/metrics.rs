@@ -3,163 +3,137 @@
 //! **Always holds:** cluster metrics come from statuses alone, and disappear with their cluster. The labels are called
 //! cluster_namespace and cluster_name, because Prometheus sets `namespace` to the operator's own.
 
-use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 
-use crds::TracingCluster;
 use crds::cluster::rollouts::RolloutVerdict;
+use crds::{TracingCluster, TracingClusterStatus};
 use kube::ResourceExt as _;
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::Registry;
 
 use crate::context::Counters;
 
-/// All metrics in the Prometheus text format.
+/// The media type of [`text`].
+pub const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// All metrics in the OpenMetrics text format.
 pub fn text<'a>(counters: &Counters, leads: bool, clusters: impl IntoIterator<Item = &'a TracingCluster>) -> String {
-    let mut page = Page::default();
+    let mut registry = Registry::with_prefix("tracing_operator");
     for (name, help, counter) in [
-        ("reconcile_total", "Reconciliations started.", &counters.runs),
-        (
-            "reconcile_errors_total",
-            "Reconciliations that failed.",
-            &counters.failures,
-        ),
-        ("writes_total", "Objects written, statuses included.", &counters.writes),
+        ("reconcile", "Reconciliations started", &counters.runs),
+        ("reconcile_errors", "Reconciliations that failed", &counters.failures),
+        ("writes", "Objects written, statuses included", &counters.writes),
     ] {
-        page.family(name, "counter", help);
-        page.add("", counter.load(Ordering::Relaxed));
+        registry.register(name, help, ConstCounter::new(counter.load(Ordering::Relaxed)));
     }
-    page.gauge("leader", "1 on the replica that holds the lease, 0 on standbys.");
-    page.add("", u64::from(leads));
-    let clusters: Vec<LabelledCluster<'_>> = clusters.into_iter().map(LabelledCluster::of).collect();
-    page.gauge(
-        "cluster_condition",
-        "Conditions of each TracingCluster as they are now, always 1.",
-    );
-    for (cluster, condition) in each(&clusters, |status| &status.conditions) {
-        let labels = format!(
-            "condition=\"{}\",status=\"{}\",reason=\"{}\"",
-            condition.type_, condition.status, condition.reason
-        );
-        page.add(&cluster.with(&labels), 1);
+    let help = "1 on the replica that holds the lease, 0 on standbys";
+    registry.register("leader", help, ConstGauge::new(i64::from(leads)));
+    let gauges = ClusterGauges::register(&mut registry);
+    for cluster in clusters {
+        gauges.set(cluster);
     }
-    page.gauge("cluster_operation", "The running operation of a cluster, always 1.");
-    for (cluster, operation) in each(&clusters, |status| status.operation.as_slice()) {
-        page.add(&cluster.with(&format!("operation=\"{:?}\"", operation.kind)), 1);
-    }
-    page.gauge("cluster_pods", "Existing pods.");
-    for cluster in &clusters {
-        page.add(&cluster.labels, non_negative(cluster.status.replicas));
-    }
-    page.gauge("cluster_ready_pods", "Pods that serve.");
-    for cluster in &clusters {
-        page.add(&cluster.labels, non_negative(cluster.status.ready_replicas));
-    }
-    page.gauge("cluster_shards", "Shards by health.");
-    for (cluster, ring) in each(&clusters, |status| status.ring.as_slice()) {
-        for (state, shards) in [
-            ("healthy", ring.healthy),
-            ("under_replicated", ring.under_replicated),
-            ("unavailable", ring.unavailable),
-        ] {
-            page.add(&cluster.with(&format!("state=\"{state}\"")), non_negative(shards));
-        }
-    }
-    page.gauge(
-        "certificate_expiry_timestamp_seconds",
-        "When a certificate of a cluster expires, as Unix time.",
-    );
-    for (cluster, certificate) in each(&clusters, |status| &status.certificates) {
-        if let Some(end) = &certificate.not_after {
-            let end = u64::try_from(end.0.as_second()).unwrap_or_default();
-            page.add(&cluster.with(&format!("certificate=\"{}\"", certificate.name)), end);
-        }
-    }
-    add_rollouts(&mut page, &clusters);
-    page.text
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, &registry).expect("writing to a string cannot fail");
+    text
 }
 
-fn add_rollouts(page: &mut Page, clusters: &[LabelledCluster<'_>]) {
-    page.gauge(
-        "rollout_failing",
-        "1 if the traces of a workload's latest rollout show a regression.",
-    );
-    // Two tenants may name one workload. A status lists the worst verdict first.
-    let mut seen = std::collections::BTreeSet::new();
-    for (cluster, rollout) in each(clusters, |status| &status.rollouts) {
-        let labels = cluster.with(&format!(
-            "workload_namespace=\"{}\",workload=\"{}\"",
-            rollout.namespace, rollout.workload
-        ));
-        if seen.insert(labels.clone()) {
-            page.add(&labels, u64::from(rollout.verdict == RolloutVerdict::Fail));
-        }
-    }
+type Gauges = Family<Vec<(&'static str, String)>, Gauge>;
+
+struct ClusterGauges {
+    condition: Gauges,
+    operation: Gauges,
+    pods: Gauges,
+    ready_pods: Gauges,
+    shards: Gauges,
+    certificate_expiry: Gauges,
+    rollout_failing: Gauges,
 }
 
-/// A cluster's status with the metric labels that identify the cluster.
-struct LabelledCluster<'a> {
-    labels: String,
-    status: std::borrow::Cow<'a, crds::TracingClusterStatus>,
-}
-
-impl<'a> LabelledCluster<'a> {
-    fn of(cluster: &'a TracingCluster) -> Self {
-        // Kubernetes names need no escaping.
-        let labels = format!(
-            "cluster_namespace=\"{}\",cluster_name=\"{}\"",
-            cluster.namespace().unwrap_or_default(),
-            cluster.name_any()
-        );
-        let status = match &cluster.status {
-            Some(status) => std::borrow::Cow::Borrowed(status),
-            None => std::borrow::Cow::Owned(crds::TracingClusterStatus::default()),
+impl ClusterGauges {
+    fn register(registry: &mut Registry) -> Self {
+        let mut gauges = |name: &str, help: &str| {
+            let family = Gauges::default();
+            registry.register(name, help, family.clone());
+            family
         };
-        Self { labels, status }
+        Self {
+            condition: gauges(
+                "cluster_condition",
+                "Conditions of each TracingCluster as they are now, always 1",
+            ),
+            operation: gauges("cluster_operation", "The running operation of a cluster, always 1"),
+            pods: gauges("cluster_pods", "Existing pods"),
+            ready_pods: gauges("cluster_ready_pods", "Pods that serve"),
+            shards: gauges("cluster_shards", "Shards by health"),
+            certificate_expiry: gauges(
+                "certificate_expiry_timestamp_seconds",
+                "When a certificate of a cluster expires, as Unix time",
+            ),
+            rollout_failing: gauges(
+                "rollout_failing",
+                "1 if the traces of a workload's latest rollout show a regression",
+            ),
+        }
     }
 
-    fn with(&self, more: &str) -> String {
-        format!("{},{more}", self.labels)
-    }
-}
-
-/// The items that `of` selects from each status, each with its cluster.
-fn each<'a, T>(
-    clusters: &'a [LabelledCluster<'_>],
-    of: impl Fn(&'a crds::TracingClusterStatus) -> &'a [T],
-) -> Vec<(&'a LabelledCluster<'a>, &'a T)> {
-    let pairs = clusters
-        .iter()
-        .flat_map(|cluster| of(&cluster.status).iter().map(move |item| (cluster, item)));
-    pairs.collect()
-}
-
-fn non_negative(number: i32) -> u64 {
-    u64::try_from(number).unwrap_or_default()
-}
-
-#[derive(Default)]
-struct Page {
-    text: String,
-    /// The metric family that samples are added to.
-    family: &'static str,
-}
-
-impl Page {
-    fn family(&mut self, name: &'static str, kind: &str, help: &str) {
-        self.family = name;
-        let _ = writeln!(self.text, "# HELP tracing_operator_{name} {help}");
-        let _ = writeln!(self.text, "# TYPE tracing_operator_{name} {kind}");
-    }
-
-    fn gauge(&mut self, name: &'static str, help: &str) {
-        self.family(name, "gauge", help);
-    }
-
-    fn add(&mut self, labels: &str, value: u64) {
-        let labels = match labels {
-            "" => String::new(),
-            labels => format!("{{{labels}}}"),
+    fn set(&self, cluster: &TracingCluster) {
+        // Kubernetes names, conditions and reasons need no escaping.
+        let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+        let set = |family: &Gauges, more: &[(&'static str, &str)], value: i64| {
+            let own = [
+                ("cluster_namespace", namespace.as_str()),
+                ("cluster_name", name.as_str()),
+            ];
+            let labels = own.iter().chain(more).map(|(key, value)| (*key, (*value).to_owned()));
+            family.get_or_create(&labels.collect()).set(value.max(0));
         };
-        let _ = writeln!(self.text, "tracing_operator_{}{labels} {value}", self.family);
+        let absent = TracingClusterStatus::default();
+        let status = cluster.status.as_ref().unwrap_or(&absent);
+        for condition in &status.conditions {
+            let labels = [
+                ("condition", &*condition.type_),
+                ("status", &*condition.status),
+                ("reason", &*condition.reason),
+            ];
+            set(&self.condition, &labels, 1);
+        }
+        if let Some(operation) = &status.operation {
+            set(&self.operation, &[("operation", &format!("{:?}", operation.kind))], 1);
+        }
+        set(&self.pods, &[], status.replicas.into());
+        set(&self.ready_pods, &[], status.ready_replicas.into());
+        if let Some(ring) = &status.ring {
+            for (state, shards) in [
+                ("healthy", ring.healthy),
+                ("under_replicated", ring.under_replicated),
+                ("unavailable", ring.unavailable),
+            ] {
+                set(&self.shards, &[("state", state)], shards.into());
+            }
+        }
+        for certificate in &status.certificates {
+            if let Some(end) = &certificate.not_after {
+                set(
+                    &self.certificate_expiry,
+                    &[("certificate", &certificate.name)],
+                    end.0.as_second(),
+                );
+            }
+        }
+        // Two tenants may name one workload. A status lists the worst verdict first, so that one is set last.
+        for rollout in status.rollouts.iter().rev() {
+            let labels = [
+                ("workload_namespace", &*rollout.namespace),
+                ("workload", &*rollout.workload),
+            ];
+            set(
+                &self.rollout_failing,
+                &labels,
+                (rollout.verdict == RolloutVerdict::Fail).into(),
+            );
+        }
     }
 }
 

@@ -66,4 +66,6 @@ pub use reader::{Block, Columns, RowGroup, SectionLocation};
 pub use rewrite::{rewrite, rewrite_forgetting};
 pub use rows::{Attribute, AttributeView, CountsView, Owners, RowsView, SpanRows, Sparse, SparseView, Text, TextView};
 pub use schema::{AttributeDef, AttributeKey, BlockStats, ColumnStats, Field, Schema};
-pub use writer::{BlockSummary, BlockWriter, Parts, SectionSummary};
+#[expect(deprecated)]
+pub use writer::Parts;
+pub use writer::{BlockSummary, BlockWriter, SectionSummary};

@@ -1,7 +1,7 @@
 //! The Parquet writer. A block is one object with a section per tenant, each made of row groups of whole traces.
 //!
 //! Synchronous and CPU-bound. Each finished row group is written to a `std::io::Write`, so the caller decides whether
-//! the bytes go to memory, a file or a multipart upload ([`Parts`]).
+//! the bytes go to memory, a file or a multipart upload.
 //!
 //! ```
 //! use block::{BlockWriter, Schema, BlockStats};
@@ -387,6 +387,7 @@ fn footer_text(sections: &[SectionSummary]) -> String {
 
 /// A sink that splits the stream into parts of equal size for a multipart upload, and passes each full part to
 /// `upload`.
+#[deprecated(note = "nothing uses it; split the stream in the `Write` that the writer is given")]
 #[derive(Debug)]
 pub struct Parts<F> {
     part_bytes: usize,
@@ -394,6 +395,7 @@ pub struct Parts<F> {
     upload: F,
 }
 
+#[expect(deprecated)]
 impl<F: FnMut(Bytes) -> std::io::Result<()>> Parts<F> {
     /// Parts have `part_bytes` each; the last one may be shorter.
     pub fn new(part_bytes: usize, upload: F) -> Self {
@@ -414,6 +416,7 @@ impl<F: FnMut(Bytes) -> std::io::Result<()>> Parts<F> {
     }
 }
 
+#[expect(deprecated)]
 impl<F: FnMut(Bytes) -> std::io::Result<()>> Write for Parts<F> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let take = bytes.len().min(self.part_bytes - self.buffer.len());

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use model::TraceId;
+use model::backoff::Backoff;
 use model::proto::Fields;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
 use reqwest::{Client, RequestBuilder, StatusCode, Url};
@@ -13,8 +14,7 @@ use tokio::time::Instant;
 
 use crate::receipt::{self, Receipt};
 
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
 const MESSAGE_CHARS_MAX: usize = 2_000;
 /// Part of a node's warning about a trace that it returns with every stored span. No retry ends that warning.
@@ -134,7 +134,7 @@ impl Endpoint {
     }
 
     async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<(HeaderMap, Bytes)> {
-        let (mut failing_since, mut backoff) = (Instant::now(), BACKOFF_MIN);
+        let (mut failing_since, mut backoff) = (Instant::now(), BACKOFF);
         loop {
             let (failure, error) = match self.attempt(request()).await {
                 Ok(response) => return Ok(response),
@@ -145,11 +145,11 @@ impl Endpoint {
                 Failure::Transient => ensure!(failing_since.elapsed() < self.retry_for, error),
                 Failure::Permanent => return Err(error),
             }
-            if backoff >= Duration::from_secs(1) {
+            let pause = backoff.next_pause();
+            if pause >= Duration::from_secs(1) {
                 eprintln!("{error:#}; retrying");
             }
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            tokio::time::sleep(pause).await;
         }
     }
 

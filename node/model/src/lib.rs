@@ -11,6 +11,7 @@
 //!
 //! Out of scope: HTTP and gRPC messages (`wire`), the log (`wal`), files (`block`), TraceQL (`query`).
 
+pub mod backoff;
 pub mod byte_reader;
 pub mod cells;
 pub mod clock;

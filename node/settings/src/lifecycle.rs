@@ -10,7 +10,7 @@ use crate::section::section;
 section! {
     /// When live spans become a block.
     pub struct FlushSettings {
-        /// Compressed log bytes of a shard that are not in a block yet. 16 MiB are about 160,000 spans and 50 MB of memory; small
+        /// Compressed log bytes of a shard that are not in a block yet. 16 MiB are about 260,000 spans and 50 MB of memory; small
         /// cuts cost little, because their blocks are merged later and memory is used again while it is still warm.
         tail_bytes: ByteSize = ByteSize::mib(16),
         /// Age of the oldest span that is not in a block yet.

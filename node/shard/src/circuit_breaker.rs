@@ -23,6 +23,7 @@ use block::{Error, Kind, RangeReader};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use model::Clock;
+use model::backoff::Backoff;
 use parking_lot::Mutex;
 
 /// The number of consecutive reads without a response that opens the breaker. If one read in ten fails after the
@@ -59,7 +60,7 @@ struct State {
 struct Outage {
     /// Monotonic time before which no probe is sent.
     until: Duration,
-    backoff: Duration,
+    failed_probes: u32,
     /// Probes in flight.
     probes: u32,
 }
@@ -185,14 +186,14 @@ impl CircuitBreakerReader {
         match &mut state.outage {
             // Concurrent probes that fail count as one failure.
             Some(outage) if permit.is_probe && outage.until <= now => {
-                outage.backoff = (outage.backoff * 2).min(BACKOFF_MAX);
-                outage.until = now + outage.backoff;
+                outage.failed_probes = outage.failed_probes.saturating_add(1);
+                outage.until = now + Backoff::new(BACKOFF_MIN, BACKOFF_MAX).pause_after(outage.failed_probes);
             }
             None if should_open => {
                 tracing::warn!("the object store does not answer; opening the circuit breaker, so reads fail at once");
                 state.outage = Some(Outage {
                     until: now + BACKOFF_MIN,
-                    backoff: BACKOFF_MIN,
+                    failed_probes: 0,
                     probes: 0,
                 });
             }

@@ -11,7 +11,7 @@
 //! Invariants: the result has at most the given number of bytes, and is marked as truncated if spans were left out.
 //! Duplicates are recognised by their original contents.
 //!
-//! Out of scope: finding the spans (`query`).
+//! Out of scope: finding the spans (`search`).
 
 mod shared;
 

@@ -127,9 +127,17 @@ fn every_queried_metric_exists() {
     for kind in ["PrometheusRule", "GrafanaDashboard"] {
         queries.extend(objects_of_kind(kind).iter().map(Value::to_string));
     }
-    let cluster: TracingCluster =
-        serde_saphyr::from_str("{apiVersion: x, kind: y, metadata: {name: main}, spec: {storage: {type: Filesystem}}}")
-            .unwrap();
+    let mut cluster = serde_json::json!({"apiVersion": "x", "kind": "y", "metadata": {"name": "main"}});
+    cluster["spec"] = serde_json::json!({"storage": {"type": "Filesystem"}});
+    // The page leaves out a metric that has no sample.
+    cluster["status"] = serde_json::json!({
+        "conditions": [{"type": "Ready", "status": "True", "reason": "", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}],
+        "operation": {"kind": "Upgrade"},
+        "ring": {},
+        "certificates": [{"name": "peer", "notAfter": "2027-01-01T00:00:00Z"}],
+        "rollouts": [{"namespace": "shop", "workload": "cart", "verdict": "Fail"}],
+    });
+    let cluster: TracingCluster = serde_json::from_value(cluster).unwrap();
     let page = metrics::text(&Counters::default(), true, [&cluster]);
     let of_operator = names(&queries, "tracing_operator_");
     assert!(

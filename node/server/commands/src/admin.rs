@@ -26,7 +26,7 @@ pub struct AdminArgs {
     /// Address of the admin API; for status, members, shards and a single node's finalize, the query port will do
     #[arg(long, env = "VIVACE_ADMIN_URL", default_value = DEFAULT_URL, value_name = "URL")]
     pub url: String,
-    /// PEM: the certificate authority of the nodes
+    /// PEM: the certificate authority of the nodes [default: the file in VIVACE_CA_FILE]
     #[arg(long = "ca-file", alias = "ca", env = "VIVACE_ADMIN_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// PEM: the client certificate and its key
@@ -193,7 +193,8 @@ fn client(args: &AdminArgs) -> anyhow::Result<reqwest::Client> {
         .into_iter()
         .collect();
     let mut builder = reqwest::Client::builder().timeout(TIMEOUT).default_headers(headers);
-    if let Some(path) = &args.ca {
+    let of_all_commands = std::env::var_os("VIVACE_CA_FILE").filter(|path| !path.is_empty());
+    if let Some(path) = &args.ca.clone().or(of_all_commands.map(PathBuf::from)) {
         builder = builder.tls_certs_only([reqwest::Certificate::from_pem(&read(path)?)?]);
     }
     if let Some(path) = &args.identity {

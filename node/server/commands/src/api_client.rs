@@ -2,19 +2,19 @@
 
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::connect::ConnectArgs;
 
 /// Percent-encodes a path segment or a parameter's value.
 pub(super) fn escape(tag: &str) -> String {
-    tag.bytes().fold(String::new(), |mut out, byte| {
-        if byte.is_ascii_alphanumeric() || b".-_~:".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-        out
-    })
+    const ESCAPED: AsciiSet = NON_ALPHANUMERIC
+        .remove(b'.')
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'~')
+        .remove(b':');
+    utf8_percent_encode(tag, &ESCAPED).to_string()
 }
 
 /// A node's address, and the tenant and credential to send.

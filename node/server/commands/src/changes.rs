@@ -10,6 +10,7 @@ use settings::Period;
 use super::api_client::ApiClient;
 use super::query::Output;
 use crate::commands::connect::ConnectArgs;
+use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Exit status: 0 nothing changed, 1 changed, 2 the node could not be asked, 3 inconclusive.")]
@@ -17,14 +18,14 @@ pub struct ChangesArgs {
     /// Only the traces that this TraceQL search finds
     pub query: Option<String>,
     /// Compare this much of the latest time with the time before it [default: find the moment in the last hour]
-    #[arg(long, conflicts_with = "start")]
+    #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
     pub since: Option<Period>,
-    /// Start of the window: RFC 3339 or unix seconds
-    #[arg(long)]
-    pub start: Option<String>,
-    /// End of the window: RFC 3339 or unix seconds [default: now]
-    #[arg(long)]
-    pub end: Option<String>,
+    /// Start of the window: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
+    pub start: Option<jiff::Timestamp>,
+    /// End of the window [default: now]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = time_arg::instant)]
+    pub end: Option<jiff::Timestamp>,
     /// Compare with the same time this much earlier, such as 1d
     #[arg(long)]
     pub ago: Option<Period>,
@@ -59,8 +60,8 @@ async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> 
     let given = [
         ("q", args.query),
         ("since", args.since.map(|since| since.to_string())),
-        ("start", args.start),
-        ("end", args.end),
+        ("start", args.start.map(|start| start.to_string())),
+        ("end", args.end.map(|end| end.to_string())),
         ("ago", args.ago.map(|ago| ago.to_string())),
     ];
     let parameters = Vec::from_iter(given.into_iter().filter_map(|(name, value)| Some((name, value?))));

@@ -10,6 +10,7 @@ use settings::Period;
 use super::api_client::ApiClient;
 use super::query::{Output, counted};
 use crate::commands::connect::ConnectArgs;
+use crate::time_arg;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -27,7 +28,7 @@ pub struct CompareArgs {
     #[arg(long)]
     pub wait: Option<Period>,
     /// How far back to look for the new pods [default: 70m]
-    #[arg(long)]
+    #[arg(long, visible_alias = "start", value_name = "TIME", value_parser = time_arg::age)]
     pub since: Option<Period>,
     /// Compare with the same service this much earlier, such as 7d
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! Credentials and TLS verification for the commands that call a node (`query`, `load`, `salvage`).
+//! Credentials and TLS verification for every command that calls a node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -61,10 +61,10 @@ pub struct TempoArgs {
     #[arg(long)]
     tenant: Vec<String>,
     /// Skip blocks that end before this time: RFC 3339, unix seconds, or an age such as 7d
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "start", value_name = "TIME", value_parser = parse_time)]
     since: Option<u64>,
     /// Skip blocks that start after this time
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "end", value_name = "TIME", value_parser = parse_time)]
     until: Option<u64>,
     /// Leave out the block with this id; may be repeated
     #[arg(long, value_name = "ID")]
@@ -85,10 +85,10 @@ pub struct QueryApiArgs {
     #[arg(long, value_name = "FILE")]
     from_ca_file: Option<PathBuf>,
     /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "start", value_name = "TIME", value_parser = parse_time)]
     since: u64,
     /// End of the range
-    #[arg(long, default_value = "now", value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "end", default_value = "now", value_name = "TIME", value_parser = parse_time)]
     until: u64,
     /// Import the traces that pass through this service; may be repeated [default: all]
     #[arg(long)]
@@ -136,10 +136,10 @@ pub struct ExportArgs {
     #[arg(long, value_name = "LOCATION")]
     to: String,
     /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "since", value_name = "TIME", value_parser = parse_time)]
     start: u64,
     /// End of the range
-    #[arg(long, default_value = "now", value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, visible_alias = "until", default_value = "now", value_name = "TIME", value_parser = parse_time)]
     end: u64,
     /// TraceQL search; traces that match are exported whole
     #[arg(long, default_value = "{}")]
@@ -338,17 +338,5 @@ fn window(start: u64, end: u64) -> Result<Window> {
 
 /// Returns unix nanoseconds.
 fn parse_time(text: &str) -> Result<u64> {
-    use jiff::Timestamp;
-    let now = Timestamp::from_second(Timestamp::now().as_second())?;
-    let time = if text == "now" {
-        now
-    } else if let Ok(seconds) = text.parse() {
-        Timestamp::from_second(seconds)?
-    } else if let Ok(age) = text.parse::<Period>() {
-        now.saturating_sub(age.duration())?
-    } else {
-        text.parse()
-            .context("expected a time such as 2026-01-31T12:00:00Z, unix seconds, or an age such as 7d")?
-    };
-    Ok(unix_nanos(time))
+    crate::time_arg::instant(text).map(unix_nanos)
 }

@@ -25,6 +25,7 @@ pub mod rebuild;
 pub mod retention;
 pub mod salvage;
 mod server_verifier;
+mod time_arg;
 pub mod token;
 pub mod usage;
 

@@ -22,6 +22,7 @@ use wire::tempopb;
 
 use super::api_client::{ApiClient, Fetched, escape};
 use crate::commands::connect::ConnectArgs;
+use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
 pub struct QueryArgs {
@@ -41,15 +42,15 @@ pub struct QueryArgs {
     /// Tenant, sent as X-Scope-OrgID; `a|b` reads both
     #[arg(long, env = "VIVACE_TENANT")]
     pub tenant: Option<String>,
-    /// Query this much time before now
-    #[arg(long, default_value = "1h", conflicts_with_all = ["start", "end"])]
+    /// Query this much time before now, or from this time on
+    #[arg(long, default_value = "1h", conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
     pub since: Period,
-    /// Start of the range, in unix seconds
-    #[arg(long, requires = "end", value_name = "SECONDS")]
-    pub start: Option<u64>,
-    /// End of the range, in unix seconds
-    #[arg(long, requires = "start", value_name = "SECONDS")]
-    pub end: Option<u64>,
+    /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
+    pub start: Option<jiff::Timestamp>,
+    /// End of the range [default: now]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = time_arg::instant)]
+    pub end: Option<jiff::Timestamp>,
     /// Maximum number of traces, names or values
     #[arg(long, default_value_t = 20)]
     pub limit: u32,
@@ -251,8 +252,15 @@ fn with_notes(mut text: String, notes: Option<String>) -> String {
 /// Path and parameters of a query.
 fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static str, String)>) {
     let window = match (args.start, args.end) {
-        (Some(start), Some(end)) => vec![("start", start.to_string()), ("end", end.to_string())],
-        _ => vec![("since", args.since.to_string())],
+        (None, None) => vec![("since", args.since.to_string())],
+        (start, end) => {
+            let now = time_arg::now().as_second();
+            let since = now.saturating_sub_unsigned(args.since.duration().as_secs()).max(0);
+            // The range includes the present second.
+            let end = end.map_or(now + 1, |end| end.as_second() + i64::from(end.subsec_nanosecond() > 0));
+            let start = start.map_or(since, |start| start.as_second());
+            vec![("start", start.to_string()), ("end", end.to_string())]
+        }
     };
     let with = |more: Vec<(&'static str, String)>| [more, window.clone()].concat();
     let limit = ("limit", args.limit.to_string());

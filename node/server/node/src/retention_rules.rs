@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, RuleJobs, Scanner, Thinner};
+use model::backoff::Backoff;
 use shard::catalog_client::CatalogClient as _;
 use shard::compaction::{Compactor, Merger};
 use shard::jobs::{JobOutput, JobRunner as _, JobSpec, LeasedRunner};
@@ -130,14 +131,13 @@ impl RuleTasks {
             }
         }
         self.wal.begin_wipe()?;
-        let mut pause = POLL;
+        let mut backoff = Backoff::new(POLL, WIPE_PAUSE_MAX);
         loop {
             let wal = self.wal.clone();
             let left = tokio::task::spawn_blocking(move || wal.wipe()).await??;
             let Some(file) = left.first() else { return Ok(()) };
             erasures.note_wipe(Err(format!("the log file {} is not removed yet", file.display())));
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(WIPE_PAUSE_MAX);
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 

@@ -15,7 +15,7 @@ pub(super) const TRANSIENT_BACKOFF_MAX: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone, Copy)]
 struct Delay {
     until: Duration,
-    length: Duration,
+    failures: u32,
 }
 
 /// The blocks that are excluded from merges until their backoff ends. Times are monotonic.
@@ -33,18 +33,16 @@ impl Backoff {
 
     /// Records a failed merge; the block's backoff is at most `longest`.
     pub(super) fn add(&mut self, id: BlockId, longest: Duration, now: Duration) {
-        let before = self.blocks.get(&id).map(|delay| delay.length * 2);
-        self.put(id, before.unwrap_or(BACKOFF_MIN).min(longest), now);
+        let before = self.blocks.get(&id).map_or(0, |delay| delay.failures);
+        let until = now + model::backoff::Backoff::new(BACKOFF_MIN, longest).pause_after(before);
+        let failures = before.saturating_add(1);
+        self.blocks.insert(id, Delay { until, failures });
     }
 
     /// Records a merge that failed because this block is damaged.
     pub(super) fn add_damaged(&mut self, id: BlockId, now: Duration) {
-        self.put(id, BACKOFF_MAX, now);
-    }
-
-    fn put(&mut self, id: BlockId, length: Duration, now: Duration) {
-        let until = now + length;
-        self.blocks.insert(id, Delay { until, length });
+        let (until, failures) = (now + BACKOFF_MAX, u32::MAX);
+        self.blocks.insert(id, Delay { until, failures });
     }
 
     /// Drops the entries of blocks that no longer exist.

@@ -301,18 +301,10 @@ pub(crate) fn decode(text: &str) -> Option<String> {
 
 /// Decodes only percent escapes, as in a path.
 pub(crate) fn percent_decode(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let mut nibble = || bytes.next().and_then(|digit| char::from(digit).to_digit(16));
-        let (high, low) = (nibble()?, nibble()?);
-        out.push(u8::try_from(high << 4 | low).ok()?);
-    }
-    String::from_utf8(out).ok()
+    // The library keeps an invalid escape as text.
+    let is_valid = |escape: &str| escape.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
+    text.split('%').skip(1).all(is_valid).then(|| decoded.into_owned())
 }
 
 pub(crate) fn parse_trace(params: &Params, now_unix_nanos: u64) -> Result<TraceParams, ApiError> {

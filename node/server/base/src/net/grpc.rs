@@ -86,13 +86,8 @@ pub fn failure(refusal: &ApiError) -> Response<Reply> {
 
 /// `grpc-message` is percent-encoded: printable ASCII except `%` as it is, all else as `%XX`.
 pub(crate) fn percent_encode(text: &str) -> String {
-    text.bytes().fold(String::with_capacity(text.len()), |mut out, byte| {
-        match byte {
-            b' '..=b'~' if byte != b'%' => out.push(char::from(byte)),
-            _ => out.push_str(&format!("%{byte:02X}")),
-        }
-        out
-    })
+    const ESCAPED: percent_encoding::AsciiSet = percent_encoding::CONTROLS.add(b'%');
+    percent_encoding::utf8_percent_encode(text, &ESCAPED).to_string()
 }
 
 /// The body of a response: at most one data frame, then trailers. Without trailers it is an ordinary HTTP body.

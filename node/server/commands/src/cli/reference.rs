@@ -6,7 +6,8 @@ use super::Cli;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/reference/cli.md");
 const INTRODUCTION: &str = "# Command line\n\nThe commands of `vivace`, generated from their `--help`. A flag takes \
-    precedence over its environment variable. The kubectl plugin has [its own page](../kubernetes/kubectl-plugin.md).\n";
+    precedence over its environment variable. The kubectl plugin has [its own page](../kubernetes/kubectl-plugin.md).\n\n\
+    Every `TIME` is `now`, an age such as `90m` or `7d`, RFC 3339 such as `2026-01-31T12:00:00Z`, or a Unix time.\n";
 
 fn cell(text: &str) -> String {
     text.replace('|', "\\|").replace('<', "\\<").replace('\n', " ")
@@ -22,6 +23,9 @@ fn row(arg: &Arg) -> String {
     }
     if let Some(default) = arg.get_default_values().first().filter(|_| takes_value) {
         meaning = format!("{meaning} [default: {}]", default.display());
+    }
+    if let Some(aliases) = arg.get_visible_aliases().filter(|aliases| !aliases.is_empty()) {
+        meaning = format!("{meaning} [also: --{}]", aliases.join(", --"));
     }
     let variable = arg.get_env().map(|name| format!("`{}` ", name.display()));
     let (name, meaning) = (arg.to_string().replace('|', "\\|"), cell(meaning.trim()));

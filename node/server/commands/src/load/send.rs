@@ -15,6 +15,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use model::backoff::Backoff;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpStream;
@@ -28,9 +29,8 @@ use crate::commands::connect::Encryption;
 use crate::net::rpc_status::{ExportResponse, RetryInfo, Status};
 
 const GRPC_PATH: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
-/// The initial backoff if the receiver suggests no delay; it doubles with each retry.
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The pauses between retries if the receiver suggests none.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// Timeout of one attempt.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -164,7 +164,7 @@ pub(crate) async fn connection(plan: Plan, schedule: Arc<Schedule>, tally: Arc<T
 
 async fn deliver(link: &Link, job: Job, tally: &Tally) {
     let begun = Instant::now();
-    let mut backoff = BACKOFF_FIRST;
+    let mut backoff = BACKOFF;
     loop {
         let attempt = tokio::time::timeout(RESPONSE_TIMEOUT, link.send(job.body.clone())).await;
         let outcome = attempt.unwrap_or_else(|_| Outcome::retryable(format!("no answer within {RESPONSE_TIMEOUT:?}")));
@@ -179,13 +179,12 @@ async fn deliver(link: &Link, job: Job, tally: &Tally) {
                 is_throttled,
                 reason,
             } => {
-                let pause = after.unwrap_or(backoff);
+                let pause = after.unwrap_or(backoff.next_pause());
                 if begun.elapsed() + pause > link.plan.retry_for {
                     return tally.count_failed(job.spans, reason);
                 }
                 tally.count_retry(is_throttled, &reason);
                 tokio::time::sleep(pause).await;
-                backoff = (backoff * 2).min(BACKOFF_MAX);
             }
         }
     }

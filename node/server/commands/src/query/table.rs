@@ -7,7 +7,7 @@ use wire::tempopb::common::v1::any_value::Value;
 use wire::tempopb::common::v1::{AnyValue, KeyValue};
 use wire::tempopb::{SearchResponse, SearchTagValuesV2Response, SearchTagsV2Response, Span};
 
-use super::tree::{clip, fit, widest};
+use super::tree::{clip, widest};
 use super::{Screen, counted, time};
 
 /// Maximum width of a cell, except in the last column.
@@ -16,31 +16,18 @@ const CELL_MAX: usize = 36;
 /// Rows under a heading, each column as wide as its widest cell; the last column takes the rest of the line.
 fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
     let last = headings.len() - 1;
-    let widths: Vec<usize> = headings
-        .iter()
-        .enumerate()
-        .map(|(at, heading)| {
-            let cells = rows.iter().filter_map(|row| row.get(at).map(String::as_str));
-            widest(cells.chain([*heading])).min(CELL_MAX)
-        })
-        .collect();
-    let before: usize = widths[..last].iter().map(|width| width + 2).sum();
-    let mut out = String::new();
-    let mut row = |cells: &mut dyn Iterator<Item = &str>| {
-        let cells: Vec<String> = cells
-            .enumerate()
-            .map(|(at, cell)| match at == last {
-                true => clip(cell, line.saturating_sub(before).max(20)),
-                false => fit(cell, widths[at]),
-            })
-            .collect();
-        let _ = writeln!(out, "{}", cells.join("  ").trim_end());
+    let width = |at: usize| {
+        let cells = rows.iter().filter_map(|row| row.get(at).map(String::as_str));
+        widest(cells.chain([headings[at]])).min(CELL_MAX)
     };
-    row(&mut headings.iter().copied());
-    for cells in rows {
-        row(&mut cells.iter().map(String::as_str));
-    }
-    out
+    let rest = line.saturating_sub((0..last).map(|at| width(at) + 2).sum()).max(20);
+    let clipped = |row: &Vec<String>| -> Vec<String> {
+        let cell = |(at, text): (usize, &String)| clip(text, if at == last { rest } else { CELL_MAX });
+        row.iter().enumerate().map(cell).collect()
+    };
+    let header = headings.iter().map(|heading| (*heading).to_owned()).collect();
+    let rows: Vec<_> = std::iter::once(&header).chain(rows).map(clipped).collect();
+    usage::text::columns(&rows, headings.len())
 }
 
 /// One line per trace, followed by its matching spans.

@@ -10,6 +10,7 @@ use catalog::GroupKey;
 use consensus::ring::{Body, ShardMap};
 use consensus::{Group, Payload};
 use model::LogIndex;
+use model::backoff::Backoff;
 use seeded_bugs::SeededBug;
 use settings::FlushSettings;
 use shard::command::ShardCommand;
@@ -30,8 +31,7 @@ use crate::telemetry::notice::{Notices, shard_part};
 const POLL: Duration = Duration::from_millis(250);
 /// Exponential backoff after a failure, capped at the circuit breaker's pause for reads. The cap also delays everything
 /// that waits for a flush, such as a shard move, once the store is back.
-const BACKOFF_FIRST: Duration = Duration::from_millis(500);
-const BACKOFF_MAX: Duration = shard::circuit_breaker::BACKOFF_MAX;
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), shard::circuit_breaker::BACKOFF_MAX);
 /// Blocks that may wait on local disk for the object store before cutting stops and the log keeps the rest.
 const SPOOLED_MAX: usize = 64;
 /// Up to this many spooled blocks wait for the last block of the shard's former generation. If two blocks share traces,
@@ -61,7 +61,7 @@ pub(crate) struct FlushContext {
 
 /// Runs until stopped.
 pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
-    let mut backoff = BACKOFF_FIRST;
+    let mut backoff = BACKOFF;
     let mut pause = POLL;
     let mut purged = LogIndex(0);
     let group = flush.flusher.shard.group();
@@ -77,7 +77,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
         };
         match outcome {
             Ok(()) => {
-                (pause, backoff) = (POLL, BACKOFF_FIRST);
+                (pause, backoff) = (POLL, BACKOFF);
                 notices.clear();
             }
             Err(error) => {
@@ -85,7 +85,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
                 tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; retrying");
                 flush.context.metrics.failed_flushes.inc();
                 notices.failed(&error, &text);
-                (pause, backoff) = (backoff, (backoff * 2).min(BACKOFF_MAX));
+                pause = backoff.next_pause();
             }
         }
     }

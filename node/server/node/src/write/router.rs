@@ -17,6 +17,7 @@ use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::PeerError;
 use consensus::ring::{HashRange, ShardRecord};
+use model::backoff::Backoff;
 use model::{NodeId, ShardId, TenantId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
@@ -99,7 +100,7 @@ impl Router {
         due: Instant,
     ) -> Result<Option<TraceExcess>, ApiError> {
         let storing = async {
-            let mut pause = PAUSE_FIRST;
+            let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
             let mut tries = 0_usize;
             loop {
                 let view = self.ring.ring_view();
@@ -139,8 +140,7 @@ impl Router {
                 tries += 1;
                 // Follow a leader hint at once, but back off after a few tries.
                 if tries > 2 || !self.leaders.lock().contains_key(&key) {
-                    let _ = tokio::time::timeout(pause, self.shards.other_leader(key, target)).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    let _ = tokio::time::timeout(backoff.next_pause(), self.shards.other_leader(key, target)).await;
                 }
             }
         };

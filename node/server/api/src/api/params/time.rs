@@ -76,53 +76,7 @@ pub(crate) fn unix_seconds(text: &str) -> Option<u64> {
 
 /// `2024-01-02T03:04:05.678Z` or with an offset, as nanoseconds since the epoch.
 fn rfc3339_nanos(text: &str) -> Option<u64> {
-    let number = |text: &str| -> Option<i64> {
-        (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())).then(|| text.parse().ok())?
-    };
-    let (date, rest) = text.split_once(['T', 't', ' '])?;
-    let mut date = date.splitn(3, '-').map(number);
-    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
-    let zone = rest.find(['Z', 'z', '+', '-'])?;
-    let (time, zone) = rest.split_at(zone);
-    let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let mut time = time.splitn(3, ':').map(number);
-    let (hour, minute, second) = (time.next()??, time.next()??, time.next()??);
-    let offset = match zone {
-        "Z" | "z" => 0,
-        _ => {
-            let (sign, rest) = zone.split_at(1);
-            let (hours, minutes) = rest.split_once(':')?;
-            let minutes = number(hours)? * 60 + number(minutes)?;
-            if sign == "-" { -minutes } else { minutes }
-        }
-    };
-    let in_range = (1..=12).contains(&month)
-        && hour < 24
-        && minute < 60
-        && second <= 60
-        && (1970..=2500).contains(&year)
-        && (1..=days_since_epoch(year + month / 12, month % 12 + 1, 1) - days_since_epoch(year, month, 1))
-            .contains(&day)
-        && offset.abs() < 24 * 60
-        && fraction.len() <= 9;
-    if !in_range {
-        return None;
-    }
-    let seconds = days_since_epoch(year, month, day) * 86_400 + hour * 3600 + (minute - offset) * 60 + second;
-    let nanos = number(fraction)? * 10_i64.pow(9 - u32::try_from(fraction.len()).ok()?);
-    u64::try_from(seconds)
-        .ok()?
-        .checked_mul(NANOS)?
-        .checked_add(u64::try_from(nanos).ok()?)
-}
-
-/// Days since 1970-01-01 in the Gregorian calendar (the usual algorithm, with years that begin in March).
-fn days_since_epoch(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let of_era = year.rem_euclid(400);
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
+    u64::try_from(text.parse::<jiff::Timestamp>().ok()?.as_nanosecond()).ok()
 }
 
 #[cfg(test)]

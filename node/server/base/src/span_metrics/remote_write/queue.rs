@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use model::TenantId;
+use model::backoff::Backoff;
 use span_metrics::Now;
 use wire::remote_write::Version;
 
@@ -25,7 +26,7 @@ const BYTES_MAX: usize = 64 << 20;
 /// Prometheus accepts samples that are up to an hour older than its newest.
 const AGE_MAX_MS: u64 = 55 * 60 * 1_000;
 const SAMPLES_MAX: usize = 2_000;
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(30), Duration::from_secs(5));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(30), Duration::from_secs(5));
 /// How long nothing is sent to a receiver that refuses everything.
 const PAUSE: Duration = Duration::from_secs(60);
 /// How long a metric that the receiver refuses is skipped.
@@ -384,9 +385,7 @@ impl Suspects {
 
 /// Exponential backoff from 30 ms to 5 s, with up to 25 % jitter so that nodes do not retry together.
 fn backoff(failures: u32) -> Duration {
-    let (first, longest) = BACKOFF;
-    let full = first.saturating_mul(1 << failures.min(8)).min(longest);
-    full.mul_f64(rand::random_range(0.75..=1.0))
+    BACKOFF.pause_after(failures).mul_f64(rand::random_range(0.75..=1.0))
 }
 
 #[cfg(test)]
