@@ -5,6 +5,13 @@ global:
   # Registry for every image that names none, for example in an air-gapped cluster.
   imageRegistry: ""
 
+# A first TracingCluster, in the release's namespace. It is kept on uninstall.
+cluster:
+  create: false
+  name: main
+  # Empty: one small node that keeps its spans on its volume and requires tokens.
+  spec: {}
+
 # Operator replicas; one leads, the others stand by.
 replicas: 2
 

@@ -3,6 +3,7 @@
 
 pub mod connect;
 pub mod copy;
+pub mod demo;
 pub mod flush_wait;
 pub mod logs;
 pub mod open;
@@ -18,15 +19,7 @@ use kube::ResourceExt as _;
 
 /// Aligns rows in columns; the first row is the header.
 fn table<const N: usize>(rows: &[[String; N]]) -> String {
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: [usize; N] = std::array::from_fn(|column| width(column).unwrap_or(0));
-    let mut text = String::new();
-    for row in rows {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
-        text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
-        text.push('\n');
-    }
-    text
+    ::usage::text::columns(rows, N)
 }
 
 fn or_dash<T: ToString>(value: Option<T>) -> String {

@@ -1,5 +1,6 @@
 //! Runs a local Kubernetes cluster with the operator and one TracingCluster, for manual use, until Ctrl-C. `e2e/cluster
 //! up` builds its prerequisites and starts it.
+//! With `--empty` nothing is installed in it, which needs root.
 //!
 //! As root, pods are containers: kubelet and containerd run images of our builds. Otherwise only the API server and its
 //! controllers are real, pods are plain processes, and the reason for this fallback is printed.
@@ -22,12 +23,14 @@ const CLUSTERS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tra
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let scratch = Scratch::new("cluster")?;
-    let (node, operator) = (vivace_bin()?, operator_bin()?);
+    let is_empty = std::env::args().any(|argument| argument == "--empty");
     match unavailable() {
-        None => run_with_containers(&scratch, &node, &operator).await,
+        None if is_empty => serve(Machine::start(&scratch).await?).await,
+        Some(reason) if is_empty => Err(reason),
+        None => run_with_containers(&scratch, &vivace_bin()?, &operator_bin()?).await,
         Some(reason) => {
             println!("no containers: {reason}. Pods are processes instead.");
-            run_with_processes(&scratch, node, &operator).await
+            run_with_processes(&scratch, vivace_bin()?, &operator_bin()?).await
         }
     }
 }
@@ -47,6 +50,12 @@ async fn run_with_containers(scratch: &Scratch, node: &Path, operator: &Path) ->
     };
     let (ingest, query) = (address("main-ingest").await?, address("main-query").await?);
     println!("spans: {ingest}:4317, queries: http://{query}:3200");
+    serve(machine).await
+}
+
+/// Prints the environment for kubectl and for `packaging/load`, and runs until a signal.
+async fn serve(machine: Machine) -> anyhow::Result<()> {
+    println!("export CONTAINERD_ADDRESS={}", machine.socket().display());
     println!(
         "export KUBECONFIG={}",
         machine.dir().join("administrator.kubeconfig").display()

@@ -198,7 +198,8 @@ impl Machine {
         &self.dir
     }
 
-    fn socket(&self) -> PathBuf {
+    /// The address of containerd.
+    pub fn socket(&self) -> PathBuf {
         self.dir.join("containerd.sock")
     }
 

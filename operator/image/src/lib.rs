@@ -1,10 +1,14 @@
-//! Container images without Docker or a Dockerfile: a program, its shared libraries and the CA bundle, as an OCI layout in a
-//! tar, which `ctr image import`, `docker load`, `podman load` and `skopeo` accept.
+//! Container images without Docker or a Dockerfile: a program and a CA bundle, as an OCI layout in a tar with Docker's
+//! `manifest.json`, which `ctr image import`, `docker load`, `podman load` and `skopeo` accept.
+//!
+//! A static program, as `packaging/` builds it, brings nothing of the host. A dynamically linked one, as the tests use,
+//! brings the host's shared libraries.
 //!
 //! **Always holds:** an image holds only the files that the program needs, and they belong to root; the same files give
 //! the same image, byte for byte.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -23,6 +27,7 @@ const BLOCK: usize = 512;
 pub struct Image {
     pub name: String,
     entrypoint: String,
+    executable: Executable,
     files: BTreeMap<String, PathBuf>,
 }
 
@@ -38,21 +43,35 @@ impl Image {
         if Path::new(AUTHORITIES).is_file() {
             files.insert(AUTHORITIES.to_owned(), PathBuf::from(AUTHORITIES));
         }
-        for library in libraries(program)? {
-            files.insert(library.clone(), std::fs::canonicalize(&library)?);
+        let executable = Executable::read(program).with_context(|| program.display().to_string())?;
+        if executable.is_dynamic {
+            for library in libraries(program)? {
+                files.insert(library.clone(), std::fs::canonicalize(&library)?);
+            }
         }
         Ok(Self {
             name: name.to_owned(),
             entrypoint,
+            executable,
             files,
         })
     }
 
+    /// Replaces the host's CA bundle.
+    pub fn set_ca_bundle(&mut self, file: PathBuf) {
+        self.files.insert(AUTHORITIES.to_owned(), file);
+    }
+
+    /// Whether the image holds shared libraries of this machine.
+    pub fn has_host_libraries(&self) -> bool {
+        self.executable.is_dynamic
+    }
+
     /// Writes the image as a tar with an OCI layout.
     pub fn write(&self, to: &Path) -> anyhow::Result<()> {
-        let layer = self.layer()?;
+        let (layer, architecture) = (self.layer()?, self.executable.architecture);
         let config = json!({
-            "architecture": architecture(),
+            "architecture": architecture,
             "os": "linux",
             "config": {"Entrypoint": [self.entrypoint], "User": USER},
             "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
@@ -72,16 +91,19 @@ impl Image {
         .to_string()
         .into_bytes();
         let mut described = part("manifest.v1+json", &manifest);
-        described["platform"] = json!({"architecture": architecture(), "os": "linux"});
-        described["annotations"] = json!({"io.containerd.image.name": self.name});
+        described["platform"] = json!({"architecture": architecture, "os": "linux"});
+        described["annotations"] = json!({"io.containerd.image.name": qualified(&self.name)});
         let index = json!({"schemaVersion": 2, "manifests": [described]}).to_string();
 
         let mut tar = Vec::with_capacity(layer.len() + 64 * BLOCK);
         put(&mut tar, "oci-layout", 0o644, br#"{"imageLayoutVersion":"1.0.0"}"#);
+        let path = |blob: &[u8]| format!("blobs/{}", digest(blob).replace(':', "/"));
         for blob in [&layer, &config, &manifest] {
-            let name = digest(blob).replace(':', "/");
-            put(&mut tar, &format!("blobs/{name}"), 0o644, blob);
+            put(&mut tar, &path(blob), 0o644, blob);
         }
+        // Docker's classic image store reads only this file.
+        let of_docker = json!([{"Config": path(&config), "RepoTags": [self.name], "Layers": [path(&layer)]}]);
+        put(&mut tar, "manifest.json", 0o644, of_docker.to_string().as_bytes());
         put(&mut tar, "index.json", 0o644, index.as_bytes());
         end(&mut tar);
         std::fs::write(to, tar).with_context(|| format!("cannot write {}", to.display()))
@@ -115,11 +137,51 @@ impl Image {
     }
 }
 
-fn architecture() -> &'static str {
-    if cfg!(target_arch = "aarch64") {
-        "arm64"
-    } else {
-        "amd64"
+/// The facts of a program's ELF headers that its image depends on.
+#[derive(Debug, Clone, Copy)]
+struct Executable {
+    architecture: &'static str,
+    is_dynamic: bool,
+}
+
+impl Executable {
+    fn read(program: &Path) -> anyhow::Result<Self> {
+        let mut headers = Vec::new();
+        std::fs::File::open(program)?.take(64 << 10).read_to_end(&mut headers)?;
+        Self::parse(&headers).context("not a Linux program for amd64 or arm64")
+    }
+
+    fn parse(elf: &[u8]) -> Option<Self> {
+        const PT_INTERP: usize = 3;
+        let number = |at: usize, bytes: usize| {
+            let field = elf.get(at..)?.get(..bytes)?;
+            Some(field.iter().rfold(0, |number, byte| number << 8 | usize::from(*byte)))
+        };
+        // 64 bits, little-endian.
+        elf.strip_prefix(b"\x7fELF\x02\x01")?;
+        let architecture = match number(18, 2)? {
+            62 => "amd64",
+            183 => "arm64",
+            _ => return None,
+        };
+        let (table, entry_bytes, entries) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
+        let mut is_dynamic = false;
+        for entry in 0..entries {
+            is_dynamic |= number(table.checked_add(entry * entry_bytes)?, 4)? == PT_INTERP;
+        }
+        Some(Self {
+            architecture,
+            is_dynamic,
+        })
+    }
+}
+
+/// A name with its registry. containerd stores a name as it is written, and the kubelet asks for the expanded one.
+fn qualified(name: &str) -> String {
+    match name.split_once('/') {
+        None => format!("docker.io/library/{name}"),
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => name.to_owned(),
+        Some(_) => format!("docker.io/{name}"),
     }
 }
 
@@ -132,6 +194,11 @@ fn digest(bytes: &[u8]) -> String {
 /// Paths of the libraries a program is linked with, the loader included; none for a static one.
 fn libraries(program: &Path) -> anyhow::Result<Vec<String>> {
     let output = Command::new("ldd").arg(program).output().context("cannot run ldd")?;
+    anyhow::ensure!(
+        output.status.success(),
+        "{} needs the shared libraries of another platform: link it statically",
+        program.display()
+    );
     let output = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok(output.lines().filter_map(library).map(str::to_owned).collect())
 }
@@ -200,6 +267,28 @@ mod tests {
     }
 
     #[test]
+    fn a_name_without_a_registry_is_expanded_as_the_kubelet_does() {
+        assert_eq!(qualified("vivace:1"), "docker.io/library/vivace:1");
+        assert_eq!(qualified("team/vivace:1"), "docker.io/team/vivace:1");
+        for name in ["ghcr.io/team/vivace:1", "localhost/vivace:1", "registry:5000/vivace:1"] {
+            assert_eq!(qualified(name), name);
+        }
+    }
+
+    #[test]
+    fn architecture_and_linking_come_from_the_program() {
+        let mut elf = [0_u8; 120];
+        elf[..6].copy_from_slice(b"\x7fELF\x02\x01");
+        (elf[18], elf[32], elf[54], elf[56], elf[64]) = (183, 64, 56, 1, 1);
+        let found = Executable::parse(&elf).unwrap();
+        assert_eq!((found.architecture, found.is_dynamic), ("arm64", false));
+        (elf[18], elf[64]) = (62, 3);
+        let found = Executable::parse(&elf).unwrap();
+        assert_eq!((found.architecture, found.is_dynamic), ("amd64", true));
+        assert!(Executable::parse(&elf[..60]).is_none() && Executable::parse(b"#!/bin/sh").is_none());
+    }
+
+    #[test]
     fn an_image_is_a_tar_of_a_layout() {
         let dir = std::env::temp_dir().join(format!("vivace-image-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
@@ -215,7 +304,13 @@ mod tests {
             names.starts_with("oci-layout\nblobs/sha256/") && names.ends_with("index.json\n"),
             "{names}"
         );
-        assert!(image.files.contains_key("/true"));
+        assert!(image.files.contains_key("/true") && image.has_host_libraries());
+        let of_docker = Command::new("tar").arg("-xOf").arg(&one).arg("manifest.json").output();
+        let of_docker: serde_json::Value = serde_json::from_slice(&of_docker.unwrap().stdout).unwrap();
+        assert_eq!(of_docker[0]["RepoTags"][0], "vivace.local/true:1");
+        for blob in [&of_docker[0]["Config"], &of_docker[0]["Layers"][0]] {
+            assert!(names.lines().any(|name| name == blob), "{blob}");
+        }
         std::fs::remove_dir_all(&dir).unwrap();
     }
 }

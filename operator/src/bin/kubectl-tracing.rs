@@ -63,8 +63,22 @@ enum Output {
 enum Command {
     /// Show conditions (problems first), the running operation and the nodes
     Status { cluster: String },
-    /// Forward a local port to the web UI and print its address
-    Open { cluster: String },
+    /// Forward a local port to the web UI, and open it in a browser that is signed in as a reader
+    Open {
+        /// TracingCluster, or TracingTenant where that has several
+        name: String,
+        /// Print the address that signs in, and start no browser
+        #[arg(long)]
+        no_browser: bool,
+    },
+    /// Wait for a cluster and send it a web shop's traces with an incident, from a Job
+    Demo {
+        /// TracingCluster, or TracingTenant where that has several
+        name: String,
+        /// As for `vivace load`
+        #[arg(long, value_name = "SERVICE=FAULT", default_value = "payment=slow-pod")]
+        incident: String,
+    },
     /// Print a client's configuration for a protected cluster; it refers to Secrets and shows no token
     Connect {
         /// TracingTenant, or TracingCluster where that has a single tenant
@@ -177,12 +191,15 @@ impl Session {
                 let cluster = self.get(&cluster).await?;
                 self.render(&cluster.status, || plugin::status(&cluster))?
             }
-            Command::Open { cluster } => {
-                let cluster = self.get(&cluster).await?;
-                let refuses_plaintext = cluster.spec.client_tls.plaintext == ClientPlaintext::Refuse;
-                let scheme = if refuses_plaintext { "https" } else { "http" };
-                plugin::open::open(&self.namespace, &cluster.name_any(), scheme)?;
-                String::new()
+            Command::Open { name, no_browser } => self.open(&name, !no_browser).await?,
+            Command::Demo { name, incident } => {
+                let (target, _) = self.target(&name).await?;
+                let clusters = Api::namespaced(self.client.clone(), &target.namespace);
+                plugin::demo::wait_until_ready(&clusters, &target.cluster).await?;
+                // A cluster that was starting had no certificate authority yet.
+                let (target, access) = self.target(&name).await?;
+                let report = plugin::demo::run(self.client.clone(), &target, &access, &incident).await?;
+                format!("{report}kubectl tracing open {name} -n {} shows them\n", self.namespace)
             }
             Command::Connect { tenant, client } => {
                 let (target, access) = self.target(&tenant).await?;
@@ -299,6 +316,38 @@ impl Session {
     async fn get(&self, name: &str) -> anyhow::Result<TracingCluster> {
         let found = self.clusters.get_opt(name).await?;
         found.with_context(|| format!("there is no TracingCluster {name} in {}: try -n", self.namespace))
+    }
+
+    /// Serves the web UI until the process ends. A user who may not read the token still gets the page.
+    async fn open(&self, name: &str, wants_browser: bool) -> anyhow::Result<String> {
+        let token =
+            async |(target, access): &(_, _)| plugin::trial::read_token(self.client.clone(), target, access).await;
+        let (namespace, cluster, scheme, token) = match (self.clusters.get_opt(name).await, self.target(name).await) {
+            (Ok(Some(cluster)), found) => {
+                let refuses_plaintext = cluster.spec.client_tls.plaintext == ClientPlaintext::Refuse;
+                let token = match found {
+                    Ok(found) if found.0.cluster == name && found.0.namespace == self.namespace => token(&found).await,
+                    Err(error) if cluster.spec.auth.access_mode() != AccessMode::Open => Err(error),
+                    _ => Ok(None),
+                };
+                let scheme = if refuses_plaintext { "https" } else { "http" };
+                (self.namespace.clone(), name.to_owned(), scheme, token)
+            }
+            (_, found) => {
+                let found = found?;
+                let (token, scheme) = (token(&found).await, found.0.scheme());
+                (found.0.namespace, found.0.cluster, scheme, token)
+            }
+        };
+        let token = token.inspect_err(|error| eprintln!("the browser is not signed in: {error:#}"));
+        plugin::open::open(
+            &namespace,
+            &cluster,
+            scheme,
+            token.ok().flatten().as_deref(),
+            wants_browser,
+        )?;
+        Ok(String::new())
     }
 
     /// The usage of a TracingTenant or TracingCluster. One tenant's comes from a node, if one can be reached.

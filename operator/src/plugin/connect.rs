@@ -55,7 +55,7 @@ impl Target {
         }
     }
 
-    pub(super) fn scheme(&self) -> &'static str {
+    pub fn scheme(&self) -> &'static str {
         match self.encryption {
             Encryption::None => "http",
             Encryption::Known | Encryption::Own => "https",

@@ -1,6 +1,7 @@
-//! `kubectl tracing open`: makes a cluster's web UI reachable locally through `kubectl port-forward`.
+//! `kubectl tracing open`: makes a cluster's web UI reachable locally through `kubectl port-forward`, and signs a browser
+//! in. The token is in the address's fragment, which a browser does not send and the page removes.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, IsTerminal as _};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
@@ -8,10 +9,17 @@ use anyhow::{Context as _, bail};
 
 use crate::names;
 
-/// Forwards a local port to the cluster's query Service until the process ends, and prints the web UI's address.
+/// Forwards a local port to the cluster's query Service until the process ends, and prints the web UI's address. Starts a
+/// browser if one is wanted and there is a user to see it; otherwise prints the address that signs in.
 ///
 /// Errors: kubectl cannot be started, or exits.
-pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> {
+pub fn open(
+    namespace: &str,
+    cluster: &str,
+    scheme: &str,
+    token: Option<&str>,
+    wants_browser: bool,
+) -> anyhow::Result<()> {
     let is_free = TcpListener::bind(format!("127.0.0.1:{}", names::QUERY)).is_ok();
     let mut kubectl = Command::new("kubectl")
         .args(arguments(namespace, cluster, is_free))
@@ -24,11 +32,40 @@ pub fn open(namespace: &str, cluster: &str, scheme: &str) -> anyhow::Result<()> 
     for line in BufReader::new(output).lines() {
         if let Some(port) = port_of(&line?).filter(|_| !is_printed) {
             println!("{scheme}://localhost:{port}/ shows {cluster} until Ctrl+C");
+            let address = address(scheme, port, token);
+            if !(wants_browser && start_browser(&address)) && token.is_some() {
+                println!("this address signs a browser in, so keep it secret: {address}");
+            }
             is_printed = true;
         }
     }
     let status = kubectl.wait()?;
     bail!("kubectl port-forward has ended: {status}")
+}
+
+fn address(scheme: &str, port: u16, token: Option<&str>) -> String {
+    let escaped = |token| percent_encoding::utf8_percent_encode(token, percent_encoding::NON_ALPHANUMERIC);
+    let fragment = token.map(|token| format!("#token={}", escaped(token)));
+    format!("{scheme}://localhost:{port}/{}", fragment.unwrap_or_default())
+}
+
+/// Whether a browser was started: the program in `BROWSER`, or the desktop's.
+fn start_browser(address: &str) -> bool {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    let program = match variable("BROWSER") {
+        Some(program) => program,
+        None if !std::io::stdout().is_terminal() => return false,
+        None if cfg!(target_os = "macos") => "open".into(),
+        None if variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some() => "xdg-open".into(),
+        None => return false,
+    };
+    let mut command = Command::new(program);
+    command.arg(address).stdin(Stdio::null()).stdout(Stdio::null());
+    // A browser may run for longer than this process, so a thread reaps it.
+    command
+        .spawn()
+        .map(|mut child| std::thread::spawn(move || child.wait()))
+        .is_ok()
 }
 
 /// The arguments of `kubectl port-forward`. The local port is the query port if that is free, otherwise a random one.
@@ -64,6 +101,15 @@ mod tests {
         assert_eq!(
             command(false),
             "port-forward --namespace tracing service/main-query :3200"
+        );
+    }
+
+    #[test]
+    fn the_token_is_escaped_in_the_fragment() {
+        assert_eq!(address("http", 3200, None), "http://localhost:3200/");
+        assert_eq!(
+            address("https", 1, Some("a+b&c")),
+            "https://localhost:1/#token=a%2Bb%26c"
         );
     }
 

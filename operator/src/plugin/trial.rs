@@ -88,16 +88,23 @@ pub(super) async fn ask(
         None => http.build()?.get(url),
     };
     let mut request = request.header("X-Scope-OrgID", tenant);
-    if !access.is_open {
-        let (namespace, name) = target.secret(READ);
-        let secret = Api::<Secret>::namespaced(client, namespace).get_opt(&name).await?;
-        if let Some(token) = secret.and_then(|secret| secret.data?.remove(token::KEY)) {
-            request = request.bearer_auth(String::from_utf8_lossy(&token.0).trim());
-        }
+    if let Some(token) = read_token(client, target, access).await? {
+        request = request.bearer_auth(token);
     }
     let response = request.send().await?;
     let status = response.status();
     let text = response.text().await?;
     ensure!(status.is_success(), "{status}: {}", text.trim());
     Ok(text)
+}
+
+/// The target's read token; `None` if it needs none, or the operator has not written it yet.
+pub async fn read_token(client: Client, target: &Target, access: &QueryAccess) -> anyhow::Result<Option<String>> {
+    if access.is_open {
+        return Ok(None);
+    }
+    let (namespace, name) = target.secret(READ);
+    let secret = Api::<Secret>::namespaced(client, namespace).get_opt(&name).await?;
+    let token = secret.and_then(|secret| secret.data?.remove(token::KEY));
+    Ok(token.map(|token| String::from_utf8_lossy(&token.0).trim().to_owned()))
 }

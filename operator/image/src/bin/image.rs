@@ -1,5 +1,6 @@
 //! Writes the container images of `vivace` and `vivace-operator` from their latest builds:
-//! `cargo run --release --bin image -- DIR [REGISTRY]`. `VIVACE_BIN` and `VIVACE_OPERATOR_BIN` name other binaries.
+//! `cargo run --release --bin image -- DIR [REGISTRY]`. `VIVACE_BIN` and `VIVACE_OPERATOR_BIN` name other binaries,
+//! and `VIVACE_CA_BUNDLE` another CA bundle than the host's.
 
 use std::path::{Path, PathBuf};
 
@@ -14,7 +15,13 @@ fn main() -> anyhow::Result<()> {
     std::fs::create_dir_all(&dir)?;
     for (name, variable) in [("vivace", "VIVACE_BIN"), ("vivace-operator", "VIVACE_OPERATOR_BIN")] {
         let program = std::env::var_os(variable).map_or_else(|| latest_build(name), |path| Ok(path.into()))?;
-        let image = Image::of(&format!("{registry}{name}:{}", env!("CARGO_PKG_VERSION")), &program)?;
+        let mut image = Image::of(&format!("{registry}{name}:{}", env!("CARGO_PKG_VERSION")), &program)?;
+        if let Some(bundle) = std::env::var_os("VIVACE_CA_BUNDLE") {
+            image.set_ca_bundle(bundle.into());
+        }
+        if image.has_host_libraries() {
+            eprintln!("warning: {name} is linked dynamically, so its image holds this machine's libraries");
+        }
         let file = dir.join(format!("{name}.tar"));
         image.write(&file)?;
         println!("{}: {} from {}", file.display(), image.name, program.display());

@@ -1,0 +1,23 @@
+{{- include "vivace.defaults" . -}}
+{{- if .Values.cluster.create }}
+{{- $demo := dict "size" "demo" "storage" (dict "type" "Filesystem") "auth" (dict "access" (dict "mode" "Required")) }}
+apiVersion: tracing.vivace.dev/v1alpha1
+kind: TracingCluster
+metadata:
+  name: {{ .Values.cluster.name }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    app.kubernetes.io/managed-by: {{ .Release.Service }}
+  annotations:
+    # Only a running operator removes a cluster's finalizer, and an uninstall must not delete spans.
+    helm.sh/resource-policy: keep
+    {{- if not (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster") }}
+    # Helm refuses a kind that is not served yet, except in a hook. The next upgrade adopts the object.
+    helm.sh/hook: post-install,post-upgrade
+    meta.helm.sh/release-name: {{ .Release.Name }}
+    meta.helm.sh/release-namespace: {{ .Release.Namespace }}
+    # Without a policy, Helm deletes a hook's object before it creates it.
+    helm.sh/hook-delete-policy: never
+    {{- end }}
+spec: {{- toYaml (default $demo .Values.cluster.spec) | nindent 2 }}
+{{- end }}
