@@ -1,0 +1,35 @@
+# The images, for those who build with Docker or Buildah. `packaging/release` makes them without either.
+#
+#   docker build -t vivace:VERSION .
+#   docker build -t vivace-operator:VERSION --target operator .
+#
+# `--platform linux/amd64,linux/arm64` cross-compiles, without emulation. `--build-context programs=DIR` takes prebuilt
+# static programs. `--build-arg VIVACE_REVISION=$(git rev-parse HEAD)` is shown by `vivace --version`.
+
+# A CA bundle and a package list for scanners; no shell and no libc.
+ARG BASE=gcr.io/distroless/static-debian12
+
+FROM --platform=$BUILDPLATFORM docker.io/library/rust:1.95-bookworm AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends python3-venv
+WORKDIR /source
+COPY . .
+ARG TARGETARCH
+ARG VIVACE_REVISION=unknown
+RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
+    --mount=type=cache,target=/source/target,sharing=locked \
+    DIST=/dist packaging/release programs "$TARGETARCH"
+
+FROM scratch AS programs
+ARG TARGETARCH
+COPY --from=build /dist/programs/linux-$TARGETARCH/ /
+
+FROM $BASE AS operator
+COPY --from=programs /vivace-operator /
+USER 10001:10001
+ENTRYPOINT ["/vivace-operator"]
+
+FROM $BASE AS node
+COPY --from=programs /vivace /
+USER 10001:10001
+EXPOSE 3200 4317 4318
+ENTRYPOINT ["/vivace"]
