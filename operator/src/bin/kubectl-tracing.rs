@@ -191,7 +191,7 @@ impl Session {
                 let cluster = self.get(&cluster).await?;
                 self.render(&cluster.status, || plugin::status(&cluster))?
             }
-            Command::Open { name, no_browser } => self.open(&name, !no_browser).await?,
+            Command::Open { name, no_browser } => Box::pin(self.open(&name, !no_browser)).await?,
             Command::Demo { name, incident } => {
                 let (target, _) = self.target(&name).await?;
                 let clusters = Api::namespaced(self.client.clone(), &target.namespace);
