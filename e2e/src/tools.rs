@@ -105,7 +105,7 @@ enum Source {
 
 impl Tool {
     /// The tools of `.ci/run`: ready builds, which install in about two minutes.
-    pub const DEFAULT: [Self; 16] = [
+    pub const DEFAULT: [Self; 17] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
