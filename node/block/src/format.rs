@@ -139,6 +139,10 @@ pub(crate) const SERVERS_STAND_BELOW_CLIENTS: u16 = 4;
 pub(crate) const HAS_OTHER_KEYS: u16 = 8;
 /// A flag of an index section: a [`crate::summary`] ends where the section begins.
 pub(crate) const HAS_SUMMARY: u16 = 16;
+/// A flag of an index section: no two rows are parts of one span ([`model::parts`]), and [`HAS_PARTS`] is valid.
+pub(crate) const PARTS_ARE_FOLDED: u16 = 32;
+/// A flag of an index section: some row is a part.
+pub(crate) const HAS_PARTS: u16 = 64;
 /// The magic bytes of a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.

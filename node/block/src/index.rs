@@ -20,9 +20,9 @@ pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_SUMMARY,
-    INDEX_HEAD_BYTES, INDEX_MAGIC, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX,
-    VERSION, part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY,
+    INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP,
+    SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
@@ -435,6 +435,27 @@ impl BlockIndex {
     /// For earlier blocks see [`crate::RowGroup::may_share_ids`].
     pub fn servers_stand_below_clients(&self) -> bool {
         self.flags & SERVERS_STAND_BELOW_CLIENTS != 0
+    }
+
+    /// Whether a row is a part of a span ([`model::parts`]). `None` for a block of version 0.1, in which several rows may also be
+    /// parts of one span.
+    pub fn has_parts(&self) -> Option<bool> {
+        (self.flags & PARTS_ARE_FOLDED != 0).then_some(self.flags & HAS_PARTS != 0)
+    }
+
+    /// Whether a row may add to a span in another block. Of a block of version 0.1, only nameless rows are known to.
+    pub fn may_add_to_spans(&self) -> bool {
+        let has_nameless = || {
+            self.names()
+                .is_none_or(|names| names.first().is_some_and(|name| name.is_empty()))
+        };
+        self.has_parts().unwrap_or_else(has_nameless)
+    }
+
+    /// False only if no span of the row group has a link.
+    pub fn may_have_links(&self, group: usize) -> bool {
+        let chunk = self.chunk(group, Field::Links.ordinal());
+        chunk.is_none_or(|(_, meta)| meta.pages.iter().any(|page| page.values > 0))
     }
 
     /// The keys of event attributes, ascending; `None` if they are not listed.

@@ -32,6 +32,7 @@ mod merge;
 mod nested;
 mod order;
 mod page;
+pub mod parts;
 mod pushdown;
 mod range;
 mod reader;

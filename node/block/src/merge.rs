@@ -2,8 +2,8 @@
 //!
 //! A merge reads all inputs in trace order, in batches of a few row groups. Each batch takes the traces below a bound
 //! up to which all inputs have been read, sorts their rows again and appends them to the writer. Pieces of a trace from
-//! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once. The
-//! summaries of the inputs are added up, because they may count spans that the rows no longer hold.
+//! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once, and
+//! parts of a span are folded. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input and three more (about 4 MB each), and one decoded batch
 //! ([`MergeOptions::batch_rows`], about 350 bytes per row), regardless of the size of the inputs. A merge is CPU-bound
@@ -19,6 +19,7 @@ use seeded_bugs::SeededBug;
 use crate::error::{Error, Result, check_limit};
 use crate::format::ROW_GROUP_ROWS;
 use crate::order::{self, Duplicates};
+use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
 use crate::schema::{BlockStats, Schema};
@@ -182,7 +183,9 @@ fn write_batch<W: Write + Send>(
         }
     }
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
-    let mut layout = order::lay_out(&views, Duplicates::Drop);
+    let folded = Folded::of(&views)?;
+    let views = folded.after(&views);
+    let mut layout = order::lay_out(&views, &folded.replaced, Duplicates::Drop);
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
     Ok(deferred.or(bound))

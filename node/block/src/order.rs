@@ -59,7 +59,7 @@ impl Group {
 /// The order of a batch of rows.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
-    /// Per source row (sources concatenated): its position, or [`NONE`] for a dropped duplicate.
+    /// Per source row (sources concatenated): its position, or [`NONE`] for a row that is left out.
     pub position: Vec<u32>,
     /// Per position: the number of descendants.
     pub desc: Vec<u32>,
@@ -124,8 +124,8 @@ struct Scratch {
     place: Vec<u32>,
 }
 
-/// Sorts all rows of `sources` and divides them into row groups.
-pub(crate) fn lay_out(sources: &[RowsView<'_>], duplicates: Duplicates) -> Layout {
+/// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups.
+pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Duplicates) -> Layout {
     let total: usize = sources.iter().map(RowsView::len).sum();
     let (ids, ranks) = rank_traces(sources);
     let (buckets, bounds) = bucket_rows(sources, &ranks, ids.len(), total);
@@ -142,10 +142,13 @@ pub(crate) fn lay_out(sources: &[RowsView<'_>], duplicates: Duplicates) -> Layou
     let mut scratch = Scratch::default();
     for (t, id) in ids.iter().enumerate() {
         let rows = &buckets[bounds[t] as usize..bounds[t + 1] as usize];
-        if rows.is_empty() {
+        gather(sources, &bases, rows, &mut scratch.nodes);
+        if !left_out.is_empty() {
+            scratch.nodes.retain(|node| left_out.binary_search(&node.row).is_err());
+        }
+        if scratch.nodes.is_empty() {
             continue;
         }
-        gather(sources, &bases, rows, &mut scratch.nodes);
         if duplicates == Duplicates::Drop {
             drop_equal(sources, &bases, &mut scratch.nodes);
         }

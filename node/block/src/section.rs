@@ -51,6 +51,8 @@ pub(crate) struct Section {
     pub split_traces: Vec<TraceId>,
     pub last_trace: Option<TraceId>,
     pub summary: Summaries,
+    /// Whether a row is a part of a span.
+    pub has_parts: bool,
 }
 
 impl Section {
@@ -77,6 +79,7 @@ impl Section {
             split_traces: Vec::new(),
             last_trace: None,
             summary,
+            has_parts: false,
         }
     }
 
@@ -167,6 +170,7 @@ impl Section {
             catalogue_is_whole: other_keys.is_whole(),
             other_keys: other_keys.listed(),
             nested: &self.nested,
+            has_parts: self.has_parts,
             chunks: &self.chunk_lists,
         };
         Ok((parts.encode()?, totals, self.split_traces))

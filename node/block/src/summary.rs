@@ -153,8 +153,8 @@ impl From<Summary> for Summaries {
 
 impl Summaries {
     /// Counts these rows.
-    pub(crate) fn of_rows(sources: &[RowsView<'_>]) -> Result<Self> {
-        counting::count(sources).map(Self::from)
+    pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Self> {
+        counting::count(sources, left_out).map(Self::from)
     }
 
     /// The summaries stored in `block`. For a block of a release without summaries, computes them from the rows.
@@ -174,7 +174,7 @@ impl Summaries {
         let mut summaries = Self::default();
         for group in 0..index.fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-            summaries.add(&Self::of_rows(&[spans.view()])?);
+            summaries.add(&Self::of_rows(&[spans.view()], &[])?);
         }
         Ok(summaries)
     }

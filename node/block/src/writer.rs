@@ -44,6 +44,7 @@ use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks};
 use crate::order::{self, Duplicates, Group, Layout};
 use crate::page::{Compress, Encoding};
+use crate::parts::Folded;
 use crate::rows::RowsView;
 use crate::schema::Schema;
 use crate::section::{Section, TRACE_SEED};
@@ -118,8 +119,10 @@ impl<W: Write + Send> BlockWriter<W> {
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
         let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
-        self.begin(tenant, Summaries::of_rows(&sources)?);
-        self.append(&sources)?;
+        let folded = Folded::of(&sources)?;
+        let sources = folded.after(&sources);
+        self.begin(tenant, Summaries::of_rows(&sources, &folded.replaced)?);
+        self.append_except(&sources, &folded.replaced)?;
         self.end();
         Ok(())
     }
@@ -139,6 +142,11 @@ impl<W: Write + Send> BlockWriter<W> {
 
     /// Appends rows to the open section. Every trace must sort after those appended before.
     pub(crate) fn append(&mut self, sources: &[RowsView<'_>]) -> Result<()> {
+        let folded = Folded::of(sources)?;
+        self.append_except(&folded.after(sources), &folded.replaced)
+    }
+
+    fn append_except(&mut self, sources: &[RowsView<'_>], left_out: &[u32]) -> Result<()> {
         let rows: u64 = sources.iter().map(|s| s.len() as u64).sum();
         if rows >= u64::from(u32::MAX) {
             return Err(Error::TooLarge {
@@ -147,7 +155,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 limit: u32::MAX.into(),
             });
         }
-        let layout = order::lay_out(sources, Duplicates::Keep);
+        let layout = order::lay_out(sources, left_out, Duplicates::Keep);
         self.append_laid_out(sources, &layout)
     }
 
@@ -156,6 +164,10 @@ impl<W: Write + Send> BlockWriter<W> {
         let section = self.open.as_mut().expect("a section is begun before rows are appended");
         let groups = section.fences.len() + layout.groups.len();
         check_limit("row groups in one section", groups as u64, ROW_GROUPS_MAX as u64)?;
+        for (source, base) in sources.iter().zip(order::bases(sources)) {
+            let is_written = |row: usize| layout.position[base as usize + row] != order::NONE;
+            section.has_parts |= (0..source.len()).any(|row| source.completion(row).is_part() && is_written(row));
+        }
         let batch = encode_batch(sources, layout, &self.schema, section, &mut self.chunker)?;
         self.write_groups(layout, batch)
     }

@@ -304,6 +304,15 @@ pub enum ColumnRef {
     Attribute(Scope, Arc<str>),
     /// Trace id. Only used with a chunk's filters, never read as a column (the chunk's trace rows hold the ids).
     TraceId,
+    /// Booleans, sparse: a value for each row that is a part ([`crate::parts`]), which is true for a running span.
+    Unfinished,
+    /// The raw `events` fields of a span, tags included: `Raw`, sparse.
+    Events,
+    /// The raw `links` fields of a span, tags included: `Raw`, sparse.
+    Links,
+    /// The time from the end of each linked span to the start of this one: integers, sparse. Chunks have none; the engine
+    /// takes them from its plan.
+    LinkWait,
 }
 
 impl fmt::Display for ColumnRef {

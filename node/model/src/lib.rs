@@ -20,6 +20,7 @@ pub mod ids;
 pub mod limit;
 pub mod log_buckets;
 pub mod otlp;
+pub mod parts;
 pub mod proto;
 pub mod table;
 pub mod times;

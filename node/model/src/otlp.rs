@@ -7,6 +7,7 @@
 //! ```
 //! The walker only parses the structure. `wire::ingest` validates UTF-8, ids and limits, once.
 
+use crate::ids::{SpanId, TraceId};
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 
 mod request;
@@ -269,6 +270,15 @@ fn read_any_key_value(message: &[u8]) -> Result<KeyValueView<'_>, Malformed> {
 /// `Event` 3, `Link` 4, `Span` 9. Yields key and `AnyValue` message.
 pub fn attributes(message: &[u8], number: u32) -> impl Iterator<Item = Result<(&[u8], &[u8]), Malformed>> {
     members(message, number).map(|pair| read_key_value(pair?).map(|pair| (pair.key, pair.value)))
+}
+
+/// The spans that raw `links` fields point to. Links without valid ids are left out.
+pub fn linked_spans(links: &[u8]) -> impl Iterator<Item = (TraceId, SpanId)> {
+    members(links, span_field::LINKS).flatten().filter_map(|link| {
+        let id = |number| members(link, number).flatten().last();
+        let (trace, span) = (TraceId(id(1)?.try_into().ok()?), SpanId(id(2)?.try_into().ok()?));
+        (trace != TraceId::default() && !span.is_zero()).then_some((trace, span))
+    })
 }
 
 /// A span's fields as the table stores them, ready to be written as OTLP.

@@ -32,6 +32,7 @@ pub use self::streamed::STREAMED_KEY;
 use self::streamed::{STREAMED_RESOURCE, Streamed};
 use crate::ids::TraceId;
 use crate::otlp::{self, SpanParts, span_field};
+use crate::parts::Completion;
 use crate::proto::{self, Malformed};
 use crate::times::TimeCoverage;
 use crate::tree::ShownAs;
@@ -132,6 +133,8 @@ pub struct SpanTable {
     /// The traces of those long spans, in arrival order.
     long_traces: Vec<u32>,
     streamed: Streamed,
+    /// The rows that are parts of spans, ascending.
+    unfinished: Vec<u32>,
 }
 
 impl SpanTable {
@@ -349,6 +352,19 @@ impl SpanTable {
         traces.filter_map(|trace| self.traces.get(*trace as usize).copied())
     }
 
+    /// The rows that are parts of spans ([`crate::parts`]), ascending.
+    pub fn unfinished_rows(&self) -> &[u32] {
+        &self.unfinished
+    }
+
+    /// How much of its span `row` holds. `row` must be below [`SpanTable::len`].
+    #[inline]
+    pub fn completion(&self, row: u32) -> Completion {
+        let at = row as usize;
+        let is_nameless = || self.names.get(self.name[at]).is_empty();
+        Completion::of(self.start[at], self.duration[at], self.kind[at], is_nameless)
+    }
+
     /// Per row: bytes of the OTLP span that was appended.
     pub fn span_bytes(&self) -> &[u32] {
         &self.span_bytes
@@ -431,7 +447,7 @@ impl SpanTable {
             + self.resources.heap_bytes()
             + self.scopes.heap_bytes()
             + self.streamed.heap_bytes()
-            + 4 * self.long_traces.capacity();
+            + 4 * (self.long_traces.capacity() + self.unfinished.capacity());
         let sparse = [
             &self.trace_state,
             &self.status_message,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use model::cells::{Cell, Histogram, interval_of};
-use model::column::{DictView, Rows, Values, slice_at};
+use model::column::Rows;
 use model::weight::{ONE, of_trace_state};
 
 use super::totals::Totals;
@@ -24,13 +24,14 @@ const HAS_OWN_SERVICE: u8 = 2;
 /// A cell, packed because it is hashed for every span: service and interval; then name, weight, kind, status and flags.
 type Key = (u64, u64);
 
-pub(super) fn count(sources: &[RowsView<'_>]) -> Result<Summary> {
+/// Counts the finished spans, except the ascending rows `left_out`, which are numbered through all sources.
+pub(super) fn count(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Summary> {
     let (names, called) = (listed_names(sources), called_servers(sources));
     let name_numbers: HashMap<&[u8], u16> = names.iter().copied().zip(0..).collect();
     let (mut services, mut service_numbers) = (Vec::new(), HashMap::new());
     let mut weights = vec![ONE];
     let mut durations: HashMap<Key, Vec<i64>> = HashMap::new();
-    for rows in sources {
+    for (rows, base) in sources.iter().zip(crate::order::bases(sources)) {
         let mut service_of_resource = Vec::with_capacity(rows.resources.len());
         for resource in rows.resources.iter() {
             service_of_resource.push(
@@ -51,7 +52,10 @@ pub(super) fn count(sources: &[RowsView<'_>]) -> Result<Summary> {
         let weight_of = weight_numbers(rows, &mut weights);
         let mut flags = own_services(rows, |row| &services[service(row)]);
         for (row, flags) in flags.iter_mut().enumerate() {
-            let is_called = || rows.kind[row] == SERVER && called.contains(&span_key(rows, row));
+            if rows.completion(row).is_part() || left_out.binary_search(&(base + row as u32)).is_ok() {
+                continue;
+            }
+            let is_called = || rows.kind[row] == SERVER && called.contains(&rows.span_key(row));
             if rows.parent_span_id[row] == [0; 8] && !is_called() {
                 *flags |= IS_ROOT;
             }
@@ -114,26 +118,19 @@ fn listed_names<'a>(sources: &[RowsView<'a>]) -> Vec<&'a [u8]> {
     ranked.into_iter().take(OPERATIONS_MAX).map(|(_, name)| name).collect()
 }
 
-fn span_key(rows: &RowsView<'_>, row: usize) -> (u128, u64) {
-    (
-        rows.traces[rows.trace[row] as usize].to_u128(),
-        u64::from_le_bytes(rows.span_id[row]),
-    )
-}
-
 /// The server spans without a parent id that are children of the client span with their id: see [`model::tree`].
 fn called_servers(sources: &[RowsView<'_>]) -> HashSet<(u128, u64)> {
     let (mut servers, mut called) = (HashSet::new(), HashSet::new());
     for rows in sources {
         let is_candidate = |row: &usize| rows.kind[*row] == SERVER && rows.parent_span_id[*row] == [0; 8];
-        let keys = (0..rows.len()).filter(is_candidate).map(|row| span_key(rows, row));
+        let keys = (0..rows.len()).filter(is_candidate).map(|row| rows.span_key(row));
         servers.extend(keys.filter(|(_, id)| *id != 0));
     }
     for rows in sources {
         let clients = (0..rows.len()).filter(|row| rows.kind[*row] == CLIENT);
         called.extend(
             clients
-                .map(|row| span_key(rows, row))
+                .map(|row| rows.span_key(row))
                 .filter(|key| servers.contains(key)),
         );
     }
@@ -163,14 +160,7 @@ fn own_services<'s>(rows: &RowsView<'_>, service: impl Fn(usize) -> &'s Service)
                 Rows::All => at,
                 Rows::Sparse(rows) => rows[at] as usize,
             };
-            let text = match attribute.column.values {
-                Values::Bytes { offsets, bytes } => Some(slice_at(offsets, bytes, at)),
-                Values::Dict {
-                    ids,
-                    dict: DictView::Bytes { offsets, bytes },
-                } => Some(slice_at(offsets, bytes, ids[at] as usize)),
-                _ => None,
-            };
+            let text = crate::parts::text_at(attribute.column.values, at);
             if !matches!(service(row), Service::Named(name) if text == Some(&name[..])) {
                 flags[row] = HAS_OWN_SERVICE;
             }

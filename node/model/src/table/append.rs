@@ -11,6 +11,10 @@ use crate::proto::{self, Malformed};
 use crate::times::SpanTimes;
 use crate::value::ValueRef;
 
+/// Further parts of a span are not indexed, so that thousands of them do not take quadratic time. Folding drops their
+/// duplicates.
+const INDEXED_PARTS_MAX: usize = 16;
+
 impl SpanTable {
     /// Appends one span, given as an OTLP `Span` message that passed ingest, and returns its row.
     ///
@@ -64,10 +68,19 @@ impl SpanTable {
         let row = self.append(resource, scope, span)?;
         self.take_parents_resource(row);
         let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
-        let is_duplicate = |other: &u32| self.is_same_id(*other, row) && self.is_equal_span(*other, row);
+        let mut same_id = 0;
+        let is_duplicate = |other: &u32| {
+            let is_same_id = self.is_same_id(*other, row);
+            same_id += usize::from(is_same_id);
+            is_same_id && self.is_equal_span(*other, row)
+        };
         if self.span_index.find(hash, is_duplicate).is_some() {
             self.pop_row(row, span.len());
             return Ok(None);
+        }
+        if same_id >= INDEXED_PARTS_MAX && self.unfinished.last() == Some(&row) {
+            self.pass_resource_down(row);
+            return Ok(Some(row));
         }
         let rehash = |row: &u32| span_hash(&self.hasher, &self.trace, &self.span_id, *row);
         self.span_index.insert_unique(hash, row, rehash);
@@ -104,6 +117,7 @@ impl SpanTable {
             size.bytes -= otlp_bytes as u64;
             size.spans -= 1;
         }
+        self.unfinished.pop_if(|last| *last == row);
         self.span_bytes.pop();
         self.span_id.pop();
         self.parent_span_id.pop();
@@ -178,6 +192,9 @@ impl SpanTable {
         self.name.push(self.names.intern(view.name));
         self.resource.push(resource);
         self.scope.push(scope);
+        if self.completion(row).is_part() {
+            self.unfinished.push(row);
+        }
         self.min_start = self.min_start.min(view.start_unix_nanos);
         self.max_end = self.max_end.max(view.end_unix_nanos.max(view.start_unix_nanos));
         self.record_times(trace, &SpanTimes::new(view.start_unix_nanos, view.end_unix_nanos));
