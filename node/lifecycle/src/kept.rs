@@ -14,7 +14,7 @@ use settings::retention_rules::is_pin;
 use shard::blocks::shared_traces::neighbours;
 
 use crate::jobs::{Precision, held_traces};
-use crate::{Host, rules, select, sorted, tombstones};
+use crate::{Host, linked, rules, select, sorted, tombstones};
 
 #[derive(Debug)]
 pub(crate) struct Kept {
@@ -48,6 +48,10 @@ pub(crate) async fn judge(
     }
     let dropped_before = tombstones::thinned(&snapshot.view, &record.tenant);
     let found: Vec<TraceId> = selection.found.iter().map(|(trace, _)| *trace).collect();
+    let linked = linked::to_block(host, &snapshot, record, &rules, (keep, keep_percent.to_bits())).await?;
+    let linked: Arc<[TraceId]> = sorted::difference(&linked, &found).into();
+    let linked = held_traces(host, &snapshot.view, record, &linked, Precision::Exact).await?;
+    let found = sorted::union([&found[..], &linked]);
     let unmatched_split = sorted::difference(&selection.split, &found);
     let kept_before = held_by_thinned(host, &snapshot, record, &unmatched_split).await?;
     let mut traces = sorted::difference(&sorted::union([&found[..], &kept_before]), &dropped_before);

@@ -25,6 +25,7 @@ mod eraser;
 mod erasures;
 mod jobs;
 mod kept;
+mod linked;
 mod probes;
 mod scanner;
 mod shared_objects;

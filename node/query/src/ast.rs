@@ -83,6 +83,18 @@ pub enum SpansetOp {
     Or,
     /// Spans of the right side related to a span of the left side.
     Structural(Relation, Flavour),
+    /// Spans of the right side at one end of a link whose other end is a span of the left side, in any trace. With `true`, the
+    /// spans at both ends.
+    Link(LinkDirection, bool),
+}
+
+/// The direction of a link, seen from the left span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum LinkDirection {
+    /// `->>`: the left span links to the right span.
+    To,
+    /// `<<-`: the right span links to the left span.
+    From,
 }
 
 /// The relation of a right span to a left span.

@@ -233,6 +233,7 @@ fn comparable(lhs: Type, rhs: Type) -> bool {
 fn check_expr(expr: &Expr) -> Result<Type> {
     match expr {
         Expr::Static(value) => Ok(value.ty()),
+        Expr::Field(field) if matches!(field.name, Name::Any(_)) => refuse(misplaced_wildcard(field)),
         Expr::Field(field) => Ok(field.ty()),
         Expr::Not(inner) => match check_expr(inner)? {
             Type::Bool | Type::Unknown => Ok(Type::Bool),
@@ -268,7 +269,23 @@ fn check_expr(expr: &Expr) -> Result<Type> {
     }
 }
 
+pub(crate) fn misplaced_wildcard(field: &Field) -> String {
+    let quoted = field.to_string().replace('*', "\"*\"");
+    format!("any attribute can only be compared with a value, by = or =~, and the one named * is {quoted}: {field}")
+}
+
 fn check_compare(expr: &Expr, op: CompareOp, lhs: &Expr, rhs: &Expr) -> Result<Type> {
+    let is_any = |side: &Expr| matches!(side, Expr::Field(Field { name: Name::Any(_), .. }));
+    let is_value = |side: &Expr| matches!(side, Expr::Static(value) if *value != Static::Nil);
+    match (op, rhs) {
+        (CompareOp::Eq, _) if (is_any(lhs) && is_value(rhs)) || (is_value(lhs) && is_any(rhs)) => {
+            return Ok(Type::Bool);
+        }
+        (CompareOp::Match, Expr::Static(Static::Str(pattern))) if is_any(lhs) => {
+            return compile_regex(pattern).map(|_| Type::Bool);
+        }
+        _ => {}
+    }
     let (left, right) = (check_expr(lhs)?, check_expr(rhs)?);
     if left == Type::Nil || right == Type::Nil {
         return check_nil(expr, op, lhs, rhs);

@@ -8,24 +8,25 @@
 //! The counts of `compare()` are not part of a [`MetricsPartial`]'s encoding, which earlier releases read too. They are
 //! sent as [`WithComparisons`].
 
+mod plans;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::proto::write_varint;
 use model::{BlockId, ByteReader, Scope, SpanId, TraceId};
 
-use crate::answer::{Order, Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
-use crate::ast::Function;
+use crate::answer::{Place, Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use crate::budget::Limits;
 use crate::field::{Field, Intrinsic, Name, Spelling, scope_from_word, scope_word};
 use crate::metrics::attributes::{AttributeCounts, Comparison};
 use crate::metrics::exemplars::ExemplarTraces;
 use crate::metrics::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, Timeline};
 use crate::metrics::sketch::Sketch;
-use crate::metrics::{Intervals, MetricsPartial, MetricsPlan, MetricsRequest};
+use crate::metrics::{Intervals, MetricsPartial, MetricsRequest};
 use crate::source::TimeRange;
 use crate::value::{SpanKind, Static, Status};
-use crate::{Inspected, Marks, SearchPlan, SearchRequest, SplitCandidate};
+use crate::{Inspected, Marks, SearchRequest, SplitCandidate};
 
 /// The bytes are invalid, or were written by a newer version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -375,6 +376,7 @@ impl Codec for Name {
                 (1_u8, *spelling == Spelling::Scoped).write(out);
                 write_text(which.scoped().or(which.bare()).unwrap_or_default(), out);
             }
+            Self::Any(scope) => (2_u8, *scope).write(out),
         }
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
@@ -386,12 +388,13 @@ impl Codec for Name {
                 let spelling = if is_scoped { Spelling::Scoped } else { Spelling::Bare };
                 Ok(Self::Intrinsic(which.ok_or(Malformed)?, spelling))
             }
+            2 => Ok(Self::Any(Codec::read(from)?)),
             _ => Err(Malformed),
         }
     }
 }
 
-/// A partial result whose encoding includes the counts of `compare()`.
+/// A partial result whose encoding includes the counts of `compare()`, and collected spans.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WithComparisons(pub MetricsPartial);
 
@@ -399,11 +402,15 @@ impl Codec for WithComparisons {
     fn write(&self, out: &mut Vec<u8>) {
         self.0.write(out);
         self.0.legs.iter().for_each(|leg| leg.comparison.write(out));
+        self.0.legs.iter().for_each(|leg| leg.collected.write(out));
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
         let mut partial = MetricsPartial::read(from)?;
         for leg in &mut partial.legs {
             leg.comparison = Codec::read(from)?;
+        }
+        for leg in &mut partial.legs {
+            leg.collected = Codec::read(from)?;
         }
         Ok(Self(partial))
     }
@@ -483,6 +490,7 @@ impl Codec for LegPartial {
             cut,
             chosen,
             comparison: _,
+            collected: _,
         } = self;
         groups.write(out);
         cut.write(out);
@@ -493,7 +501,7 @@ impl Codec for LegPartial {
             groups: Codec::read(from)?,
             cut: Codec::read(from)?,
             chosen: Codec::read(from)?,
-            comparison: Default::default(),
+            ..Self::default()
         })
     }
 }
@@ -545,65 +553,14 @@ impl Codec for Static {
     }
 }
 
-/// Precedes the text of a plan in [`Order::Slowest`]. A peer of an older version would ignore the hint and return the newest
-/// traces; it fails to parse this prefix instead, and the coordinator scans that share itself.
-const SLOWEST_PREFIX: &str = "slowest:";
-
-impl Codec for SearchPlan {
-    fn write(&self, out: &mut Vec<u8>) {
-        match self.order {
-            Order::Newest => write_text(self.text(), out),
-            Order::Slowest => write_text(&format!("{SLOWEST_PREFIX}{}", self.text()), out),
-        }
-        self.request().write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        let text = read_text(from)?;
-        let (text, order) = match text.strip_prefix(SLOWEST_PREFIX) {
-            Some(text) => (text, Order::Slowest),
-            None => (text, Order::Newest),
-        };
-        let query = crate::parse(text).map_err(|_| Malformed)?;
-        let mut plan = Self::new(&query, Codec::read(from)?).map_err(|_| Malformed)?;
-        plan.order = order;
-        Ok(plan)
-    }
-}
-
-impl Codec for MetricsPlan {
-    fn write(&self, out: &mut Vec<u8>) {
-        write_text(self.text(), out);
-        let request = MetricsRequest {
-            intervals: self.intervals,
-            exemplars: self.exemplars,
-        };
-        request.write(out);
-    }
-    fn read(from: &mut &[u8]) -> Read<Self> {
-        let query = crate::parse(read_text(from)?).map_err(|_| Malformed)?;
-        let request = MetricsRequest::read(from)?;
-        let Intervals { count, step_nanos, .. } = request.intervals;
-        if count == 0 || count as usize > crate::limits::INTERVALS_MAX || step_nanos == 0 {
-            return Err(Malformed);
-        }
-        Self::new(&query, request).map_err(|_| Malformed)
-    }
-}
-
-impl MetricsPlan {
-    /// Whether the encoding of a [`MetricsPartial`] holds all of the plan's results; false if it needs
-    /// [`WithComparisons`].
-    pub fn may_travel(&self) -> bool {
-        let compares = |leg: &super::metrics::Leg| matches!(leg.first.function, Function::Compare { .. });
-        !self.legs.iter().any(compares)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::SearchPlan;
+    use crate::answer::Order;
+    use crate::metrics::MetricsPlan;
 
     fn check<T: Codec + PartialEq + std::fmt::Debug>(value: &T) {
         let mut out = Vec::new();

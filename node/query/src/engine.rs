@@ -5,6 +5,8 @@
 //! the outcome into results. [`context`] holds their shared state for a chunk: cached columns, the rows of each trace,
 //! and trees. [`prefetch`] announces reads in advance.
 
+mod any_value;
+pub(crate) mod bound;
 pub(crate) mod context;
 pub(crate) mod filter;
 pub(crate) mod physical;

@@ -126,6 +126,10 @@ intrinsics! {
     LinkSpanId None, Some("link:spanID"), String;
     InstrumentationName None, Some("instrumentation:name"), String;
     InstrumentationVersion None, Some("instrumentation:version"), String;
+    /// Whether the span has not ended.
+    Running None, Some("span:running"), Bool;
+    /// Time from the end of any linked span to the start of this one; 0 if they overlap.
+    LinkWait None, Some("link:wait"), Duration;
 }
 
 impl Intrinsic {
@@ -144,7 +148,7 @@ impl Intrinsic {
         use Intrinsic::*;
         matches!(
             self,
-            ParentId | Parent | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId
+            ParentId | Parent | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId | LinkWait
         )
     }
 
@@ -181,6 +185,8 @@ pub enum Name {
     Intrinsic(Intrinsic, Spelling),
     /// An attribute; without a scope, the first of [`PRECEDENCE`] that has the key wins.
     Attribute(Option<Scope>, Arc<str>),
+    /// `span.*`: every attribute of a scope. Without one, those of all scopes, and names and status messages.
+    Any(Option<Scope>),
 }
 
 /// How an intrinsic is printed.
@@ -226,7 +232,7 @@ impl Field {
     pub fn ty(&self) -> Type {
         match &self.name {
             Name::Intrinsic(which, _) => which.ty(),
-            Name::Attribute(..) => Type::Unknown,
+            Name::Attribute(..) | Name::Any(_) => Type::Unknown,
         }
     }
 
@@ -241,6 +247,21 @@ impl Field {
         match &self.name {
             Name::Intrinsic(which, _) => which.bare().or(which.scoped()).unwrap_or_default(),
             Name::Attribute(_, key) => key,
+            Name::Any(_) => "*",
+        }
+    }
+
+    /// Whether a part of a span can add a value for the field ([`model::parts`]).
+    pub(crate) fn is_added_by_parts(&self) -> bool {
+        use Intrinsic::{EventName, EventTimeSinceStart, LinkSpanId, LinkTraceId, Status, StatusMessage};
+        match &self.name {
+            Name::Attribute(scope, _) | Name::Any(scope) => {
+                !matches!(scope, Some(Scope::Resource | Scope::Instrumentation))
+            }
+            Name::Intrinsic(which, _) => matches!(
+                which,
+                Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId
+            ),
         }
     }
 }

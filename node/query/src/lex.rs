@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use crate::ast::{Flavour, Relation};
+use crate::ast::{Flavour, LinkDirection, Relation};
 use crate::error::{Error, Result, shortened};
 use crate::field::{Field, Intrinsic, Name, Spelling, scope_from_word};
 use crate::limits;
@@ -35,6 +35,7 @@ pub(crate) enum Sym {
     NotMatch,
     /// A structural operator that is not also a comparison, as `>`, `<` and `!~` are.
     Structural(Relation, Flavour),
+    Link(LinkDirection, bool),
     Plus,
     Minus,
     Star,
@@ -44,7 +45,11 @@ pub(crate) enum Sym {
 }
 
 /// Longest first, so that `!>>` is not read as `!>` and `>`.
-const SYMBOLS: [(&str, Sym); 35] = [
+const SYMBOLS: [(&str, Sym); 39] = [
+    ("&->>", Sym::Link(LinkDirection::To, true)),
+    ("&<<-", Sym::Link(LinkDirection::From, true)),
+    ("->>", Sym::Link(LinkDirection::To, false)),
+    ("<<-", Sym::Link(LinkDirection::From, false)),
     ("!>>", Sym::Structural(Relation::Descendant, Flavour::Negated)),
     ("!<<", Sym::Structural(Relation::Ancestor, Flavour::Negated)),
     ("&>>", Sym::Structural(Relation::Descendant, Flavour::Union)),
@@ -297,7 +302,7 @@ impl<'a> Lexer<'a> {
         match self.peek() {
             Some('.') if scope.is_some() => {
                 self.at += 1;
-                Ok(Tok::Field(Field::attribute(scope, &self.read_name(start)?)))
+                self.read_attribute(scope, start)
             }
             Some('.') if word == "parent" => {
                 self.at += 1;
@@ -370,7 +375,17 @@ impl<'a> Lexer<'a> {
             return Ok(Tok::Literal(value));
         }
         self.at += 1;
-        Ok(Tok::Field(Field::attribute(None, &self.read_name(start)?)))
+        self.read_attribute(None, start)
+    }
+
+    /// After the dot of a scope. Only a bare `*` stands for any attribute.
+    fn read_attribute(&mut self, scope: Option<model::Scope>, start: usize) -> Result<Tok<'a>> {
+        let (from, key) = (self.at, self.read_name(start)?);
+        let name = match &self.text[from..self.at] {
+            "*" => Name::Any(scope),
+            _ => Name::Attribute(scope, key.into()),
+        };
+        Ok(Tok::Field(Field { of_parent: false, name }))
     }
 
     /// A name after its dot: plain runs and quoted parts in any order.

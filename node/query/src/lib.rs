@@ -50,6 +50,7 @@ pub mod fuzzing;
 mod lenient;
 mod lex;
 pub mod limits;
+pub mod links;
 mod matcher;
 pub mod metrics;
 mod parse;
@@ -64,6 +65,7 @@ pub mod source;
 pub mod tags;
 pub mod trace_reader;
 pub mod value;
+mod walk;
 
 /// The former name of [`codec`].
 #[deprecated(note = "use `codec`")]
@@ -98,6 +100,20 @@ pub fn parse(text: &str) -> Result<ast::Query> {
     Ok(query)
 }
 
+/// The search for spans that contain `text` in any value.
+///
+/// ```
+/// assert_eq!(query::any_value_search("ORD-4711 (\"a\")"), r#"{ .* =~ ".*ORD-4711 \\(\"a\"\\).*" }"#);
+/// ```
+pub fn any_value_search(text: &str) -> String {
+    let mut pattern = String::from(".*");
+    for c in text.chars() {
+        pattern.extend(r"\.+*?()|[]{}^$".contains(c).then_some('\\'));
+        pattern.push(c);
+    }
+    format!("{{ .* =~ {} }}", value::Static::str(&(pattern + ".*")))
+}
+
 /// Parses a query without type checking. For tools that print and format.
 pub fn parse_unchecked(text: &str) -> Result<ast::Query> {
     parse::parse_query(text)
@@ -114,7 +130,7 @@ pub fn find_traces(
     floor: Option<answer::Place>,
     budget: &budget::Budget,
 ) -> Result<Finds> {
-    let ctx = engine::context::Context::new(chunk, budget);
+    let ctx = engine::context::Context::new(chunk, budget).with(&plan.bindings);
     engine::search::find(plan, &ctx, is_split, floor)
 }
 
@@ -128,7 +144,7 @@ pub fn show_finds(
     finds: Vec<Find>,
     budget: &budget::Budget,
 ) -> Result<Vec<answer::TraceMatch>> {
-    let ctx = engine::context::Context::new(chunk, budget);
+    let ctx = engine::context::Context::new(chunk, budget).with(&plan.bindings);
     engine::search::show_finds(plan, &ctx, finds)
 }
 

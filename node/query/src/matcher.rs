@@ -3,7 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::HashSet;
 
-use model::column::Verdict;
+use model::column::{Verdict, slice_at};
+use regex_syntax::hir::{Hir, HirKind};
 
 use crate::check::compile_regex;
 use crate::error::Result;
@@ -20,9 +21,47 @@ pub(crate) enum Matcher {
     /// The value is one of these strings (`a = "x" || a = "y"`).
     OneOf(HashSet<String>),
     /// The whole text matches.
-    Regex(regex::Regex),
+    Regex(Regex),
     /// The whole text does not match.
-    NotRegex(regex::Regex),
+    NotRegex(Regex),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Regex {
+    regex: regex::Regex,
+    /// A text that every match contains; empty if none is known.
+    needle: Box<[u8]>,
+}
+
+impl Regex {
+    fn new(pattern: &str) -> Result<Regex> {
+        let regex = compile_regex(pattern)?;
+        let parsed = regex_syntax::parse(regex.as_str());
+        let needle = parsed.as_ref().map_or(&[][..], longest_literal).into();
+        Ok(Regex { regex, needle })
+    }
+
+    pub(crate) fn as_str(&self) -> &str {
+        self.regex.as_str()
+    }
+
+    fn is_match(&self, text: &str) -> bool {
+        self.regex.is_match(text)
+    }
+}
+
+/// The longest literal that is a part of every match.
+fn longest_literal(pattern: &Hir) -> &[u8] {
+    match pattern.kind() {
+        HirKind::Literal(literal) => &literal.0,
+        HirKind::Capture(group) => longest_literal(&group.sub),
+        HirKind::Concat(parts) => parts
+            .iter()
+            .map(longest_literal)
+            .max_by_key(|text| text.len())
+            .unwrap_or_default(),
+        _ => &[],
+    }
 }
 
 /// Ids share their length and often a prefix, so comparing the last byte first avoids most calls of `memcmp`.
@@ -34,8 +73,8 @@ fn is_same(text: &[u8], literal: &[u8]) -> bool {
 impl Matcher {
     pub(crate) fn new(op: CompareOp, value: &Static) -> Result<Matcher> {
         Ok(match (op, value) {
-            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(compile_regex(pattern)?),
-            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?),
+            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(Regex::new(pattern)?),
+            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(Regex::new(pattern)?),
             (op, value) => Matcher::Compare(op, value.clone()),
         })
     }
@@ -53,6 +92,37 @@ impl Matcher {
             Matcher::Compare(op, Static::Str(literal)) => op.accepts(text.cmp(literal.as_bytes())),
             _ => std::str::from_utf8(text).is_ok_and(|text| self.accepts_str(text)),
         }
+    }
+
+    /// The ascending positions of the accepted texts among some that lie end to end, found by one substring search over all of
+    /// them. `None` if the matcher has no substring that is long enough to be rare.
+    pub(crate) fn accepted_texts(&self, offsets: &[u32], bytes: &[u8]) -> Option<Vec<usize>> {
+        let needle = self.needle().filter(|needle| needle.len() >= 3)?;
+        let (finder, mut accepted) = (memchr::memmem::Finder::new(needle), Vec::new());
+        let (mut from, end) = (*offsets.first()? as usize, *offsets.last()? as usize);
+        while let Some(found) = bytes.get(from..end).and_then(|rest| finder.find(rest)) {
+            let next = offsets.partition_point(|offset| *offset as usize <= from + found);
+            if self.accepts_bytes(slice_at(offsets, bytes, next - 1)) {
+                accepted.push(next - 1);
+            }
+            from = *offsets.get(next)? as usize;
+        }
+        Some(accepted)
+    }
+
+    /// A text that every accepted text contains.
+    fn needle(&self) -> Option<&[u8]> {
+        match self {
+            Matcher::Regex(regex) => Some(&regex.needle),
+            Matcher::Compare(CompareOp::Eq, Static::Str(text)) => Some(text.as_bytes()),
+            _ => None,
+        }
+    }
+
+    /// Whether the matcher is a pattern that no integer matches.
+    pub(crate) fn rejects_integers(&self) -> bool {
+        let is_foreign = |byte: &u8| !byte.is_ascii_digit() && *byte != b'-';
+        matches!(self, Matcher::Regex(regex) if regex.needle.iter().any(is_foreign))
     }
 
     pub(crate) fn accepts_str(&self, text: &str) -> bool {
@@ -104,6 +174,9 @@ impl Matcher {
                 (None, CompareOp::Ne) => Verdict::Yes,
                 (None, _) => Verdict::No,
             };
+        }
+        if self.rejects_integers() {
+            return Verdict::No;
         }
         let at_first = self.accepts_int(first);
         let is_constant = match self {
@@ -201,6 +274,22 @@ mod tests {
             let accepted = values.iter().filter(|value| matcher.accepts_static(value));
             let accepted: Vec<String> = accepted.map(|value| value.to_string().replace('"', "`")).collect();
             assert_eq!(accepted.join(" "), wanted, "{op:?} {text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_substring_search_accepts_the_same_texts_as_testing_each(
+            texts in proptest::collection::vec("[ab]{0,5}", 0..12),
+            pattern in r"(\.\*)?[ab]{3}(\?|\|a|\.\*)?",
+        ) {
+            let ends = texts.iter().scan(0, |end, text| Some((*end += text.len() as u32, *end).1));
+            let offsets: Vec<u32> = [0].into_iter().chain(ends).collect();
+            let matcher = Matcher::new(CompareOp::Match, &Static::str(&pattern)).unwrap();
+            let wanted: Vec<usize> = (0..texts.len()).filter(|at| matcher.accepts_str(&texts[*at])).collect();
+            let found = matcher.accepted_texts(&offsets, texts.concat().as_bytes());
+            proptest::prop_assert!(found.is_some() || pattern.ends_with(['?', 'a', 'b']));
+            proptest::prop_assert_eq!(found.unwrap_or(wanted.clone()), wanted);
         }
     }
 

@@ -6,7 +6,7 @@
 //! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
 //! smallest labels are kept.
 //!
-//! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample` and `extrapolate` ([`weight`]); others are ignored here.
+//! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample`, `extrapolate` ([`weight`]) and `running`; others are ignored here.
 //!
 //! A span is assigned to an interval by its start alone. Sample `i` covers the right-closed interval that ends at its
 //! timestamp.
@@ -25,23 +25,27 @@ mod tally;
 pub mod weight;
 
 use itertools::Itertools as _;
+use model::TraceId;
 use model::weight::ONE;
 
 use crate::ast::{Body, Expr, FirstStage, Function, MetricsExpr, Query, SecondStage};
+use crate::engine::bound::Bindings;
 use crate::engine::row_expr::Program;
 use crate::error::{Error, Result};
 use crate::field::Field;
 use crate::limits;
+use crate::links::Links;
+use crate::links::collect::Collection;
 use crate::plan::Plan;
 use crate::predicate::Predicate;
-use crate::source::{Chunk, TimeRange};
+use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::Static;
 
 pub use finish::{Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;
 
-pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk};
+pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_joining};
 
 /// The time intervals of a metrics query, one per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -210,6 +214,15 @@ pub struct MetricsPlan {
     is_long_range: bool,
     may_estimate: bool,
     text: String,
+    /// `None` if the query follows no links; empty until they are resolved.
+    pub(crate) links: Option<Links>,
+    pub(crate) bindings: Bindings,
+    /// Set if spans are listed instead of measured.
+    pub(crate) collection: Option<Collection>,
+    /// Whether running spans are counted too, for the dependency APIs: a one-way call never ends.
+    pub(crate) counts_running: bool,
+    reads_parts: bool,
+    is_in_former_syntax: bool,
 }
 
 /// One pipeline with its metrics function.
@@ -269,7 +282,57 @@ impl MetricsPlan {
             is_long_range: false,
             may_estimate: query.is_hinted("sample"),
             text: query.to_string(),
+            links: query.follows_links().then(Links::default),
+            bindings: Bindings::default(),
+            collection: None,
+            counts_running: query.is_hinted("running"),
+            reads_parts: query.fields().iter().any(Field::is_added_by_parts),
+            is_in_former_syntax: query.is_in_former_syntax(),
         })
+    }
+
+    /// Whether the plan needs [`MetricsPlan::with_links`].
+    pub fn follows_links(&self) -> bool {
+        self.links.is_some()
+    }
+
+    /// The plan with the result of [`crate::links::resolve`].
+    #[must_use]
+    pub fn with_links(mut self, links: Links) -> MetricsPlan {
+        self.legs.iter_mut().for_each(|leg| leg.spans.bind(&links));
+        self.bindings.waits = Some(links.waits.clone());
+        self.links = self.links.and(Some(links));
+        self
+    }
+
+    /// Whether the plan is a step of [`crate::links::resolve`].
+    pub fn collects(&self) -> bool {
+        self.collection.is_some()
+    }
+
+    /// The ascending traces that are to be looked up by id, instead of scanning the window.
+    pub fn only_traces(&self) -> Option<&[TraceId]> {
+        let lookup = self.collection.as_ref().filter(|collection| collection.is_lookup)?;
+        Some(lookup.only_spans()?.traces())
+    }
+
+    /// The number of span ids that travel with the plan, roughly.
+    pub fn listed_spans(&self) -> usize {
+        let among = self
+            .collection
+            .as_ref()
+            .and_then(|collection| collection.among.as_ref());
+        self.links.as_ref().map_or(0, Links::spans) + among.map_or(0, |among| among.traces().len())
+    }
+
+    /// Whether a part of a span in another chunk can change the result, so that its trace has to be joined.
+    pub fn reads_parts(&self) -> bool {
+        self.reads_parts || self.counts_running || self.collects()
+    }
+
+    /// Whether nodes of version 0.1 read the plan's text as this version does.
+    pub fn is_in_former_syntax(&self) -> bool {
+        self.is_in_former_syntax
     }
 
     /// The query as text, from which [`crate::parse`] gives the same query.
@@ -370,9 +433,21 @@ impl MetricsPlan {
     /// False only if nothing in the chunk can contribute. Reads no columns. `has_split` as for
     /// [`crate::SearchPlan::may_match`].
     pub fn may_match(&self, chunk: &dyn Chunk, has_split: bool) -> bool {
+        let collection = self.collection.as_ref();
+        if collection
+            .and_then(Collection::only_spans)
+            .is_some_and(|spans| !chunk.may_hold_any(spans.traces()))
+        {
+            return false;
+        }
+        if has_split && self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk)) {
+            return true;
+        }
+        let lacks_links = || !chunk.may_contain(&ColumnRef::Links, &Static::Nil);
         // Every counted span starts inside the window, so a chunk outside has nothing to count, and a trace that has to
         // be joined is reported by a chunk inside.
         chunk.time_range().overlaps(&self.intervals.window())
+            && !(collection.is_some_and(|collection| collection.lists_links) && !has_split && lacks_links())
             && self.legs.iter().any(|leg| {
                 leg.spans.may_match(chunk) || (has_split && leg.needs_whole_trace() && leg.spans.part_may_match(chunk))
             })

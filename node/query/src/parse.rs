@@ -17,10 +17,10 @@ use crate::ast::{
     Aggregate, ArithOp, Body, Expr, Flavour, Hint, MetricsExpr, Pipeline, Query, Relation, ScalarExpr, ScalarFilter,
     SecondStage, SpansetExpr, SpansetOp, Stage,
 };
-use crate::check::{measured_type, series_type};
+use crate::check::{measured_type, misplaced_wildcard, series_type};
 use crate::engine::row_expr::arith;
 use crate::error::Result;
-use crate::field::{Field, Intrinsic};
+use crate::field::{Field, Intrinsic, Name};
 use crate::lex::{Sym, Tok, Token, error_at, lex};
 use crate::limits;
 use crate::print::rank;
@@ -39,6 +39,19 @@ pub(crate) fn parse_query(text: &str) -> Result<Query> {
 pub fn parse_field(text: &str) -> Result<Field> {
     let tokens = lex(text)?;
     let mut parser = Parser::new(text, &tokens);
+    // A client that has listed the name `*` asks for its values without quotes.
+    if let [
+        Token {
+            tok: Tok::Field(Field {
+                name: Name::Any(scope), ..
+            }),
+            ..
+        },
+        _end,
+    ] = tokens.as_slice()
+    {
+        return Ok(Field::attribute(*scope, "*"));
+    }
     let field = parser.field()?;
     parser.expect_end()?;
     Ok(field)
@@ -281,6 +294,7 @@ impl<'t, 'a> Parser<'t, 'a> {
 
     fn field(&mut self) -> Result<Field> {
         match self.field_here() {
+            Some(field) if matches!(field.name, Name::Any(_)) => self.fail(misplaced_wildcard(&field)),
             Some(field) => {
                 self.advance();
                 Ok(field)
@@ -653,6 +667,7 @@ fn spanset_op(sym: Sym) -> Option<SpansetOp> {
         Sym::Lt => SpansetOp::Structural(Relation::Parent, Flavour::Plain),
         Sym::NotMatch => SpansetOp::Structural(Relation::Sibling, Flavour::Negated),
         Sym::Structural(relation, flavour) => SpansetOp::Structural(relation, flavour),
+        Sym::Link(direction, is_union) => SpansetOp::Link(direction, is_union),
         _ => return None,
     })
 }

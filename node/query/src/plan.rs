@@ -8,16 +8,20 @@ pub(crate) mod explain;
 
 use std::time::Duration;
 
-use model::TraceId;
+use model::times::SPAN_REACH_NANOS;
+use model::{Scope, TraceId};
 
 use crate::answer::{Order, Place};
 use crate::ast::{
     Aggregate, ArithOp, Body, Expr, Flavour, Pipeline, Query, ScalarExpr, ScalarFilter, SpansetExpr, SpansetOp, Stage,
 };
+use crate::engine::bound::Bindings;
 use crate::engine::pipeline::Marks;
 use crate::engine::row_expr::Program;
 use crate::error::{Error, Result};
 use crate::field::{Field, Name};
+use crate::links::Links;
+use crate::matcher::Matcher;
 use crate::predicate::{self, Predicate, add_field, expr_fields};
 use crate::source::{Chunk, TimeRange};
 use crate::value::{CompareOp, Static};
@@ -45,6 +49,10 @@ pub struct SearchPlan {
     pub(crate) shown: Vec<Field>,
     text: String,
     stops_within: Option<Duration>,
+    pub(crate) bindings: Bindings,
+    /// `None` if the query follows no links; empty until they are resolved.
+    pub(crate) links: Option<Links>,
+    is_in_former_syntax: bool,
 }
 
 /// A pipeline, compiled.
@@ -139,6 +147,13 @@ impl Plan {
         Ok(match expr {
             SpansetExpr::Filter(filter) => self.leaf(filter.as_ref())?,
             SpansetExpr::Pipeline(pipeline) => SpansetStep::Pipeline(self.steps(pipeline)?),
+            SpansetExpr::Op {
+                op: SpansetOp::Link(..),
+                ..
+            } => {
+                self.leaves.push(Predicate::Linked(expr.to_string(), None));
+                SpansetStep::Leaf(self.leaves.len() - 1)
+            }
             SpansetExpr::Op { op, lhs, rhs } => {
                 SpansetStep::Op(*op, self.spanset(lhs)?.into(), self.spanset(rhs)?.into())
             }
@@ -220,7 +235,39 @@ impl Plan {
 
     /// False only if no part of a trace in the chunk can make that trace a candidate.
     pub(crate) fn part_may_match(&self, chunk: &dyn Chunk) -> bool {
-        self.first_filters().iter().any(|leaf| leaf.relaxed().may_match(chunk))
+        self.first_filters().iter().any(|leaf| leaf.relaxed().may_match(chunk)) || self.may_gain_from(chunk)
+    }
+
+    /// False only if the chunk has no part of a span that can make a trace of another chunk a candidate.
+    pub(crate) fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
+        chunk.may_add_to_spans() && self.first_filters().iter().any(|leaf| leaf.may_gain_from(chunk))
+    }
+
+    /// Gives each link operator its spans.
+    pub(crate) fn bind(&mut self, links: &Links) {
+        for leaf in &mut self.leaves {
+            if let Predicate::Linked(operator, spans) = leaf {
+                *spans = links.returned.get(operator).cloned();
+            }
+        }
+    }
+
+    /// The conditions on any attribute that can select a span.
+    pub(crate) fn any_value_conditions(&self) -> Vec<(Option<Scope>, &Matcher)> {
+        let (mut pending, mut conditions) = (Vec::from_iter(self.leaves.iter().rev()), Vec::new());
+        while let Some(predicate) = pending.pop() {
+            match predicate {
+                Predicate::And(parts) | Predicate::Or(parts) => pending.extend(parts.iter().rev()),
+                Predicate::Match(
+                    Field {
+                        name: Name::Any(scope), ..
+                    },
+                    matcher,
+                ) => conditions.push((*scope, matcher)),
+                _ => {}
+            }
+        }
+        conditions
     }
 
     /// Every field that the plan evaluates, in order of mention.
@@ -274,6 +321,7 @@ impl SearchPlan {
         let mut shown = Vec::new();
         mentioned(pipeline, &mut shown);
         shown.retain(|field| !matches!(&field.name, Name::Intrinsic(which, _) if !field.of_parent && which.has_own_result_field()));
+        shown.retain(|field| !matches!(field.name, Name::Any(_)));
         let is_slowest = query.is_hinted(Order::SLOWEST_HINT);
         Ok(SearchPlan {
             request,
@@ -282,6 +330,9 @@ impl SearchPlan {
             shown,
             text: query.to_string(),
             stops_within: None,
+            bindings: Bindings::default(),
+            links: query.follows_links().then(Links::default),
+            is_in_former_syntax: query.is_in_former_syntax(),
         })
     }
 
@@ -308,6 +359,46 @@ impl SearchPlan {
     /// See [`SearchPlan::stopping_within`].
     pub fn stops_within(&self) -> Option<Duration> {
         self.stops_within
+    }
+
+    /// The search with the time up to which running spans have lasted.
+    #[must_use]
+    pub fn at(mut self, now_unix_nanos: u64) -> SearchPlan {
+        self.bindings.now_unix_nanos = now_unix_nanos;
+        self
+    }
+
+    /// Whether the plan needs [`SearchPlan::with_links`].
+    pub fn follows_links(&self) -> bool {
+        self.links.is_some()
+    }
+
+    /// The search with the result of [`crate::links::resolve`].
+    #[must_use]
+    pub fn with_links(mut self, links: Links) -> SearchPlan {
+        self.plan.bind(&links);
+        self.bindings.waits = Some(links.waits.clone());
+        self.links = self.links.and(Some(links));
+        self
+    }
+
+    /// The number of span ids that travel with the plan.
+    pub fn listed_spans(&self) -> usize {
+        self.links.as_ref().map_or(0, Links::spans)
+    }
+
+    /// Whether nodes of version 0.1 read the plan's text as this version does.
+    pub fn is_in_former_syntax(&self) -> bool {
+        self.is_in_former_syntax
+    }
+
+    /// The time range that is searched. Spans that began up to a day before the request's may still be running in it.
+    pub fn window(&self) -> TimeRange {
+        let mut window = self.request.window;
+        if self.plan.first_filters().iter().any(Predicate::needs_running) {
+            window.start_unix_nanos = window.start_unix_nanos.saturating_sub(SPAN_REACH_NANOS);
+        }
+        window
     }
 
     /// The same search without its pagination cursor.
@@ -340,9 +431,7 @@ impl SearchPlan {
         // A trace that is complete in the chunk starts no earlier than its first span.
         let may_sort_after =
             |after: Place| self.order == Order::Slowest || range.start_unix_nanos <= after.start_unix_nanos();
-        (range.overlaps(&self.request.window)
-            && self.request.after.is_none_or(may_sort_after)
-            && self.plan.may_match(chunk))
+        (range.overlaps(&self.window()) && self.request.after.is_none_or(may_sort_after) && self.plan.may_match(chunk))
             || (has_split && self.plan.part_may_match(chunk))
     }
 

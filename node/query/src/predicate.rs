@@ -5,6 +5,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::sync::Arc;
 
 use itertools::Itertools as _;
 use model::{Scope, TraceId};
@@ -15,6 +16,7 @@ use crate::engine::filter::may_satisfy;
 use crate::engine::row_expr::{self, Program};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, Type};
+use crate::links::SpanSet;
 use crate::matcher::Matcher;
 use crate::source::{Chunk, ColumnRef};
 use crate::value::{CompareOp, Static};
@@ -35,6 +37,8 @@ pub(crate) enum Predicate {
     /// only for a server span without a parent id whose client span, with the same id, is in another chunk: see
     /// [`model::tree`].
     IsRoot,
+    /// The span is among those that the link operator with this text returns; `None` until links are resolved.
+    Linked(String, Option<Arc<SpanSet>>),
     /// Anything else, span by span.
     PerSpan(Program),
 }
@@ -48,7 +52,11 @@ impl Predicate {
     /// Whether the result for a span can change when more spans of its trace are known.
     pub(crate) fn needs_whole_trace(&self) -> bool {
         match self {
-            Predicate::All | Predicate::Nothing | Predicate::HasNoParentId | Predicate::IsRoot => false,
+            Predicate::All
+            | Predicate::Nothing
+            | Predicate::HasNoParentId
+            | Predicate::IsRoot
+            | Predicate::Linked(..) => false,
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::needs_whole_trace),
             Predicate::Not(inner) => inner.needs_whole_trace(),
             Predicate::Match(field, _) | Predicate::Exists(field) => field.needs_whole_trace(),
@@ -93,35 +101,72 @@ impl Predicate {
             Predicate::Nothing => false,
             Predicate::And(parts) => parts.iter().all(|part| part.may_match(chunk)),
             Predicate::Or(parts) => parts.iter().any(|part| part.may_match(chunk)),
-            Predicate::Match(field, matcher) => {
-                match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
-                    (Some(values), Some(columns)) => columns.iter().any(|column| {
-                        let may_contain = |value: &Static| {
-                            // Filters and lists hold text; for numbers only their range is known.
-                            let is_text = matches!(value, Static::Str(_));
-                            chunk.may_contain(column, value) && (is_text || may_satisfy(chunk, column, matcher))
-                        };
-                        values.iter().any(may_contain)
-                    }),
-                    // A span without a value for one of these intrinsics counts as having the empty string.
-                    (None, Some(_)) if matches!(field.name, Name::Intrinsic(..)) && matcher.accepts_str("") => true,
-                    (None, Some(columns)) => columns.iter().any(|column| may_satisfy(chunk, column, matcher)),
-                    (_, None) => true,
-                }
-            }
+            Predicate::Match(field, matcher) => may_match_field(field, matcher, chunk),
+            Predicate::Linked(_, Some(spans)) => chunk.may_hold_any(spans.traces()),
             _ => true,
+        }
+    }
+
+    /// False only if no part of a span in the chunk can make the predicate true for a span that it is folded into.
+    pub(crate) fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
+        match self {
+            Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(|part| part.may_gain_from(chunk)),
+            Predicate::Match(field, _) => field.is_added_by_parts() && self.may_match(chunk),
+            _ => {
+                let mut fields = Vec::new();
+                self.fields(&mut fields);
+                fields.iter().any(Field::is_added_by_parts)
+            }
+        }
+    }
+
+    /// Whether only running spans can match.
+    pub(crate) fn needs_running(&self) -> bool {
+        match self {
+            Predicate::And(parts) => parts.iter().any(Predicate::needs_running),
+            Predicate::Match(field, matcher) => is_running(field) && !matcher.accepts_bool(false),
+            _ => false,
         }
     }
 
     /// Appends the fields that the predicate reads, in order of mention, each once.
     pub(crate) fn fields(&self, out: &mut Vec<Field>) {
         match self {
-            Predicate::All | Predicate::Nothing | Predicate::HasNoParentId | Predicate::IsRoot => {}
+            Predicate::All
+            | Predicate::Nothing
+            | Predicate::HasNoParentId
+            | Predicate::IsRoot
+            | Predicate::Linked(..) => {}
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.fields(out)),
             Predicate::Not(inner) => inner.fields(out),
             Predicate::Match(field, _) | Predicate::Exists(field) => add_field(field, out),
             Predicate::PerSpan(program) => program.fields.iter().for_each(|field| add_field(field, out)),
         }
+    }
+}
+
+fn is_running(field: &Field) -> bool {
+    *field == Field::intrinsic(Intrinsic::Running)
+}
+
+/// False only if the chunk's metadata shows that the matcher accepts no value of the field.
+pub(crate) fn may_match_field(field: &Field, matcher: &Matcher, chunk: &dyn Chunk) -> bool {
+    if is_running(field) {
+        return matcher.accepts_bool(false) || chunk.may_contain(&ColumnRef::Unfinished, &Static::Bool(true));
+    }
+    match (matcher.wanted(field.ty() == Type::Unknown), probed_columns(field)) {
+        (Some(values), Some(columns)) => columns.iter().any(|column| {
+            let may_contain = |value: &Static| {
+                // Filters and lists hold text; for numbers only their range is known.
+                let is_text = matches!(value, Static::Str(_));
+                chunk.may_contain(column, value) && (is_text || may_satisfy(chunk, column, matcher))
+            };
+            values.iter().any(may_contain)
+        }),
+        // A span without a value for one of these intrinsics counts as having the empty string.
+        (None, Some(_)) if matches!(field.name, Name::Intrinsic(..)) && matcher.accepts_str("") => true,
+        (None, Some(columns)) => columns.iter().any(|column| may_satisfy(chunk, column, matcher)),
+        (_, None) => true,
     }
 }
 
@@ -153,6 +198,7 @@ fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
     }
     Some(match &field.name {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Any(_) => return None,
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Name => vec![ColumnRef::Name],
             Intrinsic::StatusMessage => vec![ColumnRef::StatusMessage],
@@ -334,6 +380,7 @@ impl fmt::Display for Predicate {
             Predicate::Nothing => f.write_str("nothing"),
             Predicate::HasNoParentId => f.write_str("names no parent"),
             Predicate::IsRoot => f.write_str("is root"),
+            Predicate::Linked(operator, _) => write!(f, "returned by {operator}"),
             Predicate::Not(inner) => write!(f, "not ({inner})"),
             Predicate::And(parts) => write_parts(f, parts, " and "),
             Predicate::Or(parts) => write_parts(f, parts, " or "),
@@ -361,7 +408,7 @@ fn write_parts(f: &mut fmt::Formatter<'_>, parts: &[Predicate], separator: &str)
 }
 
 /// The attribute columns a field may be read from, in order of precedence.
-pub(crate) fn attribute_columns(scope: Option<Scope>, key: &std::sync::Arc<str>) -> Vec<ColumnRef> {
+pub(crate) fn attribute_columns(scope: Option<Scope>, key: &Arc<str>) -> Vec<ColumnRef> {
     let column = |scope| ColumnRef::Attribute(scope, key.clone());
     match scope {
         Some(scope) => vec![column(scope)],

@@ -9,8 +9,8 @@ use std::fmt::{self, Display, Formatter, Write as _};
 use itertools::Itertools as _;
 
 use crate::ast::{
-    Aggregate, ArithOp, Body, Expr, FirstStage, Flavour, Function, Hint, LogicOp, MetricsExpr, Pipeline, Query,
-    Relation, ScalarExpr, ScalarFilter, SecondStage, SpansetExpr, SpansetOp, Stage,
+    Aggregate, ArithOp, Body, Expr, FirstStage, Flavour, Function, Hint, LinkDirection, LogicOp, MetricsExpr, Pipeline,
+    Query, Relation, ScalarExpr, ScalarFilter, SecondStage, SpansetExpr, SpansetOp, Stage,
 };
 use crate::field::{Field, Name, Spelling, scope_from_word, scope_word};
 use crate::lex::ends_name;
@@ -94,13 +94,17 @@ impl SpansetOp {
                 (Sibling, Negated) => "!~",
                 (Sibling, Union) => "&~",
             },
+            SpansetOp::Link(LinkDirection::To, false) => "->>",
+            SpansetOp::Link(LinkDirection::To, true) => "&->>",
+            SpansetOp::Link(LinkDirection::From, false) => "<<-",
+            SpansetOp::Link(LinkDirection::From, true) => "&<<-",
         }
     }
 
     pub(crate) fn rank(self) -> u8 {
         match self {
             SpansetOp::And | SpansetOp::Or => rank::LOGIC,
-            SpansetOp::Structural(..) => rank::COMPARE,
+            SpansetOp::Structural(..) | SpansetOp::Link(..) => rank::COMPARE,
         }
     }
 }
@@ -150,8 +154,9 @@ impl Display for Field {
                     None if !self.of_parent => f.write_char('.')?,
                     None => {}
                 }
-                write_key(f, key, misread)
+                write_key(f, key, misread || (&**key == "*" && !self.of_parent))
             }
+            Name::Any(scope) => write!(f, "{}.*", scope.map_or("", scope_word)),
         }
     }
 }

@@ -23,7 +23,7 @@ impl Codec for TraceSelector {
 }
 
 impl TraceSelector {
-    /// Errors: as [`crate::parse`], and [`Error::Invalid`] for a metrics query or an empty text.
+    /// Errors: as [`crate::parse`], and [`Error::Invalid`] for a metrics query, followed links or an empty text.
     pub fn parse(text: &str) -> Result<TraceSelector> {
         if text.trim().is_empty() {
             return Err(Error::invalid("a TraceQL search is expected"));
@@ -37,6 +37,9 @@ impl TraceSelector {
         let query = crate::parse(text)?;
         if matches!(query.body, Body::Metrics(_)) {
             return Err(Error::invalid("a TraceQL search is expected, not a metrics query"));
+        }
+        if query.follows_links() {
+            return Err(crate::engine::bound::links_unresolved());
         }
         SearchPlan::new(&query, request).map(TraceSelector)
     }

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - a chunk does not change while it is borrowed, and repeated reads return the same data;
 //! - a chunk holds one tenant and no duplicate spans (the same span id and kind in the same trace);
+//! - no two rows are parts of one span ([`model::parts`]);
 //! - every view has [`Chunk::row_count`] values, or ascending rows below it.
 
 use std::borrow::Cow;
@@ -202,6 +203,16 @@ pub trait Chunk: Send + Sync {
     fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
         let _ = (column, accepts);
         true
+    }
+
+    /// False only if the chunk has no span of these ascending traces. Must be cheap.
+    fn may_hold_any(&self, traces: &[TraceId]) -> bool {
+        !traces.is_empty()
+    }
+
+    /// False only if no row adds to a span in another chunk ([`model::parts`]). Must be cheap.
+    fn may_add_to_spans(&self) -> bool {
+        false
     }
 
     /// The column's distinct values, possibly with a few extra, if they are known without reading it. `None` if the

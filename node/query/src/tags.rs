@@ -537,6 +537,7 @@ pub fn collect_tag_values(
     }
     let columns = match &field.name {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Any(_) => return Ok(()),
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Status | Intrinsic::Kind => {
                 add_keywords(*which, into);

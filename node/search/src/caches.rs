@@ -7,9 +7,18 @@ pub mod decoded_cache;
 pub(crate) mod names;
 pub(crate) mod shared_traces;
 
+use std::sync::Arc;
+
+use model::{BlockId, TraceId};
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+
 use self::decoded_cache::DecodedCache;
 use self::names::NameLists;
 use self::shared_traces::SharedTraces;
+
+const BLOCKS_MAX: usize = 16 << 10;
+const LINKED_BYTES_MAX: u64 = 32 << 20;
 
 /// Shared by all queries of a node.
 #[derive(Debug)]
@@ -17,6 +26,20 @@ pub struct QueryCaches {
     pub decoded: DecodedCache,
     pub(crate) names: NameLists,
     pub(crate) shared_traces: SharedTraces,
+    /// [`block::BlockIndex::may_add_to_spans`], which outlives the index here.
+    pub(crate) blocks_with_parts: Cache<BlockId, bool>,
+    /// For a block and the hash of a tenant's `keep` rules: the traces that the kept traces link to.
+    pub linked_traces: Cache<(BlockId, u64), Arc<[TraceId]>, TracesByBytes>,
+}
+
+/// Weighs a cached list of traces.
+#[derive(Debug, Clone)]
+pub struct TracesByBytes;
+
+impl<K> Weighter<K, Arc<[TraceId]>> for TracesByBytes {
+    fn weight(&self, _: &K, traces: &Arc<[TraceId]>) -> u64 {
+        size_of_val(&**traces) as u64 + 128
+    }
 }
 
 impl QueryCaches {
@@ -27,6 +50,8 @@ impl QueryCaches {
             decoded: DecodedCache::new(decoded_bytes),
             names: NameLists::new((block_cache_bytes / 8).max(1 << 20)),
             shared_traces: SharedTraces::default(),
+            blocks_with_parts: Cache::new(BLOCKS_MAX),
+            linked_traces: Cache::with_weighter(256, LINKED_BYTES_MAX, TracesByBytes),
         }
     }
 

@@ -4,6 +4,7 @@
 //! that the query crate reads. Dense columns and attribute columns are borrowed without copying; nested columns are
 //! decoded on demand.
 
+pub(crate) mod folded;
 mod gather;
 pub(crate) mod hidden;
 pub(crate) mod joined;
@@ -64,11 +65,16 @@ impl<'a> TableChunk<'a> {
                 ints(codes.collect())
             }
             ColumnRef::Start => ints(starts.iter().map(|start| start.cast_signed()).collect()),
-            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _) => {
-                nested::columns(raw_rows(table.events()), column, start)?
-            }
-            ColumnRef::LinkTraceId | ColumnRef::LinkSpanId | ColumnRef::Attribute(Scope::Link, _) => {
-                nested::columns(raw_rows(table.links()), column, start)?
+            ColumnRef::Events
+            | ColumnRef::EventName
+            | ColumnRef::EventTimeSinceStart
+            | ColumnRef::Attribute(Scope::Event, _) => nested::columns(raw_rows(table.events()), column, start)?,
+            ColumnRef::Links
+            | ColumnRef::LinkTraceId
+            | ColumnRef::LinkSpanId
+            | ColumnRef::Attribute(Scope::Link, _) => nested::columns(raw_rows(table.links()), column, start)?,
+            ColumnRef::Unfinished => {
+                folded::unfinished_column(table.unfinished_rows().iter().map(|row| (*row, table.completion(*row))))
             }
             ColumnRef::InstrumentationName => self.scope_column(ResourceField::Text(SCOPE_NAME))?,
             ColumnRef::InstrumentationVersion => self.scope_column(ResourceField::Text(SCOPE_VERSION))?,
@@ -87,6 +93,7 @@ impl<'a> TableChunk<'a> {
             | ColumnRef::SpanId
             | ColumnRef::ParentSpanId
             | ColumnRef::ParentDistance
+            | ColumnRef::LinkWait
             | ColumnRef::TraceId => Vec::new(),
         })
     }
@@ -208,12 +215,23 @@ impl Chunk for TableChunk<'_> {
     }
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
-        let Static::Str(text) = value else { return true };
-        match column {
-            ColumnRef::Name => self.table.names().find(text.as_bytes()).is_some(),
-            ColumnRef::TraceId => model::TraceId::parse_hex(text).is_none_or(|id| self.table.find_trace(&id).is_some()),
+        match (column, value) {
+            (ColumnRef::Unfinished, _) => self.may_add_to_spans(),
+            (ColumnRef::Links, _) => !self.table.links().rows().is_empty(),
+            (ColumnRef::Name, Static::Str(text)) => self.table.names().find(text.as_bytes()).is_some(),
+            (ColumnRef::TraceId, Static::Str(text)) => {
+                model::TraceId::parse_hex(text).is_none_or(|id| self.table.find_trace(&id).is_some())
+            }
             _ => true,
         }
+    }
+
+    fn may_hold_any(&self, traces: &[model::TraceId]) -> bool {
+        traces.iter().any(|trace| self.table.find_trace(trace).is_some())
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        !self.table.unfinished_rows().is_empty()
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

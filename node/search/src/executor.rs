@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
 use crate::chunk::joined::InputChunk;
-use crate::chunk::row_group::{FetchContext, RowGroupChunk};
+use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
 use crate::chunk::{TableChunk, hidden};
 use crate::context::QueryContext;
 use crate::error::{Result, chain, is_unreadable};
@@ -61,6 +61,9 @@ pub(crate) enum ChunkOutcome {
 pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// One thread's partial result.
     type Part: Default + Send;
+
+    /// Whether the parts of a span have to be one row.
+    const FOLDS_PARTS: bool = true;
 
     /// Whether the job can no longer change the result.
     fn can_skip(&self, _job: &Job) -> bool {
@@ -424,7 +427,7 @@ impl<W: ScanOperator> Shared<W> {
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let (input, budget) = (InputChunk::Table(TableChunk::new(&table)), &self.context.budget);
                 let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
-                let outcome = hidden::without(&self.snapshot.hidden, None, input, budget, visit);
+                let outcome = hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit);
                 drop(table);
                 slot.release();
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
@@ -435,19 +438,25 @@ impl<W: ScanOperator> Shared<W> {
                 let fetch_context = self.fetch_context(budget, slot);
                 let chunk = RowGroupChunk::new(Arc::clone(block), *group, fetch_context.clone());
                 slot.take();
-                let erased = hidden::in_row_group(&self.snapshot.hidden, block, *group);
+                let erased = traces_in_row_group(&self.snapshot.hidden, block, *group);
                 let only = id.and(self.snapshot.only_in_blocks.as_deref());
-                let only = only.map(|traces| hidden::in_row_group(traces, block, *group));
+                let only = only.map(|traces| traces_in_row_group(traces, block, *group));
                 let is_wanted = match job.outside() {
                     _ if only.is_some_and(<[_]>::is_empty) => Ok(false),
-                    None => Ok((erased.is_empty() && only.is_none()) || self.operator.may_match(job, &chunk)),
+                    None => Ok((erased.is_empty() && only.is_none() && chunk.is_folded())
+                        || self.operator.may_match(job, &chunk)),
                     Some(_) if !self.operator.may_match(job, &chunk) => Ok(false),
                     Some(parts) => parts.is_confirmed(&chunk, &fetch_context),
                 };
                 let outcome = is_wanted.and_then(|is_wanted| match is_wanted {
-                    true => hidden::without(erased, only, InputChunk::Group(&chunk), budget, |chunk| {
-                        self.operator.scan_chunk(job, chunk, part, budget)
-                    }),
+                    true => hidden::without(
+                        erased,
+                        only,
+                        W::FOLDS_PARTS,
+                        InputChunk::Group(&chunk),
+                        budget,
+                        |chunk| self.operator.scan_chunk(job, chunk, part, budget),
+                    ),
                     false => Ok(ChunkOutcome::Skipped),
                 });
                 slot.release();

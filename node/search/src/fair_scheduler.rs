@@ -167,6 +167,11 @@ impl FairScheduler {
         })
     }
 
+    /// The wall clock, in nanoseconds since the epoch.
+    pub(crate) fn unix_nanos(&self) -> u64 {
+        self.clock.unix_nanos()
+    }
+
     /// Runs `work`, which takes CPU slots itself, on a blocking thread.
     pub fn spawn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
         // Threads of both priorities count. Otherwise a storm would always keep a thread of normal priority on every CPU.

@@ -18,9 +18,11 @@ pub mod fair_scheduler;
 #[doc(hidden)]
 pub mod fuzzing;
 mod job;
+pub mod linked;
 pub mod live_scan;
 pub mod live_worker;
 pub mod metrics_query;
+mod parts;
 pub mod remote_plan;
 pub mod remote_scan;
 pub mod remote_worker;

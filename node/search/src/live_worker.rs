@@ -21,7 +21,7 @@ use crate::remote_plan::RemotePlan;
 use crate::select::{Rules, Target};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::{compare, metrics_query, search, select, tags, trace};
+use crate::{compare, metrics_query, parts, search, select, tags, trace};
 
 /// Evaluates `plan` for the traces in the snapshot's tails.
 ///
@@ -31,10 +31,16 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         has_spans: snapshot.has_live_spans(),
         ..LiveResult::default()
     };
+    let joins = match plan {
+        RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
+            plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(&snapshot, None, context).await)
+        }
+        _ => false,
+    };
     if let Some(mut traces) = plan.only_traces() {
         traces.retain(|trace| snapshot.is_in_ranges(trace));
         result.claimed = traces;
-    } else if let Some((window, reach)) = reach(plan) {
+    } else if let Some((window, reach)) = reach(plan, joins) {
         let shared = shared_with_blocks(&snapshot, window, reach, context, &mut result.stats.missing).await;
         result.stats.jobs += result.stats.missing.len() as u32;
         if reach == Reach::WholeTraces {
@@ -47,7 +53,7 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     } else {
         snapshot.view = Arc::default();
     }
-    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, context).await?;
+    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, joins, context).await?;
     result.found = found.into();
     // The coordinating node counts the blocks.
     result.stats.add(ScanStats {
@@ -59,11 +65,11 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     Ok(result)
 }
 
-/// The plan's window and the parts of live traces that it needs from blocks; `None` if it needs none.
-fn reach(plan: &RemotePlan) -> Option<(TimeRange, Reach)> {
+/// The plan's window and the parts of live traces that it needs from blocks; `None` if it needs none. `joins` applies to metrics.
+fn reach(plan: &RemotePlan, joins: bool) -> Option<(TimeRange, Reach)> {
     match plan {
-        RemotePlan::Search(plan) => Some((plan.request().window, Reach::WholeTraces)),
-        RemotePlan::Metrics(plan) if plan.needs_whole_trace() => Some((plan.intervals().window(), Reach::WholeTraces)),
+        RemotePlan::Search(plan) => Some((plan.window(), Reach::WholeTraces)),
+        RemotePlan::Metrics(plan) if joins => Some((plan.intervals().window(), Reach::WholeTraces)),
         RemotePlan::Metrics(plan) => Some((plan.intervals().window(), Reach::Duplicates)),
         RemotePlan::Requests(scan, _) => Some((scan.window, Reach::WholeTraces)),
         RemotePlan::Select(selection) => {
@@ -84,6 +90,7 @@ async fn evaluate(
     snapshot: &Arc<Snapshot>,
     plan: &RemotePlan,
     claimed: &[TraceId],
+    joins: bool,
     context: &QueryContext,
 ) -> Result<(Vec<u8>, ScanStats)> {
     // Encoding thousands of series or requests is too slow for the async runtime.
@@ -103,7 +110,10 @@ async fn evaluate(
             (encoded!(answer.traces), answer.stats)
         }
         RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
-            let answer = metrics_query::measure(snapshot, plan, context, None).await?;
+            let answer = match plan.only_traces() {
+                Some(_) => metrics_query::look_up(snapshot, plan, claimed, context).await?,
+                None => metrics_query::scan_window(snapshot, plan, joins, context, None).await?,
+            };
             (encoded!(WithComparisons(answer.partial)), answer.stats)
         }
         RemotePlan::Spans(trace, bytes_max) => {

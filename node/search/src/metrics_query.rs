@@ -12,13 +12,14 @@ use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::codec::{WithComparisons, decode};
-use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, SpanKey, metrics_chunk};
+use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, SpanKey, metrics_chunk, metrics_chunk_joining};
 use query::source::Chunk;
 
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
+use crate::parts;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::{self, RemoteQuery};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
@@ -114,10 +115,44 @@ pub async fn measure(
     context: &QueryContext,
     observer: Option<MetricsObserver>,
 ) -> Result<MetricsAnswer> {
-    let split_handling = if plan.needs_whole_trace() {
-        SplitTraceHandling::Join
-    } else {
-        SplitTraceHandling::Deduplicate
+    if let Some(traces) = plan.only_traces() {
+        return look_up(snapshot, plan, traces, context).await;
+    }
+    let window = Some(plan.intervals().window());
+    let joins = plan.needs_whole_trace()
+        || !snapshot.scanned.claimed.is_empty()
+        || (plan.reads_parts() && parts::may_be_apart(snapshot, window, context).await);
+    scan_window(snapshot, plan, joins, context, observer).await
+}
+
+/// Evaluates only `traces`, which are looked up by id.
+pub(crate) async fn look_up(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<MetricsPlan>,
+    traces: &[TraceId],
+    context: &QueryContext,
+) -> Result<MetricsAnswer> {
+    let (scan, mut stats) = (
+        Arc::new(MetricsScan::new(plan, SplitTraceHandling::Join, None)),
+        ScanStats::default(),
+    );
+    scan.merge_scanned(snapshot, context, &mut stats).await?;
+    let jobs = traces.iter().copied().map(Job::Trace).collect();
+    executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
+    Ok(scan.answer(stats))
+}
+
+/// Scans the plan's window. With `joins`, split traces are joined; otherwise their spans are deduplicated.
+pub(crate) async fn scan_window(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<MetricsPlan>,
+    joins: bool,
+    context: &QueryContext,
+    observer: Option<MetricsObserver>,
+) -> Result<MetricsAnswer> {
+    let split_handling = match joins {
+        true => SplitTraceHandling::Join,
+        false => SplitTraceHandling::Deduplicate,
     };
     let window = plan.intervals().window();
     let mut stats = ScanStats::default();
@@ -126,15 +161,7 @@ pub async fn measure(
     // A leader that scans for another node reads blocks only to learn which live spans are copies.
     let counts_blocks = snapshot.only_in_blocks.is_none() || split_handling == SplitTraceHandling::Join;
     let mut tails = None;
-    let into = Arc::clone(&scan);
-    let merge = move |found: &[u8], budget: &Budget| match decode(found) {
-        Ok(WithComparisons(partial)) => {
-            into.merge_remote(remote_scan::RemoteMatches::Metrics(partial, Vec::new()), budget)
-        }
-        Err(_) => Ok(false),
-    };
-    let (leaders, tenant) = (&snapshot.scanned, &snapshot.tenant);
-    leaders.merge(tenant, context, &mut stats, merge).await?;
+    scan.merge_scanned(snapshot, context, &mut stats).await?;
     while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
         if !counts_blocks && stage.number == 0 {
             let live: Vec<Job> = jobs.extract_if(.., |job| job.home().is_none()).collect();
@@ -167,13 +194,10 @@ pub async fn measure(
             .shared_traces
             .record_duplicates(&compared, |trace| seen.duplicates.contains(trace));
     }
-    stats.missing.extend(snapshot.thinned_note(window));
-    let partial = std::mem::take(&mut scan.sums.lock().partial);
-    Ok(MetricsAnswer {
-        partial,
-        stats,
-        unfinished_to: None,
-    })
+    stats
+        .missing
+        .extend(snapshot.thinned_note(window).filter(|_| !plan.collects()));
+    Ok(scan.answer(stats))
 }
 
 /// [`measure`] without the blocks. Leaders must have scanned for [`RemotePlan::LiveMetrics`].
@@ -190,7 +214,8 @@ pub(crate) async fn measure_live(
         scanners: None,
         ..context.clone()
     };
-    measure(&live, plan, &local_context, None).await
+    let joins = plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(&live, None, context).await);
+    scan_window(&live, plan, joins, &local_context, None).await
 }
 
 /// Aggregates some row groups of each block, and counts their spans with the block's fixed-point weight. Each row group
@@ -222,7 +247,7 @@ pub(crate) async fn measure_row_groups(
     stats: &mut ScanStats,
 ) -> Result<remote_scan::RemoteMatches> {
     // Row groups with possible duplicates are never sent, so no deduplication is needed here.
-    let split_handling = match plan.needs_whole_trace() {
+    let split_handling = match plan.needs_whole_trace() || !split.is_empty() {
         true => SplitTraceHandling::Join,
         false => SplitTraceHandling::Ignore,
     };
@@ -270,6 +295,31 @@ impl MetricsScan {
             }),
             observer,
             weights: BTreeMap::new(),
+        }
+    }
+
+    /// Begins with the leaders' aggregates.
+    async fn merge_scanned(
+        self: &Arc<Self>,
+        snapshot: &Snapshot,
+        context: &QueryContext,
+        stats: &mut ScanStats,
+    ) -> query::Result<()> {
+        let into = Arc::clone(self);
+        let merge = move |found: &[u8], budget: &Budget| match decode(found) {
+            Ok(WithComparisons(partial)) => {
+                into.merge_remote(remote_scan::RemoteMatches::Metrics(partial, Vec::new()), budget)
+            }
+            Err(_) => Ok(false),
+        };
+        snapshot.scanned.merge(&snapshot.tenant, context, stats, merge).await
+    }
+
+    fn answer(&self, stats: ScanStats) -> MetricsAnswer {
+        MetricsAnswer {
+            partial: std::mem::take(&mut self.sums.lock().partial),
+            stats,
+            unfinished_to: None,
         }
     }
 
@@ -357,7 +407,11 @@ impl ScanOperator for MetricsScan {
             },
             are_first: &|spans| self.seen.lock().insert_all(spans),
         };
-        let mut found = metrics_chunk(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        let measure = match self.split_handling {
+            SplitTraceHandling::Join => metrics_chunk_joining,
+            SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => metrics_chunk,
+        };
+        let mut found = measure(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
         if let Some(weight) = home.and_then(|block| self.weights.get(&block)) {
             found.partial.scale(*weight);
         }
@@ -383,11 +437,13 @@ impl ScanOperator for MetricsScan {
 
     fn runs_remotely(&self) -> bool {
         self.weights.is_empty()
+            && self.plan.listed_spans() <= remote_scan::LISTED_SPANS_MAX
             && (self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed())
     }
 
     fn runs_on_earlier_releases(&self) -> bool {
-        self.plan.may_travel()
+        let joins_parts = self.split_handling == SplitTraceHandling::Join && !self.plan.needs_whole_trace();
+        self.plan.may_travel() && self.plan.is_in_former_syntax() && !joins_parts
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {

@@ -100,7 +100,7 @@ impl RemotePlan {
     /// A range that includes the times of the spans that the plan is about.
     pub fn window(&self) -> TimeRange {
         match self {
-            Self::Search(plan) | Self::Lookup(plan, _) => plan.request().window,
+            Self::Search(plan) | Self::Lookup(plan, _) => plan.window(),
             Self::Metrics(plan) | Self::LiveMetrics(plan) => plan.intervals().window(),
             Self::TagNames(lookup, _) | Self::TagValues(lookup, _) => lookup.window,
             _ => TimeRange::ALWAYS,
@@ -111,6 +111,7 @@ impl RemotePlan {
     pub fn only_traces(&self) -> Option<Vec<TraceId>> {
         match self {
             Self::Search(plan) => plan.only_trace().map(|trace| vec![trace]),
+            Self::Metrics(plan) => plan.only_traces().map(<[_]>::to_vec),
             Self::Lookup(_, traces) => Some(traces.clone()),
             Self::Spans(trace, _) => Some(vec![*trace]),
             _ => None,

@@ -34,6 +34,8 @@ use crate::remote_plan::{Hidden, RemotePlan};
 use crate::stats::ScanStats;
 
 const FORMAT: u8 = 2;
+/// A plan with more followed links scans its blocks locally: they would travel with every few row groups.
+pub(crate) const LISTED_SPANS_MAX: usize = 4096;
 
 /// The nodes that can scan blocks for a query.
 pub trait RemoteScanners: fmt::Debug + Send + Sync {
@@ -143,7 +145,11 @@ impl RemoteScanResponse {
             }
             RemoteMatches::Metrics(partial, joins) => {
                 // Nodes below feature level 2 know only kind 1.
-                if partial.legs.iter().all(|leg| leg.comparison.attributes.is_empty()) {
+                if partial
+                    .legs
+                    .iter()
+                    .all(|leg| leg.comparison.attributes.is_empty() && leg.collected.is_empty())
+                {
                     1_u8.write(&mut out);
                     partial.write(&mut out);
                 } else {

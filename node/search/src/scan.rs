@@ -131,6 +131,7 @@ where
     F: Fn(&dyn Chunk, &mut T, &Budget) -> query::Result<()> + Send + Sync + 'static,
 {
     type Part = T;
+    const FOLDS_PARTS: bool = false;
 
     fn scan_chunk(&self, _: &Job, chunk: &dyn Chunk, part: &mut T, budget: &Budget) -> query::Result<ChunkOutcome> {
         (self.work)(chunk, part, budget)?;

@@ -124,13 +124,13 @@ async fn search_once(
         cutoff: plan
             .stops_within()
             .map(|time_max| Cutoff::new(&context.budget, time_max)),
-        ..Search::new(plan, None, observer)
+        ..Search::new(plan, context, None, observer)
     });
     search.merge_scanned(snapshot, context, &mut stats).await?;
     if let Some(trace) = plan.only_trace() {
         executor::run(snapshot, context, &search, vec![Job::Trace(trace)], &mut stats).await?;
     } else {
-        let window = plan.request().window;
+        let window = plan.window();
         let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
         while let Some((jobs, stage)) = planner.next(&mut stats).await {
             let later = stage.later;
@@ -171,7 +171,7 @@ pub async fn look_up(
     traces: &[TraceId],
     context: &QueryContext,
 ) -> Result<SearchAnswer> {
-    let (search, mut stats) = (Arc::new(Search::new(plan, None, None)), ScanStats::default());
+    let (search, mut stats) = (Arc::new(Search::new(plan, context, None, None)), ScanStats::default());
     search.merge_scanned(snapshot, context, &mut stats).await?;
     let jobs = traces.iter().copied().map(Job::Trace).collect();
     executor::run(snapshot, context, &search, jobs, &mut stats).await?;
@@ -190,7 +190,7 @@ pub(crate) async fn search_row_groups(
     context: &QueryContext,
     stats: &mut ScanStats,
 ) -> Result<remote_scan::RemoteMatches> {
-    let search = Arc::new(Search::new(plan, floor, None));
+    let search = Arc::new(Search::new(plan, context, floor, None));
     search.stages.enter(Stage {
         split,
         ..Stage::default()
@@ -228,9 +228,9 @@ impl Found {
 }
 
 impl Search {
-    fn new(plan: &Arc<SearchPlan>, floor: Option<Place>, observer: Option<SearchObserver>) -> Self {
+    fn new(plan: &SearchPlan, context: &QueryContext, floor: Option<Place>, observer: Option<SearchObserver>) -> Self {
         Self {
-            plan: Arc::clone(plan),
+            plan: Arc::new(plan.clone().at(context.scheduler.unix_nanos())),
             stages: Stages::default(),
             floor,
             found: Mutex::new(Found {
@@ -482,11 +482,11 @@ impl ScanOperator for Search {
     }
 
     fn runs_remotely(&self) -> bool {
-        self.stages.current().split.is_listed()
+        self.stages.current().split.is_listed() && self.plan.listed_spans() <= remote_scan::LISTED_SPANS_MAX
     }
 
     fn runs_on_earlier_releases(&self) -> bool {
-        true
+        self.plan.is_in_former_syntax()
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {

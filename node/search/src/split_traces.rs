@@ -24,6 +24,7 @@ use query::source::{Chunk, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock};
 
 use crate::chunk::TableChunk;
+use crate::chunk::folded::with_folded;
 use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
 use crate::error::{chain, is_unreadable, unreadable};
@@ -281,7 +282,9 @@ impl Groups {
             }
             let ids = number_traces(&mut sources, traces);
             let mut chunk = JoinedChunk::new(sources, ids, budget);
-            let stats = chunk.remove_duplicates().and_then(|()| visit(&chunk));
+            let stats = chunk
+                .remove_duplicates()
+                .and_then(|()| with_folded(&chunk, budget, &mut *visit));
             let unreadable = chunk.unreadable().and_then(|source| places[source]);
             match (stats, unreadable) {
                 (Err(error), Some(group)) if is_unreadable(&error) => {

@@ -1,4 +1,4 @@
-//! Trace lookup by id: collects a trace's spans from every block and tail, without duplicates.
+//! Trace lookup by id: collects a trace's spans from every block and tail, without duplicates and with one row each.
 //!
 //! Blocks are read concurrently, so a lookup in many blocks takes no longer than the slowest read.
 
@@ -158,6 +158,11 @@ async fn collect(
         if whole.is_cut {
             break;
         }
+    }
+    match block::parts::fold_table(&whole.spans) {
+        Ok(None) => {}
+        Ok(Some(folded)) => whole.spans = folded,
+        Err(error) => whole.missing.push(chain(&error)),
     }
     whole
 }

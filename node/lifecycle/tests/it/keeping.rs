@@ -236,3 +236,24 @@ async fn a_workers_result_is_not_committed_once_a_safeguard_of_the_leader_is_on(
     );
     assert_eq!(node.stored().await.len(), 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kept_trace_keeps_the_chain_of_traces_that_it_links_to() {
+    use opentelemetry_proto::tonic::trace::v1::span::Link;
+    let mut node = Node::new(ERRORS);
+    // Two chains, each through three blocks: 2 → 1 → 0, where 2 has failed, and 12 → 11 → 10.
+    for hop in 0..3 {
+        let spans = [hop, hop + 10].map(|trace| {
+            let mut span = span_of(trace, 0, 600 * u64::from(hop), if trace == 2 { 4 } else { 2 });
+            span.links.extend((hop > 0).then(|| Link {
+                trace_id: id(trace - 1).0.into(),
+                span_id: span.span_id.clone(),
+                ..Link::default()
+            }));
+            span
+        });
+        node.flush(&spans).await;
+    }
+    node.run_until(4 * DAY).await;
+    assert_eq!(node.stored().await, (0..3).map(|trace| (id(trace), 1)).collect());
+}

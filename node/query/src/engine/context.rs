@@ -13,6 +13,7 @@ use model::column::{Rows, Seconds, Values};
 use model::tree::{NONE, Node};
 use model::{Scope, SpanTimes, TraceId};
 
+use super::bound::Bindings;
 use super::physical::{LogicalType, Physical, row_values};
 use super::tree::Tree;
 use crate::budget::{BATCH, Budget};
@@ -29,6 +30,7 @@ pub(crate) struct Context<'c> {
     pub(crate) chunk: &'c dyn Chunk,
     pub(crate) budget: &'c Budget,
     pub(crate) rows: usize,
+    pub(super) bindings: Bindings,
     columns: RefCell<HashMap<ColumnRef, Physical<'c>>>,
     traces: OnceCell<TraceRows<'c>>,
     trace_starts: OnceCell<Cow<'c, [u64]>>,
@@ -124,6 +126,7 @@ impl<'c> Context<'c> {
             chunk,
             budget,
             rows: chunk.row_count(),
+            bindings: Bindings::default(),
             columns: RefCell::default(),
             traces: OnceCell::new(),
             trace_starts: OnceCell::new(),
@@ -135,14 +138,22 @@ impl<'c> Context<'c> {
         }
     }
 
+    pub(crate) fn with(mut self, bindings: &Bindings) -> Context<'c> {
+        self.bindings.clone_from(bindings);
+        self
+    }
+
     /// The physical columns of `column`, checked for length.
     pub(crate) fn columns(&self, column: &ColumnRef) -> Result<Physical<'c>> {
         if let Some(known) = self.columns.borrow().get(column) {
             return Ok(known.clone());
         }
         self.budget.check()?;
-        let columns = self.chunk.columns(column)?;
-        let columns = self.checked(columns)?;
+        let columns = match column {
+            ColumnRef::LinkWait => self.link_waits()?,
+            ColumnRef::Duration => self.with_time_so_far(self.checked(self.chunk.columns(column)?)?)?,
+            _ => self.checked(self.chunk.columns(column)?)?,
+        };
         self.columns.borrow_mut().insert(column.clone(), columns.clone());
         Ok(columns)
     }
@@ -158,8 +169,11 @@ impl<'c> Context<'c> {
             return Ok(known.clone());
         }
         self.budget.check()?;
-        let columns = self.chunk.columns_at(column, rows)?;
-        self.checked(columns)
+        match column {
+            ColumnRef::LinkWait => self.columns(column),
+            ColumnRef::Duration => self.with_time_so_far(self.checked(self.chunk.columns_at(column, rows)?)?),
+            _ => self.checked(self.chunk.columns_at(column, rows)?),
+        }
     }
 
     pub(crate) fn checked(&self, columns: Vec<model::column::ColumnCow<'c>>) -> Result<Physical<'c>> {
@@ -384,7 +398,12 @@ impl<'c> Context<'c> {
 
     /// A test of whether a row's span overlaps the window.
     pub(crate) fn overlap_test(&self, window: TimeRange) -> Result<impl Fn(u32) -> bool> {
-        let (starts, durations) = (self.starts()?, self.durations()?);
+        // A running span counts at its start alone, as in the times of its block.
+        let durations = match self.running_rows()?.is_empty() {
+            true => self.durations()?,
+            false => Ints::new(self.checked(self.chunk.columns(&ColumnRef::Duration)?)?)?,
+        };
+        let starts = self.starts()?;
         Ok(move |row| {
             let (start, end) = start_and_end(starts.get(row), durations.get(row));
             SpanTimes::new(start, end).overlaps(window.start_unix_nanos, window.end_unix_nanos)

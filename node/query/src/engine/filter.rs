@@ -10,6 +10,8 @@ use std::sync::Arc;
 use model::column::{self, ColumnView, DictView, Rows, Values, slice_at};
 use model::{SpanId, Value};
 
+use super::any_value;
+use super::bound::links_unresolved;
 use super::context::Context;
 use super::physical::{LogicalType, plain_value, raw_value};
 use super::read::{Group, Reader, Runner, intrinsic_column, intrinsic_repeats};
@@ -60,6 +62,13 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
         }
         Predicate::HasNoParentId => ctx.without_parent_ids()?,
         Predicate::IsRoot => ctx.roots()?.clone(),
+        Predicate::Linked(_, spans) => ctx.rows_among(spans.as_ref().ok_or_else(links_unresolved)?, within)?,
+        Predicate::Match(
+            Field {
+                name: Name::Any(scope), ..
+            },
+            matcher,
+        ) => any_value::rows(ctx, *scope, matcher, within)?,
         Predicate::Match(field, matcher) => match_field(ctx, field, matcher, within)?,
         Predicate::Exists(field) => match Reader::new(ctx, field, None)? {
             Reader::Columns {
@@ -109,11 +118,12 @@ fn cost(predicate: &Predicate) -> u8 {
         Predicate::All | Predicate::Nothing => 0,
         Predicate::Match(field, _) if field.needs_whole_trace() => 5,
         Predicate::Match(field, matcher) => match (&field.name, matcher) {
+            (Name::Any(_), _) => 4,
             (_, Matcher::Regex(_) | Matcher::NotRegex(_)) => 3,
             (Name::Attribute(Some(_), _), _) => 1,
             _ => 2,
         },
-        Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) => 2,
+        Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) | Predicate::Linked(..) => 2,
         Predicate::Not(inner) => cost(inner),
         Predicate::And(parts) | Predicate::Or(parts) => parts.iter().map(cost).max().unwrap_or(0),
         Predicate::PerSpan(_) => 6,
@@ -161,8 +171,11 @@ fn match_distinct_values(
             Some(found) => found,
             None => return Ok(None),
         },
-        Name::Attribute(..) | Name::Intrinsic(..) => return Ok(None),
+        Name::Attribute(..) | Name::Intrinsic(..) | Name::Any(_) => return Ok(None),
     };
+    if column == ColumnRef::Duration && !ctx.running_rows()?.is_empty() {
+        return Ok(None);
+    }
     // Rows that match without having a value cannot be found through the values.
     if (missing != Static::Nil && matcher.accepts_static(&missing)) || ctx.has_read(&column) {
         return Ok(None);
@@ -290,7 +303,12 @@ fn verdict(matcher: &Matcher, value: &Static, each: bool) -> Verdict {
 
 /// Returns the rows that have a value (only if `need_present`), and the rows whose value satisfies the matcher. Both
 /// sets are exact for the rows of `within`, and may contain others.
-fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_present: bool) -> Result<(RowSet, RowSet)> {
+pub(super) fn match_group(
+    within: &RowSet,
+    group: &Group<'_>,
+    matcher: &Matcher,
+    need_present: bool,
+) -> Result<(RowSet, RowSet)> {
     let rows = within.rows();
     let mut present = RowSet::empty(rows);
     let mut matched = RowSet::empty(rows);
@@ -298,7 +316,18 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
     let wants_all = matcher.wants_all() && !group.each;
     for column in group.columns.iter() {
         let view = column.view();
+        let needs_only_matches = !need_present && !wants_all;
+        if needs_only_matches && let Some(positions) = accepted_positions(&view.values, matcher, group.logical_type) {
+            positions.into_iter().for_each(|at| match view.rows {
+                Rows::All => matched.insert(at as u32),
+                Rows::Sparse(rows) => matched.insert(rows[at]),
+            });
+            continue;
+        }
         let judge = BoundMatcher::new(&view, matcher, group);
+        if needs_only_matches && matches!(view.values, Values::Dict { .. }) && !judge.by_id.contains(&Verdict::Yes) {
+            continue;
+        }
         match view.rows {
             Rows::All => {
                 matched.add_all(&judge.dense(within, |v| v == Verdict::Yes));
@@ -327,6 +356,15 @@ fn match_group(within: &RowSet, group: &Group<'_>, matcher: &Matcher, need_prese
         matched.remove_all(&failed);
     }
     Ok((present, matched))
+}
+
+/// The positions of the accepted values, if they are found without testing each.
+fn accepted_positions(values: &Values<'_>, matcher: &Matcher, logical_type: LogicalType) -> Option<Vec<usize>> {
+    match values {
+        Values::Bytes { offsets, bytes } => matcher.accepted_texts(offsets, bytes),
+        Values::Int(_) if logical_type == LogicalType::Plain && matcher.rejects_integers() => Some(Vec::new()),
+        _ => None,
+    }
 }
 
 /// The maximum number of distinct integers per column whose verdict is memoized: status codes are few, and ids never
@@ -449,6 +487,11 @@ impl<'v> BoundMatcher<'v> {
 
 fn dict_verdicts(dict: &DictView<'_>, matcher: &Matcher, logical_type: LogicalType, each: bool) -> Vec<Verdict> {
     match dict {
+        DictView::Bytes { offsets, bytes } if let Some(accepted) = matcher.accepted_texts(offsets, bytes) => {
+            let mut verdicts = vec![Verdict::No; dict.len()];
+            accepted.into_iter().for_each(|id| verdicts[id] = Verdict::Yes);
+            verdicts
+        }
         DictView::Bytes { offsets, bytes } => (0..dict.len())
             .map(|id| Verdict::of(matcher.accepts_bytes(slice_at(offsets, bytes, id))))
             .collect(),

@@ -53,6 +53,9 @@ impl Marks {
     /// The number of filters with a bit of their own; the rest share the last bit.
     const BITS: usize = 64;
 
+    /// The marks of a trace with parts of spans, which may add anything.
+    pub(crate) const ALL: Marks = Marks(u64::MAX);
+
     fn of(leaf: usize) -> Marks {
         Marks(1 << leaf.min(Self::BITS - 1))
     }
@@ -108,12 +111,21 @@ impl<'p, 'c> Run<'p, 'c> {
             any.add_all(&found);
             kept.push(found);
         }
+        let mut parts: BTreeMap<u32, Marks> = BTreeMap::new();
+        if let Some(is_split) = is_split.filter(|_| self.plan.may_gain_from(ctx.chunk)) {
+            let mut unfinished = ctx.unfinished_rows()?;
+            unfinished.intersect_with(&rows);
+            if !unfinished.is_empty() {
+                let (ids, traces) = (ctx.traces()?.ids, ctx.traces_of_rows(&unfinished)?);
+                let split = traces.iter().filter(|ordinal| is_split(&ids[*ordinal as usize]));
+                parts.extend(split.map(|ordinal| (ordinal, Marks::ALL)));
+            }
+        }
         let split_rows = match is_split {
             Some(is_split) if !any.is_empty() => self.split_rows(&any, is_split)?,
             _ => None,
         };
         let mut first_matches = RowSet::empty(ctx.rows);
-        let mut parts: BTreeMap<u32, Marks> = BTreeMap::new();
         for (i, (leaf, mut found)) in leaves.iter().zip(kept).enumerate() {
             if let Some(split_rows) = &split_rows {
                 let mut of_parts = found.clone();
@@ -335,7 +347,8 @@ impl<'p, 'c> Run<'p, 'c> {
                 let rhs = coalesce(self.spanset(rhs, ordinal, run, input)?);
                 Ok(match (op, lhs, rhs) {
                     (SpansetOp::And, Some(lhs), Some(rhs)) => coalesce(vec![lhs, rhs]).into_iter().collect(),
-                    (SpansetOp::And, ..) => Vec::new(),
+                    // The planner has made link operators into filters.
+                    (SpansetOp::And | SpansetOp::Link(..), ..) => Vec::new(),
                     (SpansetOp::Or, lhs, rhs) => coalesce(lhs.into_iter().chain(rhs).collect()).into_iter().collect(),
                     (SpansetOp::Structural(..), _, None) => Vec::new(),
                     (SpansetOp::Structural(relation, flavour), lhs, Some(rhs)) => {

@@ -16,6 +16,7 @@ impl Expected {
             self.structure |= field.of_parent;
             match &field.name {
                 Name::Attribute(scope, key) => self.columns.extend(attribute_columns(*scope, key)),
+                Name::Any(_) | Name::Intrinsic(Intrinsic::LinkWait, _) => {}
                 Name::Intrinsic(which, _) => self
                     .columns
                     .extend(intrinsic_column(*which).map(|(column, _, _)| column)),

@@ -6,7 +6,7 @@ use super::context::{Context, TraceRun, service_column, text_or_empty};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
 use super::tree::{NONE, Tree};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
 use crate::source::ColumnRef;
@@ -46,6 +46,8 @@ pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, LogicalTy
         Intrinsic::EventTimeSinceStart => (ColumnRef::EventTimeSinceStart, LogicalType::SignedDuration, Static::Nil),
         Intrinsic::LinkTraceId => (ColumnRef::LinkTraceId, LogicalType::Plain, Static::Nil),
         Intrinsic::LinkSpanId => (ColumnRef::LinkSpanId, LogicalType::Plain, Static::Nil),
+        Intrinsic::LinkWait => (ColumnRef::LinkWait, LogicalType::Duration, Static::Nil),
+        Intrinsic::Running => (ColumnRef::Unfinished, LogicalType::Plain, Static::Bool(false)),
         Intrinsic::InstrumentationName => (ColumnRef::InstrumentationName, LogicalType::Plain, empty),
         Intrinsic::InstrumentationVersion => (ColumnRef::InstrumentationVersion, LogicalType::Plain, empty),
         _ => return None,
@@ -53,8 +55,11 @@ pub(crate) fn intrinsic_column(which: Intrinsic) -> Option<(ColumnRef, LogicalTy
 }
 
 pub(crate) fn intrinsic_repeats(which: Intrinsic) -> bool {
-    use Intrinsic::{EventName, EventTimeSinceStart, LinkSpanId, LinkTraceId};
-    matches!(which, EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId)
+    use Intrinsic::{EventName, EventTimeSinceStart, LinkSpanId, LinkTraceId, LinkWait};
+    matches!(
+        which,
+        EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId | LinkWait
+    )
 }
 
 impl<'c> Reader<'c> {
@@ -103,6 +108,7 @@ impl<'c> Reader<'c> {
                 }
                 None => Reader::Computed(*which),
             },
+            Name::Any(_) => return Err(Error::invalid("any attribute can only be a condition of a filter")),
         })
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{SpanId, TraceId};
 
+use super::any_value::Matched;
 use super::context::{Context, Ints, Summary, TraceRun, service_column, text_or_empty};
 use super::physical::{LogicalType, Physical, row_values};
 use super::pipeline::{Marks, Run, Spanset};
@@ -132,7 +133,7 @@ pub fn search_chunk(
     floor: Option<Place>,
     budget: &Budget,
 ) -> Result<ChunkFinds> {
-    let ctx = Context::new(chunk, budget);
+    let ctx = Context::new(chunk, budget).with(&search.bindings);
     let Finds {
         whole,
         split,
@@ -200,7 +201,7 @@ pub(crate) fn find(
         });
     }
 
-    let window = search.request.window;
+    let window = search.window();
     if !window.overlaps(&chunk.time_range()) {
         return Ok(finds);
     }
@@ -345,6 +346,9 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
         .iter()
         .map(|field| Ok((shown_key(field), Reader::new(ctx, field, Some(&shown_rows))?)))
         .collect::<Result<_>>()?;
+    let conditions = search.plan.any_value_conditions().into_iter();
+    let matched = conditions.map(|(scope, matcher)| Matched::new(ctx, scope, matcher, &shown_rows));
+    let matched = matched.collect::<Result<Vec<_>>>()?;
     let names = ctx.columns_at(&ColumnRef::Name, &named_rows)?;
     let services = ctx.columns_at(&service_column(), &all)?;
     let statuses = ctx.columns_at(&ColumnRef::Status, &all)?;
@@ -365,7 +369,7 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
                     name: name(row),
                     start_unix_nanos: starts.get_sparse(row).cast_unsigned(),
                     duration_nanos: durations.get_sparse(row).max(0).cast_unsigned(),
-                    attributes: show(ctx, &shown, row)?,
+                    attributes: show(ctx, &shown, &matched, row)?,
                 });
             }
             let matched = u32::try_from(set.positions.len()).unwrap_or(u32::MAX);
@@ -476,13 +480,24 @@ fn shown_key(field: &Field) -> String {
     }
 }
 
-fn show<'c>(ctx: &Context<'c>, shown: &[(String, Reader<'c>)], row: u32) -> Result<Vec<(String, Static)>> {
+fn show<'c>(
+    ctx: &Context<'c>,
+    shown: &[(String, Reader<'c>)],
+    matched: &[Matched<'_, 'c>],
+    row: u32,
+) -> Result<Vec<(String, Static)>> {
     let mut attributes: Vec<(String, Static)> = Vec::new();
+    let mut values = Vec::new();
     for (key, reader) in shown {
-        let value = reader.read(ctx, row)?.value.shown();
+        values.push((key.clone(), reader.read(ctx, row)?.value.shown()));
+    }
+    for matched in matched {
+        values.extend(matched.of(ctx, row)?);
+    }
+    for (key, value) in values {
         // A query may mention both `.x` and `span.x`, which then have the same key and value.
-        if value != Static::Nil && !attributes.iter().any(|(k, v)| k == key && *v == value) {
-            attributes.push((key.clone(), value));
+        if value != Static::Nil && !attributes.iter().any(|(k, v)| *k == key && *v == value) {
+            attributes.push((key, value));
         }
     }
     Ok(attributes)

@@ -52,6 +52,7 @@ impl Run<'_, '_> {
         both.add_all(&rhs);
         match op {
             SpansetOp::Or => Ok(both),
+            SpansetOp::Link(..) => Err(Error::inconsistent("a link operator was not planned as a filter")),
             SpansetOp::And => {
                 let mut traces = ctx.traces_of_rows(&lhs)?;
                 traces.intersect_with(&ctx.traces_of_rows(&rhs)?);

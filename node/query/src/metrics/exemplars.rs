@@ -76,7 +76,7 @@ fn packed((group, index): (u32, u32)) -> u64 {
 }
 
 /// Hashes the whole id, so that ids with one equal half differ.
-fn hash(id: &TraceId) -> u64 {
+pub(crate) fn hash(id: &TraceId) -> u64 {
     let id = id.to_u128();
     mix(id as u64 ^ mix((id >> 64) as u64))
 }

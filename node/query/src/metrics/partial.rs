@@ -9,6 +9,7 @@ use model::{SpanId, TraceId};
 use super::attributes::Comparison;
 use super::exemplars::{ExemplarTraces, Rank};
 use super::sketch::Sketch;
+use crate::links::Collected;
 use crate::value::Static;
 
 /// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
@@ -271,6 +272,8 @@ pub struct LegPartial {
     pub chosen: ExemplarTraces,
     /// For `compare()`.
     pub comparison: Comparison,
+    /// For a scan that follows links.
+    pub collected: Collected,
 }
 
 impl LegPartial {
@@ -308,6 +311,7 @@ impl LegPartial {
         self.shrink(series_max);
         self.chosen.merge(other.chosen);
         self.comparison.merge(other.comparison);
+        self.collected.merge(other.collected);
     }
 }
 
@@ -380,7 +384,11 @@ impl MetricsPartial {
                 .flat_map(Timeline::values)
                 .map(Bucket::held_bytes)
                 .sum::<usize>();
-            groups + leg.groups.len() * 96 + leg.chosen.hashes.len() * 16 + leg.comparison.held_bytes()
+            groups
+                + leg.groups.len() * 96
+                + leg.chosen.hashes.len() * 16
+                + leg.comparison.held_bytes()
+                + leg.collected.held_bytes()
         };
         self.legs.iter().map(leg_bytes).sum()
     }

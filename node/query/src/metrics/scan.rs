@@ -77,22 +77,60 @@ pub fn metrics_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
+    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), budget)
+}
+
+/// [`metrics_chunk`] for a scan that joins split traces whatever the plan, because their spans may lie in parts.
+pub fn metrics_chunk_joining(
+    plan: &MetricsPlan,
+    chunk: &dyn Chunk,
+    elsewhere: Option<&Elsewhere<'_>>,
+    budget: &Budget,
+) -> Result<ChunkMetrics> {
+    measure_chunk(
+        plan,
+        chunk,
+        elsewhere,
+        plan.needs_whole_trace() || elsewhere.is_some(),
+        budget,
+    )
+}
+
+/// All pipelines must see a trace the same way, so `needs_whole` holds for all of them.
+fn measure_chunk(
+    plan: &MetricsPlan,
+    chunk: &dyn Chunk,
+    elsewhere: Option<&Elsewhere<'_>>,
+    needs_whole: bool,
+    budget: &Budget,
+) -> Result<ChunkMetrics> {
     let mut found = ChunkMetrics {
         partial: MetricsPartial::new(plan),
         ..ChunkMetrics::default()
     };
-    let ctx = Context::new(chunk, budget);
+    let ctx = Context::new(chunk, budget).with(&plan.bindings);
     if ctx.rows == 0 {
         return Ok(found);
     }
     found.inspected.spans = ctx.rows as u64;
-    // All pipelines must see a trace the same way, so if any of them needs it joined, all use the joined trace.
-    let needs_whole = plan.needs_whole_trace();
     // Structural relations between spans are computed from their rows.
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
     let traces = elsewhere.is_some() || plan.legs.iter().any(needs_traces);
     chunk.expect(&expected_first(&ctx, plan, traces))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
+    match &plan.collection {
+        None => {
+            let mut parts = RowSet::empty(ctx.rows);
+            let uncounted = ctx
+                .unfinished()?
+                .into_iter()
+                .filter(|(_, is_running)| !(*is_running && plan.counts_running));
+            uncounted.for_each(|(row, _)| parts.insert(row));
+            in_time.remove_all(&parts);
+        }
+        Some(collection) if let Some(spans) = collection.only_spans() => in_time = ctx.rows_among(spans, &in_time)?,
+        Some(_) => {}
+    }
     if let Some(elsewhere) = elsewhere.filter(|_| !needs_whole) {
         in_time.remove_all(&seen_before(&ctx, elsewhere, &in_time)?);
     }
@@ -107,9 +145,9 @@ pub fn metrics_chunk(
             _ => {
                 let run = Run::new(&ctx, &leg.spans);
                 for (ordinal, marks) in run.evaluate_filters(is_split, None)? {
-                    // A trace's spans inside the window are counted where they are stored; a part without any is
-                    // irrelevant.
-                    if !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)) {
+                    // A trace's spans inside the window are counted where they are stored; a piece without any is
+                    // irrelevant, unless it adds to them.
+                    if marks != Marks::ALL && !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)) {
                         continue;
                     }
                     split.insert(ctx.trace_id(ordinal)?, (ctx.trace_starts()?[ordinal as usize], marks));
@@ -121,7 +159,9 @@ pub fn metrics_chunk(
             }
         };
         rows.intersect_with(&in_time);
-        if !rows.is_empty() {
+        if let Some(collection) = plan.collection.as_ref().filter(|_| !rows.is_empty()) {
+            partial.collected = collection.collect(&ctx, &rows)?;
+        } else if !rows.is_empty() {
             chunk.expect(&expected_of(&ctx, plan, leg))?;
             measure(&ctx, plan, leg, &rows, partial)?;
         }

@@ -65,7 +65,7 @@ impl Intervals {
 impl MetricsPlan {
     /// The pipelines in the order of the query, if summaries can answer all of them.
     pub fn summary_pipelines(&self) -> Option<Vec<SummaryPipeline>> {
-        if self.sampling.is_some() {
+        if self.sampling.is_some() || self.links.is_some() || self.counts_running || self.collection.is_some() {
             return None;
         }
         self.legs

@@ -72,6 +72,7 @@ fn explain_filter(filter: &Predicate, lines: &mut Vec<String>) {
         }
         Predicate::Not(inner) => return explain_filter(inner, lines),
         Predicate::HasNoParentId | Predicate::IsRoot => format!("{filter}: column"),
+        Predicate::Linked(..) => format!("{filter}: links followed first, then index, bloom"),
         Predicate::PerSpan(program) => format!("{{ {} }}: per span", program.expr),
         Predicate::Exists(field) => format!("{filter}: {}", access_paths(field, None)),
         Predicate::Match(field, matcher) => format!("{filter}: {}", access_paths(field, Some(matcher))),
@@ -90,6 +91,8 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
     let columns: Vec<ColumnRef> = match &field.name {
         _ if field.of_parent => return "per span".to_owned(),
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Any(_) if is_one_text => return "every key: index, bloom, dictionary".to_owned(),
+        Name::Any(_) => return "every key: index, dictionary".to_owned(),
         Name::Intrinsic(which, _) => match (intrinsic_column(*which), which) {
             (Some((column, ..)), _) => vec![column],
             (None, Intrinsic::TraceId) if is_one_text => return "index, bloom, per trace".to_owned(),

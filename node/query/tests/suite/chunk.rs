@@ -400,7 +400,10 @@ impl Chunk for MemoryChunk {
                 vec![Column { rows, values }]
             }
             ColumnRef::Attribute(scope, key) => self.scope_columns(*scope, key),
-            ColumnRef::TraceId => Vec::new(),
+            // The tests of `search` cover parts and links, on real blocks.
+            ColumnRef::TraceId | ColumnRef::Unfinished | ColumnRef::Events | ColumnRef::Links | ColumnRef::LinkWait => {
+                Vec::new()
+            }
         };
         Ok(columns
             .into_iter()

@@ -1,7 +1,11 @@
 //! The reference evaluator for differential tests: walks the AST over owned spans, one trace at a time, with no columns
 //! and no plan.
 
+#[path = "naive_links.rs"]
+mod links;
+
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use model::Value;
 use query::SearchRequest;
@@ -65,6 +69,10 @@ pub(crate) struct Trace {
     parents: Vec<Option<usize>>,
     left: Vec<i64>,
     right: Vec<i64>,
+    /// For each span.
+    pub(crate) is_running: Vec<bool>,
+    /// The spans of all traces.
+    store: Rc<[Span]>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -77,6 +85,7 @@ pub(crate) struct Set {
 type Values = (Vec<Static>, bool);
 
 pub(crate) fn traces(spans: &[Span]) -> Vec<Trace> {
+    let store: Rc<[Span]> = spans.into();
     let mut by_id: BTreeMap<u8, Vec<Span>> = BTreeMap::new();
     spans
         .iter()
@@ -88,6 +97,8 @@ pub(crate) fn traces(spans: &[Span]) -> Vec<Trace> {
             let parents = parents(&spans);
             let n = spans.len();
             let mut trace = Trace {
+                is_running: spans.iter().map(Span::is_running).collect(),
+                store: Rc::clone(&store),
                 spans,
                 parents,
                 left: vec![0; n],
@@ -106,19 +117,26 @@ pub(crate) fn traces(spans: &[Span]) -> Vec<Trace> {
 
 /// The result of a search, newest first.
 pub(crate) fn search(query: &Query, request: &SearchRequest, spans: &[Span]) -> Vec<TraceMatch> {
+    search_at(0, query, request, spans)
+}
+
+/// [`search`] with running spans that have lasted until `now`.
+pub(crate) fn search_at(now: u64, query: &Query, request: &SearchRequest, spans: &[Span]) -> Vec<TraceMatch> {
     let Body::Search(pipeline) = &query.body else {
         panic!("not a search: {query}")
     };
     let window = request.window;
     let mut found: Vec<TraceMatch> = traces(spans)
-        .iter()
+        .into_iter()
         .filter(|trace| {
             trace
                 .spans
                 .iter()
                 .any(|s| s.start <= window.end_unix_nanos && s.end() >= window.start_unix_nanos)
         })
-        .filter_map(|trace| {
+        .filter_map(|mut trace| {
+            let running = trace.spans.iter_mut().filter(|span| span.is_running());
+            running.for_each(|span| span.duration += now as i64);
             let sets = trace.run(pipeline);
             (!sets.is_empty()).then(|| trace.answer(query, request, sets))
         })
@@ -225,8 +243,12 @@ impl Trace {
             }
             SpansetExpr::Pipeline(pipeline) => self.stages(pipeline, input.clone()),
             SpansetExpr::Op { op, lhs, rhs } => {
+                let sides = (&**lhs, &**rhs);
                 let (lhs, rhs) = (coalesce(self.spanset(lhs, input)), coalesce(self.spanset(rhs, input)));
                 match op {
+                    SpansetOp::Link(to, both) => {
+                        keep(self.linked((*to, *both), sides, input), input.attributes.clone())
+                    }
                     SpansetOp::And if lhs.is_none() || rhs.is_none() => vec![],
                     SpansetOp::And | SpansetOp::Or => {
                         coalesce(lhs.into_iter().chain(rhs).collect()).into_iter().collect()
@@ -385,6 +407,12 @@ impl Trace {
                 })
             }
             Expr::Compare { op, lhs, rhs } => {
+                if let Expr::Field(Field {
+                    name: Name::Any(scope), ..
+                }) = &**lhs
+                {
+                    return truth(self.holds_for_any(*scope, *op, rhs, at));
+                }
                 let nil = |side: &Expr| *side == Expr::Static(Static::Nil);
                 let (left, right) = (self.value(lhs, at), self.value(rhs, at));
                 if nil(lhs) || nil(rhs) {
@@ -454,6 +482,7 @@ impl Trace {
                 }
                 (vec![], false)
             }
+            Name::Any(_) => (vec![], false),
             Name::Intrinsic(which, _) => self.intrinsic(*which, at),
         }
     }
@@ -500,6 +529,8 @@ impl Trace {
                 .iter()
                 .map(|l| Static::str(&span_id(l.span).to_string()))
                 .collect(),
+            Intrinsic::Running => vec![Static::Bool(self.is_running[at])],
+            Intrinsic::LinkWait => return (self.waits(span), true),
             Intrinsic::InstrumentationName => text(&span.library.0),
             Intrinsic::InstrumentationVersion => text(&span.library.1),
         };

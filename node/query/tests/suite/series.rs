@@ -21,7 +21,7 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
     let points = intervals.count() as usize;
     for trace in naive::traces(spans) {
         let kept: BTreeSet<usize> = trace.run(pipeline).into_iter().flat_map(|set| set.spans).collect();
-        for at in kept {
+        for at in kept.into_iter().filter(|at| !trace.is_running[*at]) {
             let start = trace.spans[at].start;
             let Some(index) = (0..points).find(|i| {
                 let end = intervals.timestamp_unix_nanos(*i as u32);

@@ -76,6 +76,11 @@ pub(crate) fn span_id(n: u8) -> SpanId {
 }
 
 impl Span {
+    /// Whether the span was sent without its end.
+    pub(crate) fn is_running(&self) -> bool {
+        self.start > 0 && self.start.checked_add_signed(self.duration) == Some(0)
+    }
+
     pub(crate) fn duration_nanos(&self) -> u64 {
         u64::try_from(self.duration).unwrap_or(0)
     }

@@ -75,14 +75,22 @@ impl ColumnGather {
 
 /// The values of a chunk's `columns` at the ascending `rows`. Row numbers are preserved.
 pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> Arc<[Arc<Column>]> {
-    let run = |rows: &[u32]| RowRun {
-        rows: rows[0]..rows[0] + rows.len() as u32,
-        at: rows[0],
-    };
-    let runs: Vec<RowRun> = rows.chunk_by(|row, next| row + 1 == *next).map(run).collect();
+    let runs = runs_of(rows.iter().map(|row| (*row, *row)));
     let mut gather = ColumnGather::default();
     columns.iter().for_each(|column| gather.add(&column.view(), &runs));
     gather.finish(row_count).map(Arc::new).collect()
+}
+
+/// Joins ascending pairs of an output row and its source row into runs.
+pub(super) fn runs_of(rows: impl Iterator<Item = (u32, u32)>) -> Vec<RowRun> {
+    let mut runs: Vec<RowRun> = Vec::new();
+    for (at, row) in rows {
+        match runs.last_mut() {
+            Some(last) if last.rows.end == row && last.at + last.rows.len() as u32 == at => last.rows.end += 1,
+            _ => runs.push(RowRun { rows: row..row + 1, at }),
+        }
+    }
+    runs
 }
 
 /// The output rows of a column's values at `runs`, and the positions of those values.

@@ -4,33 +4,30 @@
 use model::TraceId;
 use query::budget::Budget;
 use query::source::Chunk;
-use shard::blocks::OpenBlock;
 
+use super::folded::{self, with_folded};
 use super::joined::{InputChunk, JoinedChunk, Run, Source};
 
-/// The part of the sorted list `hidden` that may be in a row group: empty if its index and filter exclude all of it.
-pub(crate) fn in_row_group<'h>(hidden: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {
-    let Some(fence) = block.index().fences().get(group) else {
-        return hidden;
-    };
-    let hidden = &hidden[hidden.partition_point(|trace| *trace < fence.first_trace)..];
-    let hidden = &hidden[..hidden.partition_point(|trace| *trace <= fence.last_trace)];
-    // With more hidden traces than rows, reading the row group's trace ids is cheaper than probing the filter.
-    let may_overlap =
-        hidden.len() > fence.rows as usize || hidden.iter().any(|trace| block.filters().may_contain_trace(trace));
-    if may_overlap { hidden } else { &[] }
-}
-
 /// Calls `visit` with the chunk's rows that belong to no trace in `hidden`, and to one in `only` if that is given. Both
-/// lists are sorted.
+/// lists are sorted. With `folds`, parts of a span become one row.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
     only: Option<&[TraceId]>,
+    folds: bool,
     input: InputChunk<'_>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
-    if hidden.is_empty() && only.is_none() {
+    // Rows in preorder cannot be folded in place; they are joined first.
+    let (is_table, is_unfolded_group) = match input {
+        InputChunk::Table(_) => (true, false),
+        InputChunk::Group(group) => (false, folds && !group.is_folded() && !folded::groups(group)?.is_empty()),
+    };
+    let visit = |chunk: &dyn Chunk| match (is_table && folds) || is_unfolded_group {
+        true => with_folded(chunk, budget, visit),
+        false => visit(chunk),
+    };
+    if hidden.is_empty() && only.is_none() && !is_unfolded_group {
         return visit(input.chunk());
     }
     let traces = input.chunk().traces()?;
@@ -44,7 +41,7 @@ pub(crate) fn without<T>(
         Some(ids.len() as u32 - 1)
     };
     let numbers: Vec<Option<u32>> = traces.ids.iter().map(number).collect();
-    if ids.len() == numbers.len() {
+    if ids.len() == numbers.len() && !is_unfolded_group {
         return visit(input.chunk());
     }
     let (mut runs, mut end) = (Vec::new(), 0);

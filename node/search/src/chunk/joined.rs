@@ -16,14 +16,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use hashbrown::{HashMap, HashSet};
-use model::column::{Column, ColumnCow, Dict, DictView, OwnedValues, Rows, Values};
-use model::{Scope, TraceId, Value};
+use model::column::{Column, ColumnCow, Dict, OwnedValues, Rows, Values};
+use model::{Scope, TraceId};
 use parking_lot::Mutex;
 use query::budget::{BATCH, Budget};
 use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
 use super::TableChunk;
+use super::folded::Cell;
 use super::gather::{ColumnGather, RowRun};
 use super::row_group::{RowGroupChunk, prefetch_all};
 use crate::error::is_unreadable;
@@ -199,7 +200,7 @@ impl<'a> JoinedChunk<'a> {
             .collect())
     }
 
-    /// The subset of `rows` that duplicate a span of an earlier source (same id, kind and start).
+    /// The subset of `rows` that duplicate a finished span of an earlier source (same id, kind and start).
     fn duplicates(&self, rows: &[u32]) -> query::Result<BTreeSet<u32>> {
         let mut duplicates = BTreeSet::new();
         if rows.is_empty() {
@@ -210,9 +211,12 @@ impl<'a> JoinedChunk<'a> {
             self.numbers(&ColumnRef::Kind, rows)?,
             self.numbers(&ColumnRef::Start, rows)?,
         );
+        // Folding drops what parts repeat.
+        let parts = self.columns(&ColumnRef::Unfinished)?;
+        let is_finished = |(_, row): &(usize, &u32)| Cell::at(&parts, **row) == Cell::Absent;
         let mut source_by_key: HashMap<(SpanIdentity, i64, i64), usize> = HashMap::new();
         let mut source = 0;
-        for (at, row) in rows.iter().enumerate() {
+        for (at, row) in rows.iter().enumerate().filter(is_finished) {
             source = self.source_of(*row, source);
             let first_source = source_by_key
                 .entry((names[at], kinds[at], starts[at]))
@@ -255,25 +259,8 @@ impl<'a> JoinedChunk<'a> {
 
     /// The integer values at these rows; 0 for a row without one.
     fn numbers(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<i64>> {
-        let columns = self.gather(column, Some(rows), Use::Again)?;
-        let number = |row: &u32| {
-            columns.iter().find_map(|column| {
-                let view = column.view();
-                let at = position(view.rows, *row)?;
-                match view.values {
-                    Values::Int(values) => values.get(at).copied(),
-                    Values::Dict {
-                        ids,
-                        dict: DictView::Values(values),
-                    } => match values.get(*ids.get(at)? as usize)? {
-                        Some(Value::Int(value)) => Some(*value),
-                        _ => None,
-                    },
-                    _ => None,
-                }
-            })
-        };
-        Ok(rows.iter().map(|row| number(row).unwrap_or_default()).collect())
+        let columns = owned(self.gather(column, Some(rows), Use::Again)?);
+        Ok(rows.iter().map(|row| Cell::at(&columns, *row).int()).collect())
     }
 
     /// The runs of `wanted` rows in a source; `None` selects all rows.
@@ -386,6 +373,7 @@ impl<'a> JoinedChunk<'a> {
     fn read(&self, column: &ColumnRef, wanted: Option<&[u32]>) -> query::Result<Vec<ColumnCow<'_>>> {
         let columns = match column {
             ColumnRef::ParentSpanId => self.parent_ids(wanted)?,
+            ColumnRef::Unfinished if !self.may_contain(column, &Static::Bool(true)) => Vec::new(),
             _ => self.gather(column, wanted, Use::Again)?,
         };
         let bytes = columns.iter().map(Column::heap_bytes).sum();
@@ -514,6 +502,12 @@ impl Chunk for JoinedChunk<'_> {
         self.sources
             .iter()
             .any(|source| source.input.chunk().may_contain(column, value))
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        self.sources
+            .iter()
+            .any(|source| source.input.chunk().may_add_to_spans())
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -112,6 +112,16 @@ fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u
     offsets.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
 }
 
+/// The raw column from which `column` is decoded, if that is the events or the links.
+pub(super) fn messages_of(column: &ColumnRef) -> Option<ColumnRef> {
+    use ColumnRef::{Attribute, EventName, EventTimeSinceStart, Events, LinkSpanId, LinkTraceId, Links};
+    match column {
+        Events | EventName | EventTimeSinceStart | Attribute(Scope::Event, _) => Some(Events),
+        Links | LinkTraceId | LinkSpanId | Attribute(Scope::Link, _) => Some(Links),
+        _ => None,
+    }
+}
+
 /// Decodes a column of events or links from their messages; `start` gives the start of a row's span.
 pub(super) fn columns(
     raw: RawRows<'_>,
@@ -119,6 +129,10 @@ pub(super) fn columns(
     start: impl Fn(u32) -> u64,
 ) -> Result<Vec<Column>, Malformed> {
     Ok(match column {
+        ColumnRef::Events | ColumnRef::Links if !raw.rows.is_empty() => {
+            let (offsets, bytes) = (raw.offsets.to_vec(), raw.bytes.to_vec());
+            vec![sparse(raw.rows.to_vec(), OwnedValues::Raw { offsets, bytes })]
+        }
         ColumnRef::EventName => vec![event_names(raw)?],
         ColumnRef::EventTimeSinceStart => vec![event_times(raw, start)?],
         ColumnRef::LinkTraceId => vec![link_ids(raw, field::LINK_TRACE_ID, OwnedValues::Fixed16)?],

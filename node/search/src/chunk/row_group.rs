@@ -11,6 +11,7 @@
 
 mod attributes;
 mod messages;
+mod parts;
 mod prefetch;
 mod pruning;
 mod sorted;
@@ -33,6 +34,7 @@ use query::value::Static;
 use shard::blocks::OpenBlock;
 
 pub(crate) use self::prefetch::prefetch_all;
+pub(crate) use self::pruning::traces_in_row_group;
 use self::stored::Stored;
 use super::gather::only_rows;
 use crate::caches::QueryCaches;
@@ -270,6 +272,7 @@ impl RowGroupChunk {
             Stored::Owner(field, owners) => self.resource_field(field, &owners),
             Stored::ScopeText(number) => self.scope_text(number),
             Stored::Nested(field) => self.read_nested(field, column),
+            Stored::Unfinished => self.read_unfinished(),
             Stored::Absent | Stored::TraceId => Ok(Vec::new()),
         }
     }
@@ -433,7 +436,7 @@ impl RowGroupChunk {
                 vec![self.fetch_fields(&[field], read)?]
             }
             Stored::Absent => Vec::new(),
-            Stored::ScopeText(_) | Stored::Nested(_) | Stored::TraceId => return Ok(None),
+            Stored::ScopeText(_) | Stored::Nested(_) | Stored::Unfinished | Stored::TraceId => return Ok(None),
         }))
     }
 }
@@ -578,6 +581,9 @@ impl Chunk for RowGroupChunk {
     }
 
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        if *column == ColumnRef::Unfinished && self.lacks_parts() {
+            return Ok(Vec::new());
+        }
         if let Some(ids) = self.parent_ids(column) {
             return Ok(vec![ids]);
         }
@@ -614,6 +620,14 @@ impl Chunk for RowGroupChunk {
 
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         self.may_hold(column, value)
+    }
+
+    fn may_hold_any(&self, traces: &[model::TraceId]) -> bool {
+        !traces_in_row_group(traces, &self.block, self.group).is_empty()
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        self.block.index().may_add_to_spans()
     }
 
     fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {

@@ -31,7 +31,7 @@ const CASES: u32 = 120;
 
 /// The step that follows a batch.
 #[derive(Debug, Clone, Copy)]
-enum Step {
+pub(crate) enum Step {
     Nothing,
     /// The block stays in the spool, as during an outage of the object store.
     Cut,
@@ -39,28 +39,28 @@ enum Step {
 }
 
 #[derive(Debug, Clone)]
-struct Query {
-    text: String,
-    limit: usize,
-    spans_per_spanset: usize,
-    window: TimeRange,
+pub(crate) struct Query {
+    pub(crate) text: String,
+    pub(crate) limit: usize,
+    pub(crate) spans_per_spanset: usize,
+    pub(crate) window: TimeRange,
 }
 
 #[derive(Debug, Clone)]
-struct Case {
-    spans: Vec<Span>,
+pub(crate) struct Case {
+    pub(crate) spans: Vec<Span>,
     /// Where the spans are split into requests, and the step after each request.
-    requests: Vec<(Index, Step)>,
+    pub(crate) requests: Vec<(Index, Step)>,
     /// Spans that are resent in another request at the end.
-    resent: Vec<Index>,
+    pub(crate) resent: Vec<Index>,
     /// One bit per block, oldest first: set if the block has no list of its split traces.
-    unlisted: u8,
-    searches: Vec<Query>,
+    pub(crate) unlisted: u8,
+    pub(crate) searches: Vec<Query>,
     /// Metrics queries, with the step in nanoseconds.
-    metrics: Vec<(String, u64)>,
+    pub(crate) metrics: Vec<(String, u64)>,
 }
 
-fn any_case() -> impl Strategy<Value = Case> {
+pub(crate) fn any_case() -> impl Strategy<Value = Case> {
     let step = prop_oneof![2 => Just(Step::Nothing), 1 => Just(Step::Cut), 2 => Just(Step::Flush)];
     let window = prop_oneof![
         2 => Just(TimeRange::ALWAYS),
@@ -156,7 +156,7 @@ fn otlp(span: &Span) -> OtlpSpan {
 }
 
 /// One request with these spans. Adjacent spans with the same resource and scope are grouped.
-fn body<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<u8> {
+pub(crate) fn body<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<u8> {
     let spans: Vec<&Span> = spans.into_iter().collect();
     let resource_spans = spans
         .chunk_by(|a, b| a.resource == b.resource)
@@ -184,7 +184,7 @@ fn body<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Vec<u8> {
     ExportTraceServiceRequest { resource_spans }.encode_to_vec()
 }
 
-async fn ingest(case: &Case) -> Fixture {
+pub(crate) async fn ingest(case: &Case) -> Fixture {
     let mut fixture = Fixture::new();
     let mut requests: Vec<(usize, Step)> = case
         .requests
@@ -288,6 +288,10 @@ fn env_number(name: &str, default: u32) -> u32 {
 
 #[test]
 fn queries_over_blocks_spool_and_live_spans_match_the_naive_evaluator() {
+    run_cases(any_case(), async |case| check(&case).await);
+}
+
+pub(crate) fn run_cases<S: Strategy>(cases: S, check: impl AsyncFn(S::Value) -> Result<(), TestCaseError>) {
     let mut seed = [0; 32];
     seed[..4].copy_from_slice(&env_number("RANDOM_SEED", 1).to_le_bytes());
     let config = ProptestConfig {
@@ -302,7 +306,7 @@ fn queries_over_blocks_spool_and_live_spans_match_the_naive_evaluator() {
         .enable_all()
         .build()
         .unwrap();
-    if let Err(error) = runner.run(&any_case(), |case| runtime.block_on(check(&case))) {
+    if let Err(error) = runner.run(&cases, |case| runtime.block_on(check(case))) {
         panic!("{error}");
     }
 }

@@ -295,8 +295,12 @@ impl Fixture {
 
     /// The spans of a trace, sorted by id and content.
     pub(crate) async fn trace(&self, trace: u8) -> Vec<Span> {
+        self.trace_of(trace_id(trace)).await
+    }
+
+    pub(crate) async fn trace_of(&self, trace: model::TraceId) -> Vec<Span> {
         let snapshot = self.snapshot().await;
-        let whole = whole_trace(&snapshot, &self.blocks, trace_id(trace), TraceSources::ALL, u64::MAX).await;
+        let whole = whole_trace(&snapshot, &self.blocks, trace, TraceSources::ALL, u64::MAX).await;
         assert_eq!(whole.missing, Vec::<String>::new());
         let mut spans: Vec<Span> = (0..whole.spans.len() as u32)
             .map(|row| {

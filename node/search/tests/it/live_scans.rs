@@ -494,3 +494,69 @@ async fn the_bytes_between_nodes_do_not_grow_with_the_live_spans() {
     let (few, many) = (bytes_between_nodes(12).await, bytes_between_nodes(120).await);
     assert!(many < few + few / 10 && many < 20_000, "{few} and {many} bytes");
 }
+
+/// Each trace has a span whose error comes in a later part, and that links to the next trace.
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_fold_parts_and_follow_links_as_one_node_does() {
+    use opentelemetry_proto::tonic::trace::v1::Status;
+    use opentelemetry_proto::tonic::trace::v1::span::Link;
+    let finished = Vec::from_iter((0..TRACES).map(|trace| Span {
+        status: None,
+        links: vec![Link {
+            trace_id: trace_id((trace + 1) % TRACES).0.into(),
+            span_id: span(0, 1, 0, 1, 0).span_id,
+            ..Link::default()
+        }],
+        ..span(trace, 1, 0, 1, 0)
+    }));
+    let failed = Vec::from_iter(finished.iter().map(|span| Span {
+        end_time_unix_nano: 0,
+        status: Some(Status {
+            code: 2,
+            ..Status::default()
+        }),
+        ..span.clone()
+    }));
+    let (text, intervals) = (
+        "{ status = error } <<- { status = error } | count_over_time()",
+        Intervals::instant(NOW, NOW + HOUR),
+    );
+    let (query, intervals) = (query::parse(text).unwrap(), intervals.unwrap());
+    for (first, second, bits) in [
+        (&finished, &failed, 7),
+        (&failed, &finished, 7),
+        (&finished, &failed, 2),
+    ] {
+        let mut cluster = Cluster::new(3);
+        cluster.send(first);
+        cluster.flush(bits).await;
+        cluster.send(second);
+        let cluster = tokio::sync::Mutex::new(cluster);
+        let scan = async |plan: Arc<query::metrics::MetricsPlan>| {
+            let mut cluster = cluster.lock().await;
+            let [_, coordinator] = cluster.snapshots(Some(RemotePlan::Metrics(Arc::clone(&plan)))).await;
+            let answer = search::metrics_query::measure(&coordinator, &plan, &cluster.context(), None).await;
+            answer.map(|answer| answer.partial)
+        };
+        let resolved = query::links::resolve(&query, intervals.window(), Default::default(), &scan).await;
+        let linked = metrics_plan(text, intervals).with_links(resolved.unwrap().links);
+        for plan in [
+            linked,
+            metrics_plan("{ status = error } | count_over_time()", intervals),
+        ]
+        .map(Arc::new)
+        {
+            let counted = scan(Arc::clone(&plan))
+                .await
+                .unwrap()
+                .finish(&plan, &Budget::default())
+                .unwrap();
+            assert_eq!(
+                counted.series[0].samples[0].1,
+                f64::from(TRACES),
+                "{} {bits}",
+                plan.text()
+            );
+        }
+    }
+}

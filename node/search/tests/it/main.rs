@@ -27,6 +27,7 @@ mod long_searches;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;
+mod parts_and_links;
 mod queries;
 #[path = "../../../query/tests/suite/random.rs"]
 mod random;

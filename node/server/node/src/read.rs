@@ -4,6 +4,7 @@
 mod answers;
 mod compare;
 mod erasure_status;
+mod links;
 mod live_scans;
 pub(crate) mod live_tails;
 pub(crate) mod reader;

@@ -131,7 +131,7 @@ impl RowGroupChunk {
                 out.extend(columns.iter().filter(|column| **column != Field::Tail.ordinal()))
             }
             Stored::ScopeText(_) => out.push(Field::Scope.ordinal()),
-            Stored::Nested(_) | Stored::Absent | Stored::TraceId => {}
+            Stored::Nested(_) | Stored::Unfinished | Stored::Absent | Stored::TraceId => {}
         }
         Ok(())
     }

@@ -8,14 +8,30 @@ use model::column::Dict;
 use model::{Scope, TraceId, Value, ValueType};
 use query::source::{ColumnRef, Distinct};
 use query::value::Static;
+use shard::blocks::OpenBlock;
 
 use super::RowGroupChunk;
+
+/// The part of the sorted list `traces` that may be in a row group: empty if its index and filter exclude all of it.
+pub(crate) fn traces_in_row_group<'h>(traces: &'h [TraceId], block: &OpenBlock, group: usize) -> &'h [TraceId] {
+    let Some(fence) = block.index().fences().get(group) else {
+        return traces;
+    };
+    let traces = &traces[traces.partition_point(|trace| *trace < fence.first_trace)..];
+    let traces = &traces[..traces.partition_point(|trace| *trace <= fence.last_trace)];
+    // With more traces than rows, reading the row group's trace ids is cheaper than probing the filter.
+    let may_overlap =
+        traces.len() > fence.rows as usize || traces.iter().any(|trace| block.filters().may_contain_trace(trace));
+    if may_overlap { traces } else { &[] }
+}
 
 impl RowGroupChunk {
     /// See [`query::source::Chunk::may_contain`].
     pub(super) fn may_hold(&self, column: &ColumnRef, value: &Static) -> bool {
         let (index, filters) = (self.block.index(), self.block.filters());
         match (column, value) {
+            (ColumnRef::Unfinished, _) => !self.lacks_parts(),
+            (ColumnRef::Links | ColumnRef::LinkTraceId | ColumnRef::LinkSpanId, _) => index.may_have_links(self.group),
             (ColumnRef::Attribute(scope @ (Scope::Event | Scope::Link), key), _) => !self.lacks_nested(*scope, key),
             (ColumnRef::Attribute(Scope::Span, key), _)
                 if RowGroup::attribute_columns(index, self.group, key.as_bytes()).is_empty() =>

@@ -24,7 +24,9 @@ pub(super) enum Stored<'c> {
     ScopeText(u32),
     /// In the messages of this column: events or links.
     Nested(Field),
-    /// An attribute that no row has.
+    /// Derived from durations, starts, kinds and names.
+    Unfinished,
+    /// A column in which no row has a value.
     Absent,
     /// The trace id, which queries take from the trace rows.
     TraceId,
@@ -43,15 +45,20 @@ impl RowGroupChunk {
             ColumnRef::ParentDistance => Stored::Field(Field::ParentDistance),
             ColumnRef::TraceState => Stored::Field(Field::TraceState),
             ColumnRef::Start => Stored::Start,
+            ColumnRef::Unfinished if !self.lacks_parts() => Stored::Unfinished,
+            ColumnRef::Links if !self.block.index().may_have_links(self.group) => Stored::Absent,
+            ColumnRef::Unfinished | ColumnRef::LinkWait => Stored::Absent,
             ColumnRef::TraceId => Stored::TraceId,
             ColumnRef::InstrumentationName => Stored::ScopeText(SCOPE_NAME),
             ColumnRef::InstrumentationVersion => Stored::ScopeText(SCOPE_VERSION),
-            ColumnRef::EventName | ColumnRef::EventTimeSinceStart | ColumnRef::Attribute(Scope::Event, _) => {
-                Stored::Nested(Field::Events)
-            }
-            ColumnRef::LinkTraceId | ColumnRef::LinkSpanId | ColumnRef::Attribute(Scope::Link, _) => {
-                Stored::Nested(Field::Links)
-            }
+            ColumnRef::Events
+            | ColumnRef::EventName
+            | ColumnRef::EventTimeSinceStart
+            | ColumnRef::Attribute(Scope::Event, _) => Stored::Nested(Field::Events),
+            ColumnRef::Links
+            | ColumnRef::LinkTraceId
+            | ColumnRef::LinkSpanId
+            | ColumnRef::Attribute(Scope::Link, _) => Stored::Nested(Field::Links),
             ColumnRef::Attribute(Scope::Span, key) => {
                 match RowGroup::attribute_columns(self.block.index(), self.group, key.as_bytes()) {
                     columns if columns.is_empty() => Stored::Absent,

@@ -185,11 +185,18 @@ impl Reader {
 
     async fn run_search(
         &self,
-        query: SearchQuery,
+        mut query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let (context, _cancel) = self.shared_context(&query.tenants, query.limits);
         let (consistency, budget) = (query.consistency, &context.budget);
+        let mut stats = ScanStats::default();
+        if query.plan.follows_links() {
+            let links;
+            let asked = (query.plan.text(), query.plan.window());
+            (links, stats) = self.follow_links(asked, &query.tenants, consistency, &context).await?;
+            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
+        }
         let remote_plan = RemotePlan::Search(Arc::clone(&query.plan));
         let snapshots = self
             .snapshots(&query.tenants, consistency, &remote_plan, budget)
@@ -212,7 +219,6 @@ impl Reader {
             );
         }
         let page = page.finish();
-        let mut stats = ScanStats::default();
         stats.add(page.stats);
         stats.memory_bytes = context.budget.held_most();
         Ok(SearchAnswer {
@@ -225,7 +231,7 @@ impl Reader {
 
     async fn run_metrics(
         &self,
-        query: MetricsQuery,
+        mut query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> Result<MetricsAnswer, ApiError> {
         let series_max = query.limits.series_max;
@@ -236,6 +242,14 @@ impl Reader {
         let (context, _cancel) = self.shared_context(&query.tenants, limits);
         let mut sums = MetricsPartial::new(&query.plan);
         let mut stats = ScanStats::default();
+        if query.plan.follows_links() {
+            let links;
+            let asked = (query.plan.text(), query.plan.intervals().window());
+            (links, stats) = self
+                .follow_links(asked, &query.tenants, query.consistency, &context)
+                .await?;
+            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
+        }
         let watcher = on_progress
             .filter(|_| query.tenants.len() == 1)
             .map(|preview| MetricsWatcher {

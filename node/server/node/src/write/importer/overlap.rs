@@ -1,7 +1,8 @@
 //! Finds the spans and traces of an import request that stored blocks hold already.
 //!
 //! A span is identified by trace id, span id and kind. Its content cannot serve: a copy that went through another system has
-//! lost flags, attribute order or nanoseconds. The kind separates Zipkin's client and server spans, which share an id.
+//! lost flags, attribute order or nanoseconds. The kind separates Zipkin's client and server spans, which share an id. A
+//! stored span without an end does not stand for its finished version.
 //!
 //! A thinned block no longer shows which spans it had, yet its summary counts them. So a span that starts within its times is
 //! refused, unless the block has kept the span's trace. So is a span of an erased trace.
@@ -48,6 +49,8 @@ pub(super) struct Overlap {
     traces: SectionTraces,
     /// Spans of the request that no checked block holds, with their starts.
     new: HashMap<SpanKey, u64>,
+    /// The spans that the request has with their end.
+    finished: HashSet<SpanKey>,
     /// Other spans of the request that a thinned block may have dropped.
     maybe_thinned: HashSet<SpanKey>,
     /// The number of spans of erased traces.
@@ -71,6 +74,10 @@ impl Overlap {
             traces: SectionTraces::of(tenant, &[table]),
             new: (0..table.len())
                 .map(|row| (SpanKey::of_row(table, row), table.start_unix_nanos()[row]))
+                .collect(),
+            finished: (0..table.len())
+                .filter(|row| !table.completion(*row as u32).is_part())
+                .map(|row| SpanKey::of_row(table, row))
                 .collect(),
             maybe_thinned: HashSet::new(),
             erased: 0,
@@ -149,18 +156,26 @@ impl Overlap {
             .into_iter()
             .flat_map(|id| open.index().groups_of_trace(id))
             .collect();
-        let columns = [Field::TraceId, Field::SpanId, Field::Kind].map(Field::ordinal);
+        let with_parts = open.index().has_parts() != Some(false);
+        let times = [Field::TraceStart, Field::Start, Field::Duration]
+            .into_iter()
+            .filter(|_| with_parts);
+        let columns = [Field::TraceId, Field::SpanId, Field::Kind].into_iter().chain(times);
+        let columns: Vec<usize> = columns.map(Field::ordinal).collect();
         for group in groups {
             let spans = open
                 .block()
-                .read_row_group(group, Columns::Some(&columns), |rows| span_keys(open.block(), rows))
+                .read_row_group(group, Columns::Some(&columns), |rows| {
+                    span_keys(open.block(), rows, with_parts)
+                })
                 .await?;
-            for trace in spans.chunk_by(|one, next| one.0 == next.0) {
-                if ids.binary_search(&trace[0].0).is_ok() {
-                    found.traces.push(trace[0].0);
-                    found
-                        .spans
-                        .extend(trace.iter().filter(|span| self.new.contains_key(span)));
+            for trace in spans.chunk_by(|one, next| one.0.0 == next.0.0) {
+                if ids.binary_search(&trace[0].0.0).is_ok() {
+                    found.traces.push(trace[0].0.0);
+                    let is_held = |(span, has_end): &&(SpanKey, bool)| {
+                        self.new.contains_key(span) && (*has_end || !self.finished.contains(span))
+                    };
+                    found.spans.extend(trace.iter().filter(is_held).map(|(span, _)| span));
                 }
             }
         }
@@ -195,7 +210,8 @@ impl Overlap {
     }
 }
 
-fn span_keys(block: &Block, rows: &RowGroup) -> block::Result<Vec<SpanKey>> {
+/// The spans of a row group, each with whether it has an end.
+fn span_keys(block: &Block, rows: &RowGroup, with_parts: bool) -> block::Result<Vec<(SpanKey, bool)>> {
     let (trace_of_row, traces) = rows.traces()?;
     let (ids, kinds) = (rows.field(Field::SpanId)?, rows.field(Field::Kind)?);
     let (OwnedValues::Fixed8(ids), Some(kinds)) = (ids.values, integers(kinds.values)) else {
@@ -205,9 +221,24 @@ fn span_keys(block: &Block, rows: &RowGroup) -> block::Result<Vec<SpanKey>> {
             what: "span ids and kinds",
         });
     };
-    let rows = trace_of_row.into_iter().zip(ids).zip(kinds);
+    let times = |field| match with_parts {
+        true => rows
+            .field(field)
+            .map(|column| integers(column.values).unwrap_or_default()),
+        false => Ok(Vec::new()),
+    };
+    let (starts, durations) = (times(Field::Start)?, times(Field::Duration)?);
+    let ends = starts
+        .into_iter()
+        .zip(durations)
+        .map(|(start, duration)| start.wrapping_add(duration) != 0);
+    let rows = trace_of_row
+        .into_iter()
+        .zip(ids)
+        .zip(kinds)
+        .zip(ends.chain(std::iter::repeat(true)));
     Ok(rows
-        .map(|((trace, id), kind)| SpanKey::new(traces[trace as usize], id, kind))
+        .map(|(((trace, id), kind), has_end)| (SpanKey::new(traces[trace as usize], id, kind), has_end))
         .collect())
 }
 

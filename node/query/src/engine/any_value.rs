@@ -1,0 +1,110 @@
+//! Conditions on any attribute (`.*`): expands them to the keys that a chunk has.
+//!
+//! A key is read only if the chunk's lists and filters leave a match possible. Its columns are dropped before the next is read.
+
+use model::Scope;
+
+use super::context::Context;
+use super::filter::match_group;
+use super::physical::LogicalType;
+use super::read::{Group, Reader, intrinsic_column};
+use crate::error::Result;
+use crate::field::{Field, Intrinsic, Name, PRECEDENCE, scope_repeats};
+use crate::matcher::Matcher;
+use crate::predicate::may_match_field;
+use crate::rowset::RowSet;
+use crate::source::{ColumnRef, Expected};
+use crate::value::Static;
+
+/// The intrinsics that `.*` covers.
+const TEXTS: [Intrinsic; 3] = [Intrinsic::Name, Intrinsic::StatusMessage, Intrinsic::EventName];
+/// Columns that are fetched together; their stored bytes are held meanwhile.
+const PREFETCHED_MAX: usize = 64;
+
+/// The fields of `scope` in which the chunk may have a match.
+fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Result<Vec<Field>> {
+    let mut fields = Vec::from_iter(TEXTS.into_iter().filter(|_| scope.is_none()).map(Field::intrinsic));
+    for one in PRECEDENCE
+        .into_iter()
+        .filter(|one| scope.is_none_or(|scope| scope == *one))
+    {
+        fields.extend(ctx.chunk.attribute_key_list(one)?.iter().map(|key| Field {
+            of_parent: false,
+            name: Name::Attribute(Some(one), key.clone()),
+        }));
+    }
+    ctx.budget.check()?;
+    fields.retain(|field| may_match_field(field, matcher, ctx.chunk));
+    Ok(fields)
+}
+
+fn column_of(field: &Field) -> Option<ColumnRef> {
+    match &field.name {
+        Name::Attribute(scope, key) => Some(ColumnRef::Attribute((*scope)?, key.clone())),
+        Name::Intrinsic(which, _) => intrinsic_column(*which).map(|(column, ..)| column),
+        Name::Any(_) => None,
+    }
+}
+
+/// The rows with a value in `scope` that the matcher accepts; exact for those of `within`.
+pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, within: &RowSet) -> Result<RowSet> {
+    let columns: Vec<ColumnRef> = candidates(ctx, scope, matcher)?.iter().filter_map(column_of).collect();
+    let mut found = RowSet::empty(ctx.rows);
+    for columns in columns.chunks(PREFETCHED_MAX) {
+        ctx.chunk.expect(&Expected {
+            columns: columns.to_vec(),
+            ..Expected::default()
+        })?;
+        for column in columns {
+            ctx.budget.check()?;
+            let group = Group {
+                columns: ctx.checked(ctx.chunk.columns_once(column)?)?,
+                logical_type: LogicalType::Plain,
+                each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(*scope)),
+            };
+            found.add_all(&match_group(within, &group, matcher, false)?.1);
+        }
+    }
+    Ok(found)
+}
+
+/// Reads the values by which some rows match.
+pub(super) struct Matched<'p, 'c> {
+    matcher: &'p Matcher,
+    readers: Vec<(Field, Reader<'c>)>,
+}
+
+impl<'p, 'c> Matched<'p, 'c> {
+    pub(super) fn new(ctx: &Context<'c>, scope: Option<Scope>, matcher: &'p Matcher, rows: &[u32]) -> Result<Self> {
+        let mut readers = Vec::new();
+        for field in candidates(ctx, scope, matcher)? {
+            let Some(column) = column_of(&field) else { continue };
+            let group = Group {
+                columns: ctx.checked(ctx.chunk.columns_once(&column)?)?,
+                logical_type: LogicalType::Plain,
+                each: true,
+            };
+            let reader = Reader::Columns {
+                groups: vec![group],
+                missing: Static::Nil,
+            };
+            let matches = |row: &u32| reader.read(ctx, *row).is_ok_and(|cell| cell.satisfies(matcher));
+            if rows.iter().any(matches) {
+                readers.push((field, reader));
+            }
+        }
+        Ok(Self { matcher, readers })
+    }
+
+    /// The key and value of each field by which `row` matches.
+    pub(super) fn of(&self, ctx: &Context<'c>, row: u32) -> Result<Vec<(String, Static)>> {
+        let mut matched = Vec::new();
+        for (field, reader) in &self.readers {
+            let cell = reader.read(ctx, row)?;
+            if cell.satisfies(self.matcher) {
+                matched.push((field.key().to_owned(), cell.value.shown()));
+            }
+        }
+        Ok(matched)
+    }
+}

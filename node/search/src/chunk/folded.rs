@@ -1,0 +1,326 @@
+//! Presents a chunk with the parts of each span folded into one row ([`model::parts`]), column by column.
+//!
+//! Only the columns that a query reads are folded, so a trace with parts costs no more reads than one without. The result equals
+//! that of `block::parts`, which folds whole rows.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use hashbrown::HashSet;
+use model::column::{Column, ColumnCow, DictView, OwnedValues, Rows, Values, slice_at};
+use model::parts::{self, Completion, Group, Member};
+use model::{Scope, TraceId, Value};
+use query::budget::Budget;
+use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
+use query::value::Static;
+
+use super::corrupt;
+use super::gather::{ColumnGather, RowRun, runs_of};
+use super::nested::{self, RawRows};
+
+/// `STATUS_CODE_ERROR`
+const ERROR: i64 = 2;
+
+/// A stored value, as far as folding has to know it.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(super) enum Cell<'a> {
+    Absent,
+    Int(i64),
+    Bytes(&'a [u8]),
+    Other,
+}
+
+impl<'a> Cell<'a> {
+    /// The value of `row` in the physical columns of one field.
+    pub(super) fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {
+        let found = columns.iter().map(ColumnCow::view).find_map(|view| {
+            let at = match view.rows {
+                Rows::All => row as usize,
+                Rows::Sparse(rows) => rows.binary_search(&row).ok()?,
+            };
+            Some(match view.values {
+                Values::Int(values) => Self::Int(*values.get(at)?),
+                Values::Bool(values) => Self::Int((*values.get(at)?).into()),
+                Values::Fixed8(ids) => Self::Bytes(ids.get(at)?),
+                Values::Bytes { offsets, bytes } | Values::Raw { offsets, bytes } => {
+                    Self::Bytes(slice_at(offsets, bytes, at))
+                }
+                Values::Dict { ids, dict } => {
+                    let id = Some(*ids.get(at)? as usize).filter(|id| *id < dict.len())?;
+                    match dict {
+                        DictView::Bytes { offsets, bytes } => Self::Bytes(slice_at(offsets, bytes, id)),
+                        DictView::Values(values) => match values[id].as_ref()? {
+                            Value::Int(number) => Self::Int(*number),
+                            Value::String(text) => Self::Bytes(text.as_bytes()),
+                            _ => Self::Other,
+                        },
+                    }
+                }
+                Values::Double(_) | Values::Fixed16(_) => Self::Other,
+            })
+        });
+        found.unwrap_or(Self::Absent)
+    }
+
+    pub(super) fn int(self) -> i64 {
+        if let Self::Int(number) = self { number } else { 0 }
+    }
+
+    pub(super) fn bytes(self) -> &'a [u8] {
+        if let Self::Bytes(bytes) = self { bytes } else { &[] }
+    }
+}
+
+/// The column [`ColumnRef::Unfinished`] for those of the ascending `rows` that are parts.
+pub(super) fn unfinished_column(rows: impl Iterator<Item = (u32, Completion)>) -> Vec<Column> {
+    let parts = rows.filter(|(_, completion)| completion.is_part());
+    let (rows, is_running): (Vec<u32>, _) = parts.map(|(row, part)| (row, part == Completion::Running)).unzip();
+    let column = Column {
+        values: OwnedValues::Bool(is_running),
+        rows: Some(rows),
+    };
+    Vec::from_iter(Some(column).filter(|column| !column.view().values.is_empty()))
+}
+
+/// The spans of `chunk` that have several rows.
+pub(super) fn groups(chunk: &dyn Chunk) -> query::Result<Vec<Group>> {
+    let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
+    let part_rows = unfinished.iter().flat_map(|column| match column.view().rows {
+        Rows::All => (0..chunk.row_count() as u32).collect(),
+        Rows::Sparse(rows) => rows.to_vec(),
+    });
+    let part_rows: Vec<u32> = part_rows.collect();
+    if part_rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let TraceRows { ordinals, ids, .. } = chunk.traces()?;
+    let mut has_parts = vec![false; ids.len()];
+    part_rows
+        .iter()
+        .for_each(|row| has_parts[ordinals[*row as usize] as usize] = true);
+    let mut rows = Vec::from_iter((0..ordinals.len() as u32).filter(|row| has_parts[ordinals[*row as usize] as usize]));
+    let span_ids = chunk.columns_at(&ColumnRef::SpanId, &rows)?;
+    let key = |row: u32| {
+        let id: [u8; 8] = Cell::at(&span_ids, row).bytes().try_into().unwrap_or_default();
+        (ordinals[row as usize], id)
+    };
+    let keys: HashSet<_> = part_rows.iter().copied().map(key).collect();
+    rows.retain(|row| keys.contains(&key(*row)));
+    if rows.len() == keys.len() {
+        return Ok(Vec::new());
+    }
+    let service = ColumnRef::Attribute(Scope::Resource, "service.name".into());
+    let read = |column| chunk.columns_at(column, &rows);
+    let (kinds, starts, services) = (read(&ColumnRef::Kind)?, read(&ColumnRef::Start)?, read(&service)?);
+    let addresses = chunk.columns_at(&ColumnRef::Attribute(Scope::Span, parts::ADDRESS_KEY.into()), &rows)?;
+    let members = rows.iter().copied().map(|row| Member {
+        row,
+        trace: key(row).0.into(),
+        id: key(row).1,
+        completion: match Cell::at(&unfinished, row) {
+            Cell::Int(1) => Completion::Running,
+            Cell::Int(_) => Completion::Addition,
+            _ => Completion::Finished,
+        },
+        kind: Cell::at(&kinds, row).int() as u8,
+        start_unix_nanos: Cell::at(&starts, row).int().cast_unsigned(),
+        service: Cell::at(&services, row).bytes(),
+        address: Cell::at(&addresses, row).bytes(),
+    });
+    Ok(parts::groups(members.collect()))
+}
+
+/// Calls `visit` with `chunk`, folded. `chunk` must not be in preorder.
+pub(crate) fn with_folded<T>(
+    chunk: &dyn Chunk,
+    budget: &Budget,
+    visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
+) -> query::Result<T> {
+    let groups = groups(chunk)?;
+    if groups.is_empty() {
+        return visit(chunk);
+    }
+    let mut is_kept = vec![true; chunk.row_count()];
+    groups
+        .iter()
+        .flat_map(|group| &group.parts)
+        .for_each(|row| is_kept[*row as usize] = false);
+    let kept = Vec::from_iter((0..is_kept.len() as u32).filter(|row| is_kept[*row as usize]));
+    let traces = chunk.traces()?;
+    visit(&FoldedChunk {
+        inner: chunk,
+        ordinals: kept.iter().map(|row| traces.ordinals[*row as usize]).collect(),
+        ids: traces.ids,
+        kept,
+        groups,
+        budget,
+        held: AtomicUsize::new(0),
+    })
+}
+
+struct FoldedChunk<'a> {
+    inner: &'a dyn Chunk,
+    /// For each row: its row in `inner`, ascending.
+    kept: Vec<u32>,
+    ordinals: Vec<u32>,
+    ids: &'a [TraceId],
+    /// In rows of `inner`.
+    groups: Vec<Group>,
+    budget: &'a Budget,
+    /// Bytes charged to the budget.
+    held: AtomicUsize,
+}
+
+impl Drop for FoldedChunk<'_> {
+    fn drop(&mut self) {
+        self.budget.release(*self.held.get_mut());
+    }
+}
+
+impl FoldedChunk<'_> {
+    /// The main rows whose value in `column` comes from a part, with that part.
+    fn donors(&self, column: &ColumnRef, stored: &[ColumnCow<'_>]) -> query::Result<Vec<(u32, u32)>> {
+        let statuses = match column {
+            ColumnRef::Status | ColumnRef::StatusMessage => self.inner.columns(&ColumnRef::Status)?,
+            ColumnRef::Attribute(Scope::Span, _) | ColumnRef::Name | ColumnRef::Kind | ColumnRef::ParentSpanId => {
+                Vec::new()
+            }
+            _ => return Ok(Vec::new()),
+        };
+        let has_value = |row: &u32| match (column, Cell::at(stored, *row)) {
+            (ColumnRef::Status | ColumnRef::StatusMessage, _) => Cell::at(&statuses, *row).int() == ERROR,
+            (ColumnRef::Attribute(..), cell) => cell != Cell::Absent,
+            (_, cell) => cell.int() != 0 || cell.bytes().iter().any(|byte| *byte != 0),
+        };
+        let lacking = self.groups.iter().filter(|group| !has_value(&group.main));
+        let donor = |group: &Group| Some((group.main, group.parts.iter().copied().find(has_value)?));
+        Ok(lacking.filter_map(donor).collect())
+    }
+
+    /// A column with at most one value a row.
+    fn single_values(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
+        let stored = self.inner.columns(column)?;
+        let donors = self.donors(column, &stored)?;
+        let is_own = |(_, row): &(u32, u32)| donors.binary_search_by_key(row, |(main, _)| *main).is_err();
+        let own = runs_of((0..).zip(self.kept.iter().copied()).filter(is_own));
+        let mut gather = ColumnGather::default();
+        stored.iter().for_each(|column| gather.add(&column.view(), &own));
+        for (main, part) in &donors {
+            let run = RowRun {
+                rows: *part..part + 1,
+                at: self.kept.partition_point(|row| row < main) as u32,
+            };
+            stored
+                .iter()
+                .for_each(|column| gather.add(&column.view(), std::slice::from_ref(&run)));
+        }
+        Ok(gather.finish(self.kept.len()).collect())
+    }
+
+    /// A column that is decoded from `messages`: the events or the links.
+    fn nested_values(&self, messages: &ColumnRef, column: &ColumnRef) -> query::Result<Vec<Column>> {
+        let (stored, damaged) = (self.inner.columns(messages)?, |error| corrupt("events or links", error));
+        let (mut rows, mut offsets, mut bytes) = (Vec::new(), vec![0], Vec::new());
+        let (of, mut groups) = (
+            |row: &u32| Cell::at(&stored, *row).bytes(),
+            self.groups.iter().peekable(),
+        );
+        for (at, row) in (0..).zip(&self.kept) {
+            let before = bytes.len();
+            match groups.next_if(|group| group.main == *row) {
+                Some(group) => {
+                    parts::fold_messages(of(row), group.parts.iter().map(of), &mut bytes).map_err(damaged)?;
+                }
+                None => bytes.extend_from_slice(of(row)),
+            }
+            if bytes.len() > before {
+                rows.push(at);
+                offsets.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
+            }
+        }
+        let starts = match column {
+            ColumnRef::EventTimeSinceStart => self.inner.columns(&ColumnRef::Start)?,
+            _ => Vec::new(),
+        };
+        let start = |row: u32| Cell::at(&starts, self.kept[row as usize]).int().cast_unsigned();
+        let raw = RawRows {
+            rows: &rows,
+            offsets: &offsets,
+            bytes: &bytes,
+        };
+        nested::columns(raw, column, start).map_err(damaged)
+    }
+}
+
+impl Chunk for FoldedChunk<'_> {
+    fn row_count(&self) -> usize {
+        self.kept.len()
+    }
+
+    fn time_range(&self) -> TimeRange {
+        self.inner.time_range()
+    }
+
+    fn start_range(&self) -> TimeRange {
+        self.inner.start_range()
+    }
+
+    fn is_subset(&self) -> bool {
+        true
+    }
+
+    fn expect(&self, expected: &Expected) -> query::Result<()> {
+        self.inner.expect(expected)
+    }
+
+    fn traces(&self) -> query::Result<TraceRows<'_>> {
+        Ok(TraceRows {
+            ordinals: &self.ordinals,
+            ids: self.ids,
+            in_preorder: false,
+        })
+    }
+
+    fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        let columns = self.columns_once(column)?;
+        let bytes = |column: &ColumnCow<'_>| match column {
+            ColumnCow::Owned(column) => column.heap_bytes(),
+            ColumnCow::Borrowed(_) => 0,
+        };
+        let bytes = columns.iter().map(bytes).sum();
+        self.budget.hold(bytes)?;
+        self.held.fetch_add(bytes, Ordering::Relaxed);
+        Ok(columns)
+    }
+
+    fn columns_once(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        let columns = match nested::messages_of(column) {
+            Some(messages) => self.nested_values(&messages, column)?,
+            None => self.single_values(column)?,
+        };
+        Ok(columns.into_iter().map(Arc::new).map(ColumnCow::Owned).collect())
+    }
+
+    fn resources(&self, keys: &[Arc<str>]) -> query::Result<Option<Resources>> {
+        Ok(self.inner.resources(keys)?.map(|Resources { ids, values }| Resources {
+            ids: self.kept.iter().map(|row| ids[*row as usize]).collect(),
+            values,
+        }))
+    }
+
+    fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
+        self.inner.may_contain(column, value)
+    }
+
+    fn may_hold_any(&self, traces: &[TraceId]) -> bool {
+        self.inner.may_hold_any(traces)
+    }
+
+    fn may_add_to_spans(&self) -> bool {
+        self.inner.may_add_to_spans()
+    }
+
+    fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
+        self.inner.attribute_keys(scope)
+    }
+}

@@ -1,0 +1,73 @@
+//! Decides whether a metrics query has to join split traces, because parts of their spans may lie in different chunks.
+//!
+//! The decision holds for a whole scan of one node. A leader that joins claims its traces, and the coordinating node then joins
+//! too; a leader that does not has no parts among its traces, so its counts are the same either way.
+
+use std::sync::Arc;
+
+use catalog::BlockRecord;
+use futures::StreamExt as _;
+use model::TimeCoverage;
+use model::times::JOINED_WITHIN_NANOS;
+use query::source::TimeRange;
+
+use crate::context::QueryContext;
+use crate::scan_plan::CONCURRENT_OPENS;
+use crate::snapshot::Snapshot;
+use crate::tail_parts::{TailPart, tail_parts};
+
+/// Whether the tails may have parts, or a block that may share traces with them or with a block in `window`. A leader passes no
+/// window. Unreadable blocks are left to the scan, which reports them.
+pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>, context: &QueryContext) -> bool {
+    let mut live = TimeCoverage::default();
+    for (_, part) in tail_parts(snapshot) {
+        live.add_all(&part.times());
+        let has_parts = match part {
+            TailPart::Live(chunk) => !chunk.table().unfinished_rows().is_empty(),
+            TailPart::Spooled(block, section) => {
+                let opened = context.blocks.open_spooled(block, section).await;
+                opened.is_ok_and(|block| block.index().may_add_to_spans())
+            }
+        };
+        if has_parts {
+            return true;
+        }
+    }
+    let inside: Vec<_> = window
+        .into_iter()
+        .flat_map(|window| snapshot.blocks_in(window))
+        .collect();
+    let is_related = |record: &&Arc<BlockRecord>| match window {
+        None => snapshot.overlaps_ranges(record) && record.is_joined_with(&live),
+        Some(TimeRange {
+            start_unix_nanos: start,
+            end_unix_nanos: end,
+        }) => {
+            let (from, to) = (
+                start.saturating_sub(JOINED_WITHIN_NANOS),
+                end.saturating_add(JOINED_WITHIN_NANOS),
+            );
+            record.overlaps(start, end)
+                || (record.overlaps(from, to)
+                    && ((live.overlaps(start, end) && record.is_joined_with(&live))
+                        || inside.iter().any(|other| other.may_share_traces(record))))
+        }
+    };
+    let known = &context.caches.blocks_with_parts;
+    let mut unknown = Vec::new();
+    for record in snapshot.blocks().filter(is_related) {
+        match known.get(&record.id) {
+            Some(true) => return true,
+            Some(false) => {}
+            None => unknown.push(Arc::clone(record)),
+        }
+    }
+    let opening = futures::stream::iter(unknown).map(|record| async move {
+        let opened = context.blocks.open(&snapshot.view, &record).await;
+        let has_parts = opened.map(|block| block.index().may_add_to_spans());
+        has_parts
+            .inspect(|has_parts| known.insert(record.id, *has_parts))
+            .unwrap_or(false)
+    });
+    opening.buffered(CONCURRENT_OPENS).any(std::future::ready).await
+}

@@ -1,0 +1,311 @@
+//! Differential test of parts, links and conditions on any attribute. Random spans are sent in parts whose sum is known, cut,
+//! flushed and merged at random, and queried against the naive evaluator on the whole spans.
+
+use std::sync::Arc;
+
+use model::Value;
+use proptest::prelude::*;
+use query::answer::TraceMatch;
+use query::budget::Budget;
+use query::links::{Bounds, Resolved, resolve};
+use query::metrics::{Intervals, MetricsPlan};
+use query::source::TimeRange;
+use query::value::Static;
+use query::{SearchPlan, SearchRequest};
+
+use crate::against_naive::{Case, any_case, body, ingest, run_cases};
+use crate::fixture::{Fixture, NOW, metrics_plan};
+use crate::random::{any_query, any_term};
+use crate::spans::{Link, Span};
+use crate::{naive, series};
+
+const HOUR: u64 = 3_600_000_000_000;
+
+/// Removes the last item if no other equals it.
+fn take_last<T: PartialEq>(items: &mut Vec<T>) -> Vec<T> {
+    let is_unique = |(last, others): (&T, &[T])| !others.contains(last);
+    let count = usize::from(items.split_last().is_some_and(is_unique));
+    items.split_off(items.len() - count)
+}
+
+/// Rows that add up to `whole`. The bits of `form` choose a running version and an addition.
+fn parts_of(whole: &Span, form: u8) -> Vec<Span> {
+    let (mut main, mut parts) = (whole.clone(), Vec::new());
+    if form & 1 != 0 {
+        let start = whole.start + u64::from(form >> 2 & 3);
+        let mut late = Span {
+            trace: whole.trace,
+            id: whole.id,
+            start,
+            duration: -(start as i64),
+            name: String::new(),
+            kind: 0,
+            resource: whole.resource.clone(),
+            attributes: take_last(&mut main.attributes),
+            events: take_last(&mut main.events),
+            links: take_last(&mut main.links),
+            ..Span::default()
+        };
+        late.events
+            .iter_mut()
+            .for_each(|event| event.since_start -= (start - whole.start) as i64);
+        if main.status == 2 {
+            (late.status, late.message) = (std::mem::take(&mut main.status), std::mem::take(&mut main.message));
+        }
+        parts.push(late);
+    }
+    if form & 2 != 0 && !whole.is_running() {
+        let mut running = Span {
+            duration: -(whole.start as i64),
+            status: 0,
+            ..main.clone()
+        };
+        main.attributes.pop();
+        let outdated = running.attributes.iter_mut().take(main.attributes.len());
+        outdated.for_each(|(_, value)| *value = Value::Int(3));
+        parts.push(running);
+    }
+    parts.push(main);
+    parts
+}
+
+fn any_new_filter() -> impl Strategy<Value = String> {
+    let terms = vec![
+        "span:running = true",
+        "span:running = false",
+        "link:wait > 0ns",
+        "link:wait = 0ns",
+        ".* = \"ab\"",
+        ".* =~ \"a.\"",
+        "span.* = 2",
+        "event.* = true",
+        "resource.* =~ \"[b1]\"",
+        "!(.* = \"0.50\")",
+    ];
+    let term = prop_oneof![proptest::sample::select(terms).prop_map(str::to_owned), any_term()];
+    let terms = proptest::collection::vec(term, 0..3);
+    (terms, any::<bool>()).prop_map(|(terms, all)| format!("{{ {} }}", terms.join(if all { " && " } else { " || " })))
+}
+
+fn any_new_query() -> impl Strategy<Value = String> {
+    let op = proptest::sample::select(vec!["->>", "<<-", "&->>", "&<<-", "->>", "<<-", ">>", "&&"]);
+    let chain = proptest::collection::vec((op, any_new_filter()), 0..3);
+    let query = (any_new_filter(), chain);
+    query.prop_map(|(first, chain)| {
+        chain
+            .into_iter()
+            .fold(first, |lhs, (op, rhs)| format!("{lhs} {op} {rhs}"))
+    })
+}
+
+/// A case that sends parts, and the whole spans.
+fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
+    let search = prop_oneof![3 => any_new_query(), 1 => any_query()];
+    let function = proptest::sample::select(vec![
+        "count_over_time() by (status)",
+        "rate()",
+        "max_over_time(link:wait) by (name)",
+        "sum_over_time(.x) by (event:name)",
+    ]);
+    let metrics = (any_new_query(), function).prop_map(|(spans, function)| format!("{spans} | {function}"));
+    let texts = (
+        proptest::collection::vec(search, 6),
+        proptest::collection::vec(metrics, 4),
+    );
+    (any_case(), any::<[u8; 24]>(), texts).prop_flat_map(|(mut case, forms, (searches, metrics))| {
+        let mut whole = std::mem::take(&mut case.spans);
+        let mut seen = std::collections::BTreeSet::new();
+        whole.retain(|span| seen.insert((span.trace, span.id)));
+        for (span, form) in whole.iter_mut().zip(forms) {
+            span.duration = if form >= 224 {
+                -(span.start as i64)
+            } else {
+                span.duration
+            };
+            case.spans.extend(parts_of(span, form));
+        }
+        for (search, text) in case.searches.iter_mut().zip(searches) {
+            (search.text, search.window) = (text, TimeRange::ALWAYS);
+        }
+        case.metrics.extend(metrics.into_iter().map(|text| (text, 2)));
+        let shuffled = Just(case.spans.clone()).prop_shuffle();
+        shuffled.prop_map(move |spans| (Case { spans, ..case.clone() }, whole.clone()))
+    })
+}
+
+async fn follow(fixture: &Fixture, text: &str, window: TimeRange, bounds: Bounds) -> Resolved {
+    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+    let scan = |plan: Arc<MetricsPlan>| {
+        // Other nodes receive the plan encoded.
+        let plan: Arc<MetricsPlan> = query::codec::decode(&query::codec::encode(&plan)).unwrap();
+        let (snapshot, context) = (&snapshot, &context);
+        async move {
+            Ok::<_, search::Error>(
+                search::metrics_query::measure(snapshot, &plan, context, None)
+                    .await?
+                    .partial,
+            )
+        }
+    };
+    resolve(&query::parse(text).unwrap(), window, bounds, scan)
+        .await
+        .unwrap()
+}
+
+/// The matches of a search, and its notes on bounds.
+async fn found(
+    fixture: &Fixture,
+    text: &str,
+    request: SearchRequest,
+    bounds: Bounds,
+) -> (Vec<TraceMatch>, Vec<String>) {
+    let Resolved { links, notes } = follow(fixture, text, request.window, bounds).await;
+    let plan = SearchPlan::new(&query::parse(text).unwrap(), request)
+        .unwrap()
+        .with_links(links);
+    let plan = query::codec::decode(&query::codec::encode(&plan)).unwrap();
+    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+    let answer = search::search::search(&snapshot, &plan, &context, None).await.unwrap();
+    assert_eq!(answer.stats.missing, [""; 0]);
+    (answer.traces, notes)
+}
+
+fn request(window: TimeRange, limit: usize) -> SearchRequest {
+    SearchRequest {
+        window,
+        limit,
+        spans_per_spanset: 0,
+        after: None,
+    }
+}
+
+async fn check(fixture: &Fixture, case: &Case, whole: &[Span]) -> Result<(), TestCaseError> {
+    for search in &case.searches {
+        let Ok(query) = query::parse(&search.text) else {
+            continue;
+        };
+        let request = request(search.window, search.limit);
+        let mut expected = naive::search_at(NOW, &query, &request, whole);
+        let (mut traces, _) = found(fixture, &search.text, request, Bounds::default()).await;
+        // The reference does not list the attributes that `*` has matched.
+        let sets = traces
+            .iter_mut()
+            .chain(&mut expected)
+            .flat_map(|trace| &mut trace.spansets);
+        let spans = sets
+            .flat_map(|set| &mut set.spans)
+            .filter(|_| search.text.contains(".* ="));
+        spans.for_each(|span| span.attributes.clear());
+        prop_assert_eq!(traces, expected, "{}", search.text);
+    }
+    for (text, step) in &case.metrics {
+        let Ok(query) = query::parse(text) else { continue };
+        let intervals = Intervals::range(1001, 1004, *step).unwrap();
+        let links = follow(fixture, text, intervals.window(), Bounds::default()).await.links;
+        let plan = Arc::new(metrics_plan(text, intervals).with_links(links));
+        let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+        let answer = search::metrics_query::measure(&snapshot, &plan, &context, None)
+            .await
+            .unwrap();
+        let found = answer.partial.finish(&plan, &context.budget).unwrap().series;
+        series::compare(text, found, series::series(&query, &intervals, whole)).map_err(TestCaseError::fail)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn spans_in_parts_and_links_match_the_naive_evaluator_before_and_after_merges() {
+    run_cases(any_case_in_parts(), async |(case, whole)| {
+        let fixture = ingest(&case).await;
+        check(&fixture, &case, &whole).await?;
+        for trace in 1..5 {
+            let rows = fixture.trace_of(crate::spans::trace_id(trace)).await.len();
+            prop_assert_eq!(rows, whole.iter().filter(|span| span.trace == trace).count());
+        }
+        fixture.flush().await;
+        while fixture.merge().await {}
+        check(&fixture, &case, &whole).await
+    });
+}
+
+fn consumer(trace: u8, start: u64, producers: impl IntoIterator<Item = u8>) -> Span {
+    let link = |trace| Link {
+        trace,
+        span: 1,
+        attributes: Vec::new(),
+    };
+    Span {
+        trace,
+        start,
+        links: producers.into_iter().map(link).collect(),
+        ..Span::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn far_links_are_looked_up_by_id_and_each_bound_is_reported() {
+    let mut fixture = Fixture::new();
+    let producers = Vec::from_iter((1..=3).map(|trace| consumer(trace, NOW - 30 * HOUR, [])));
+    fixture.send_body(&body(&producers));
+    fixture.flush().await;
+    fixture.send_body(&body(&[consumer(8, NOW - 9, [1]), consumer(9, NOW - 5, [2, 3])]));
+    let window = TimeRange {
+        start_unix_nanos: NOW - HOUR,
+        end_unix_nanos: NOW,
+    };
+    for (links_max, lookups_max, text, traces, note) in [
+        (9, 9, "{ link:wait > 29h }", 2, None),
+        (9, 1, "{ } <<- { }", 1, Some("3 linked traces are not within an hour")),
+        (2, 9, "{ link:wait > 29h }", 1, Some("only the newest 2 of 3 links")),
+        (
+            1,
+            0,
+            &format!("{{ trace:id = \"{}\" }} <<- {{ }}", crate::spans::trace_id(1)),
+            1,
+            None,
+        ),
+    ] {
+        let (matches, notes) = found(&fixture, text, request(window, 9), Bounds { links_max, lookups_max }).await;
+        assert_eq!(
+            (matches.len(), notes.len()),
+            (traces, usize::from(note.is_some())),
+            "{text} {notes:?}"
+        );
+        assert!(notes.iter().all(|said| said.starts_with(note.unwrap())), "{notes:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_value_names_the_attribute_and_skips_blocks_without_the_value() {
+    let mut fixture = Fixture::new();
+    for (trace, key, value) in [
+        (1, "order", "ORD-4711"),
+        (2, "*", "ORD-1"),
+        (3, "note", "see ORD-4711."),
+    ] {
+        let attributes = vec![(key.to_owned(), Value::String(value.to_owned()))];
+        fixture.send_body(&body([&Span {
+            trace,
+            attributes,
+            ..Span::default()
+        }]));
+        fixture.flush().await;
+    }
+    for (text, wanted) in [
+        ("{ span.* = \"ORD-4711\" }", vec![("order", "ORD-4711")]),
+        (&query::any_value_search("ORD-4711."), vec![("note", "see ORD-4711.")]),
+        ("{ span.\"*\" =~ \"ORD.*\" }", vec![("*", "ORD-1")]),
+    ] {
+        let answer = fixture.search(text, TimeRange::ALWAYS).await;
+        let shown = answer
+            .traces
+            .iter()
+            .flat_map(|trace| trace.spansets[0].spans[0].attributes.clone());
+        let wanted = wanted
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), Static::str(value)));
+        assert_eq!(Vec::from_iter(shown), Vec::from_iter(wanted), "{text}");
+    }
+    let absent = fixture.search("{ span.* =~ \".*ORD-9.*\" }", TimeRange::ALWAYS).await;
+    assert_eq!((absent.traces.len(), absent.stats.reads), (0, 0));
+}
