@@ -222,6 +222,7 @@ fn a_small_last_row_group_is_removed_from_the_layout() {
     assert_eq!(big.defer_small_group(), None);
     let mut piece = lay_out(
         &[Rows::chains(&[u64::from(TRACE_ROWS_MAX) + 1]).view()],
+        &[],
         Duplicates::Keep,
     );
     assert_eq!(piece.defer_small_group(), None);
