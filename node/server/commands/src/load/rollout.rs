@@ -1,11 +1,13 @@
 //! `vivace load --rollout`, `--incident` and `--queues`: send the history of a scenario at once, and with `--duration` continue in
 //! real time.
 
+use std::ffi::OsStr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::Args;
+use clap::builder::TypedValueParser;
+use clap::{Arg, Args, Command};
 use settings::Period;
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;
@@ -22,10 +24,11 @@ const SLICE_NANOS: u64 = 5_000_000_000;
 #[derive(Debug, Clone, Args)]
 pub struct RolloutArgs {
     /// Send ten minutes of a service's old pods and then a rollout, such as catalog=query-per-product; `help` lists them
-    #[arg(long, group = "scenario", value_name = "SERVICE=CHANGE", conflicts_with_all = ["rate", "spans", "dry_run"])]
+    #[arg(long, group = "scenario", value_name = "SERVICE=CHANGE", value_parser = Named(str::parse))]
+    #[arg(conflicts_with_all = ["rate", "spans", "dry_run"])]
     pub rollout: Option<Scenario>,
     /// Send ten minutes of the healthy shop and then an incident, such as payment=slow-pod; `help` lists them
-    #[arg(long, group = "scenario", value_name = "SERVICE=FAULT", value_parser = traffic::incidents::named)]
+    #[arg(long, group = "scenario", value_name = "SERVICE=FAULT", value_parser = Named(traffic::incidents::named))]
     #[arg(conflicts_with_all = ["rate", "spans", "dry_run"])]
     pub incident: Option<Scenario>,
     /// Send ten minutes of messages that cross two queues by span links, and of long jobs that are sent in parts
@@ -90,4 +93,51 @@ async fn send_slices(
         }
     }
     tally.report(begun.elapsed(), cpu_time())
+}
+
+/// Parses a scenario's name. The error of the function has the known names after its first line, and `help` prints them.
+#[derive(Clone)]
+struct Named(fn(&str) -> Result<Scenario, String>);
+
+impl TypedValueParser for Named {
+    type Value = Scenario;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, name: &OsStr) -> Result<Scenario, clap::Error> {
+        if name == "help"
+            && let Err(error) = self.0("help")
+        {
+            let names = error.split_once('\n').map_or(&*error, |(_, names)| names);
+            // Only the parser's own request for help is printed as text and exits with 0.
+            return Command::new("load")
+                .override_help(format!("{names}\n"))
+                .try_get_matches_from(["load", "--help"])
+                .map(|_| unreachable!("--help ends the parsing"));
+        }
+        self.0.parse_ref(command, arg, name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser as _;
+
+    use crate::cli::Cli;
+
+    #[test]
+    fn help_lists_the_scenarios_and_is_no_error() {
+        for (flag, name) in [("--rollout", "checkout=lock"), ("--incident", "payment=slow-pod")] {
+            let help = Cli::try_parse_from(["vivace", "load", flag, "help"]).unwrap_err();
+            let text = help.to_string();
+            assert!(
+                help.exit_code() == 0 && text.contains(name) && !text.contains("error:"),
+                "{text}"
+            );
+            assert_eq!(
+                Cli::try_parse_from(["vivace", "load", flag, "x"])
+                    .unwrap_err()
+                    .exit_code(),
+                2
+            );
+        }
+    }
 }
