@@ -23,6 +23,10 @@ explore CASES="2000":
 crds:
     cargo run -p vivace-crds --bin crdgen -- crds/yaml charts/vivace/files/crds docs/reference/resources.md
 
+# the manual's other generated pages
+references:
+    UPDATE_EXPECT=1 cargo test -p vivace-server -p vivace-server-commands --lib --test it reference
+
 # the operator's single-file install, from the chart
 install-yaml:
     (printf '# Everything the chart installs with its defaults, for: kubectl apply --server-side -f install.yaml\n# Made by: just install-yaml\n---\napiVersion: v1\nkind: Namespace\nmetadata:\n  name: tracing-system\n'; helm template vivace-operator charts/vivace -n tracing-system --kube-version 1.36.0) > charts/vivace/install.yaml

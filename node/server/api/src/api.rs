@@ -17,6 +17,7 @@ mod diff;
 mod explain;
 mod ingest;
 mod mcp;
+mod openapi;
 pub(crate) mod params;
 mod partial;
 pub(crate) mod ports;
@@ -288,6 +289,7 @@ impl Api {
         Ok(match route {
             Route::Echo => status::text("echo"),
             Route::BuildInfo => status::build_info(),
+            Route::OpenApi => openapi::document(),
             Route::PageSettings => self.ui_settings(headers)?,
             Route::SignIn => self.sign_in(query).await?,
             Route::IngestStatus => self.ingest_status(headers)?,

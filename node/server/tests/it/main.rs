@@ -33,6 +33,7 @@ mod otlp_json;
 mod otlp_refusals;
 mod otlp_wrong_port;
 mod pages;
+mod references;
 mod refused;
 #[path = "../../../fuzz/replay.rs"]
 mod replay;

@@ -14,6 +14,7 @@ pub(crate) enum Route {
     PageFile(String, String),
     Echo,
     BuildInfo,
+    OpenApi,
     IngestStatus,
     Usage,
     PageSettings,
@@ -61,6 +62,7 @@ static ROUTES: &[Route] = &[
     Route::PageFile(String::new(), String::new()),
     Route::Echo,
     Route::BuildInfo,
+    Route::OpenApi,
     Route::IngestStatus,
     Route::Usage,
     Route::PageSettings,
@@ -214,6 +216,7 @@ impl Route {
             | Self::StatusTenants => &[Role::Admin],
             Self::Echo
             | Self::BuildInfo
+            | Self::OpenApi
             | Self::IngestStatus
             | Self::Usage
             | Self::PageSettings
@@ -243,6 +246,7 @@ impl Route {
             Self::PageFile(..) => "/ui/{revision}/{file}",
             Self::Echo => "/api/echo",
             Self::BuildInfo => "/api/status/buildinfo",
+            Self::OpenApi => "/api/openapi.json",
             Self::IngestStatus => "/api/status/ingest",
             Self::Usage => "/api/usage",
             Self::PageSettings => "/api/status/ui",

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use model::TenantId;
 use parking_lot::Mutex;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
@@ -88,6 +89,7 @@ pub struct Acknowledged {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
+    declared: Vec<Declared>,
     pub request_duration: Family<RequestLabels, Histogram>,
     /// Decompressed OTLP bytes of acknowledged requests.
     pub received_bytes: Family<ReceiverLabels, Count>,
@@ -139,12 +141,16 @@ fn duration_buckets() -> Histogram {
     Histogram::new((0..16).map(|power| 0.001 * f64::from(1_u32 << power)))
 }
 
+/// The name, type and help text of a metric.
+type Declared = (&'static str, MetricType, &'static str);
+
 /// Creates metrics and registers them in the same step.
-struct Registrar(Registry);
+struct Registrar(Registry, Vec<Declared>);
 
 impl Registrar {
-    fn add<M: Metric + Default + Clone>(&mut self, name: &str, help: &str) -> M {
+    fn add<M: Metric + Default + Clone>(&mut self, name: &'static str, help: &'static str) -> M {
         let metric = M::default();
+        self.1.push((name, metric.metric_type(), help));
         self.0.register(name, help, metric.clone());
         metric
     }
@@ -173,7 +179,7 @@ impl Metrics {
         let request_duration = Family::<RequestLabels, Histogram>::new_with_constructor(duration_buckets);
         let help = "Time from the request's headers to the response's headers";
         registry.register_with_unit("request_duration", help, Unit::Seconds, request_duration.clone());
-        let mut registry = Registrar(registry);
+        let mut registry = Registrar(registry, Vec::new());
         let metrics = Self {
             request_duration,
             received_bytes: registry.add("receiver_bytes", "Decompressed OTLP bytes of acknowledged requests"),
@@ -203,10 +209,16 @@ impl Metrics {
             queued_queries: registry.add("queries_queued", "Queries that wait behind the limit of their tenant or of the node"),
             store_probed_unix: AtomicI64::new(0),
             registry: Mutex::new(registry.0),
+            declared: registry.1,
         };
         let build = Info::new(vec![("version", crate::VERSION), ("revision", crate::revision())]);
         metrics.register(|registry| registry.register("build", "Version and revision of the program", build));
         Arc::new(metrics)
+    }
+
+    /// The metrics of this struct, for the manual: a scrape leaves out a family that has no sample.
+    pub fn declared(&self) -> &[Declared] {
+        &self.declared
     }
 
     /// Lets another component add its metrics, under `vivace_`.

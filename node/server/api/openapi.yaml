@@ -1,0 +1,469 @@
+# The HTTP API. A node serves it at /api/openapi.json, with its version and with each route's roles from `api::route`.
+openapi: 3.1.0
+info:
+  title: Vivace
+  description: >-
+    The query port (3200) has Grafana Tempo's API and Vivace's own endpoints; the OTLP/HTTP port (4318) takes spans. Errors of the
+    query port are plain text that names the parameter or the limit. In JSON, 64-bit integers of Tempo's and OTLP's messages are strings.
+  license: {name: Apache-2.0, identifier: Apache-2.0}
+security: [{bearer: []}, {basic: []}, {}]
+paths:
+  /v1/traces:
+    servers: &otlp [{url: "http://{host}:4318", variables: {host: {default: localhost}}}]
+    post:
+      tags: [Sending]
+      operationId: exportTraces
+      summary: Stores spans, and answers once a majority has them on disk
+      x-roles: [write]
+      parameters: [&tenant {$ref: "#/components/parameters/tenant"}]
+      requestBody: &export
+        description: OTLP's export request, which may be compressed.
+        required: true
+        content: &otlpBody {application/x-protobuf: {}, application/json: {schema: {type: object}}}
+      responses: &exported
+        "200": {description: "OTLP's export response; `partialSuccess` counts what was refused.", content: *otlpBody}
+        default: {description: "A `google.rpc.Status`. Retry after 429 and 503.", content: *otlpBody}
+  /v1/logs:
+    servers: *otlp
+    post:
+      tags: [Sending]
+      operationId: exportLogs
+      summary: Stores log records that name a span as events of that span, with `receivers.log_events`
+      x-roles: [write]
+      parameters: [*tenant]
+      requestBody: *export
+      responses: *exported
+  /v1/import:
+    servers: *otlp
+    post:
+      tags: [Sending]
+      operationId: importTraces
+      summary: Stores spans of any age as a block; `vivace import` calls it
+      x-roles: [write]
+      parameters: [*tenant]
+      requestBody: {description: OTLP's export request., required: true, content: {application/x-protobuf: {}}}
+      responses: {"200": {description: The receipt.}, default: {description: The reason.}}
+  /api/v2/traces/{traceID}:
+    get:
+      tags: [Traces]
+      operationId: getTrace
+      summary: A trace by its id, or the spans of it that a filter picks
+      parameters:
+        - &traceID {name: traceID, in: path, required: true, description: 1 to 32 hexadecimal digits., schema: {type: string, pattern: "^[0-9a-fA-F]{1,32}$"}}
+        - &start {$ref: "#/components/parameters/start"}
+        - &end {$ref: "#/components/parameters/end"}
+        - &mode {name: mode, in: query, description: "Live spans (`recent`), blocks, or both.", schema: {type: string, enum: [all, recent, blocks, ingesters, external], default: all}}
+        - {name: q, in: query, description: A TraceQL filter; only the spans that match are returned., schema: &text {type: string}}
+        - {name: keep_hierarchy, in: query, description: Also returns the ancestors of the matches., schema: &off {type: boolean, default: false}}
+        - {name: match_depth, in: query, description: Levels of descendants of the matches; -1 is all., schema: {type: integer, minimum: -1, default: 0}}
+        - {name: ancestor_depth, in: query, description: Levels of ancestors of the matches; -1 is all., schema: {type: integer, minimum: -1, default: -1}}
+        - {name: span_pruning, in: query, description: Folds similar sibling spans into one that summarises them., schema: *off}
+        - {name: span_pruning_group_by, in: query, description: "Patterns of attribute keys, with commas, in which folded spans must agree.", schema: *text}
+        - {name: span_pruning_min_spans, in: query, description: The smallest group that is folded., schema: &integer {type: integer}}
+        - {name: span_pruning_max_parent_depth, in: query, description: Levels of parents that are folded too., schema: *integer}
+        - *tenant
+        - &consistency {$ref: "#/components/parameters/consistency"}
+      responses:
+        "200":
+          description: The trace; it has no spans if the id is unknown.
+          content:
+            application/protobuf: {}
+            application/json:
+              schema:
+                type: object
+                properties:
+                  trace: {type: object, properties: {resourceSpans: &resourceSpans {type: array, items: {type: object, description: OTLP's ResourceSpans.}}}}
+                  status: &status {type: string, enum: [COMPLETE, PARTIAL]}
+                  message: &message {type: string, description: The reason of a partial answer.}
+        default: &error {$ref: "#/components/responses/error"}
+  /api/traces/{traceID}:
+    get:
+      tags: [Traces]
+      operationId: getTraceV1
+      summary: A trace by its id, in the older format; 404 if there is none
+      parameters: [*traceID, *start, *end, *mode, *tenant, *consistency]
+      responses:
+        "200": {description: The trace., content: {application/protobuf: {}, application/json: {schema: {type: object, properties: {batches: *resourceSpans}}}}}
+        default: *error
+  /api/v2/traces/diff:
+    post:
+      tags: [Traces]
+      operationId: diffTraces
+      summary: The differences between two traces
+      parameters: [*tenant]
+      requestBody:
+        description: "`base` and `compare`, each with a `traceId`, and a `format`."
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [base, compare]
+              properties:
+                base: &side {type: object, required: [traceId], properties: {traceId: *text, start: *integer, end: *integer}}
+                compare: *side
+                format: {type: string, enum: [trace-patch-v0, trace-summary-v0-native, trace-summary-v0-composed]}
+      responses: &object
+        "200": {description: A JSON object., content: &json {application/json: {schema: {type: object}}}}
+        default: *error
+  /api/file:
+    post:
+      tags: [Traces]
+      operationId: convertFile
+      summary: Converts a file of saved traces to OTLP JSON, and stores nothing
+      requestBody: {description: The file., required: true, content: {application/octet-stream: {}}}
+      responses: *object
+  /api/search:
+    get:
+      tags: [Search]
+      operationId: search
+      summary: The newest traces that match a TraceQL search
+      parameters:
+        - {name: q, in: query, description: The TraceQL search., schema: *text, example: "{ status = error }"}
+        - {name: tags, in: query, description: "In place of `q`: attributes as `key=value`, with spaces between them.", schema: *text}
+        - *start
+        - *end
+        - &since {$ref: "#/components/parameters/since"}
+        - {name: minDuration, in: query, description: "The shortest trace, such as `100ms`.", schema: *text}
+        - {name: maxDuration, in: query, description: The longest trace., schema: *text}
+        - {name: limit, in: query, description: The most traces., schema: &positive {type: integer, minimum: 1}}
+        - {name: spss, in: query, description: The most spans of each spanset., schema: &count {type: integer, minimum: 0}}
+        - {name: cursor, in: query, description: "The header `X-Vivace-Cursor` of the page before.", schema: *text}
+        - &explain {name: explain, in: query, description: Returns the plan and the cost in place of the result., schema: *off}
+        - *tenant
+        - *consistency
+      responses:
+        "200":
+          description: The traces.
+          headers:
+            X-Vivace-Cursor: {description: Present if there may be a next page., schema: *text}
+            X-Vivace-Partial: {description: Present if data could not be read; the reason., schema: *text}
+          content:
+            application/protobuf: {}
+            application/json:
+              schema:
+                type: object
+                properties:
+                  traces: {type: array, items: {$ref: "#/components/schemas/TraceMatch"}}
+                  metrics: &cost {type: object, description: The cost of the query.}
+        default: *error
+  /api/v2/search/tags:
+    get:
+      tags: [Search]
+      operationId: listTags
+      summary: Attribute names by scope
+      parameters: &tagParameters
+        - {name: scope, in: query, description: Only this scope., schema: {type: string, enum: [none, span, resource, event, link, instrumentation, intrinsic]}}
+        - &filter {name: q, in: query, description: "Only of spans that match this TraceQL filter, which may be unfinished.", schema: *text}
+        - *start
+        - *end
+        - *since
+        - &limit {name: limit, in: query, description: The most names or values., schema: *count}
+        - *tenant
+        - *consistency
+      responses:
+        "200":
+          description: The names.
+          content: {application/json: {schema: {type: object, properties: {scopes: {type: array, items: {type: object, properties: {name: *text, tags: &texts {type: array, items: *text}}}}}}}}
+        default: *error
+  /api/search/tags:
+    get:
+      tags: [Search]
+      operationId: listTagsV1
+      summary: Attribute names as one list
+      parameters: *tagParameters
+      responses:
+        "200": {description: The names., content: {application/json: {schema: {type: object, properties: {tagNames: *texts}}}}}
+        default: *error
+  /api/v2/search/tag/{tagName}/values:
+    get:
+      tags: [Search]
+      operationId: listTagValues
+      summary: The values of a field, with their types
+      parameters:
+        - {name: tagName, in: path, required: true, description: A field of TraceQL., schema: *text, example: resource.service.name}
+        - *filter
+        - *start
+        - *end
+        - *since
+        - *limit
+        - *tenant
+        - *consistency
+      responses:
+        "200":
+          description: The values.
+          content: {application/json: {schema: {type: object, properties: {tagValues: {type: array, items: {type: object, properties: {type: *text, value: *text}}}}}}}
+        default: *error
+  /api/search/tag/{tagName}/values:
+    get:
+      tags: [Search]
+      operationId: listTagValuesV1
+      summary: The values of an attribute, as strings
+      parameters:
+        - {name: tagName, in: path, required: true, description: An attribute's key., schema: *text, example: service.name}
+        - *filter
+        - *start
+        - *end
+        - *since
+        - *limit
+        - *tenant
+        - *consistency
+      responses:
+        "200": {description: The values., content: {application/json: {schema: {type: object, properties: {tagValues: *texts}}}}}
+        default: *error
+  /api/metrics/query_range:
+    get:
+      tags: [Metrics queries]
+      operationId: queryRange
+      summary: The series of a TraceQL metrics query
+      parameters:
+        - &metricsQuery {name: q, in: query, required: true, description: The TraceQL metrics query., schema: *text, example: "{ } | rate() by (resource.service.name)"}
+        - *start
+        - *end
+        - *since
+        - {name: step, in: query, description: "Time between samples, such as `1m`. Default: by the range.", schema: *text}
+        - {name: exemplars, in: query, description: The most exemplars., schema: *count}
+        - &maxSeries {name: maxSeries, in: query, description: The most series., schema: *count}
+        - *explain
+        - *tenant
+        - *consistency
+      responses: &series
+        "200":
+          description: The series.
+          content:
+            application/protobuf: {}
+            application/json:
+              schema: {type: object, properties: {series: {type: array, items: {$ref: "#/components/schemas/Series"}}, status: *status, message: *message, metrics: *cost}}
+        default: *error
+  /api/metrics/query:
+    get:
+      tags: [Metrics queries]
+      operationId: queryInstant
+      summary: One value for each series over the whole range
+      parameters: [*metricsQuery, *start, *end, *since, *maxSeries, *explain, *tenant, *consistency]
+      responses: *series
+  /metrics/query:
+    get:
+      tags: [Metrics queries]
+      operationId: scrapeQuery
+      summary: A metrics query as gauges for Prometheus; 503 in place of a partial answer
+      parameters:
+        - *metricsQuery
+        - {name: name, in: query, required: true, description: The metric's name., schema: *text, example: spans_per_second}
+        - *since
+        - {name: delay, in: query, description: The range ends this long ago., schema: {type: string, default: 1m}}
+        - *tenant
+      responses: &scraped
+        "200": {description: OpenMetrics text., content: {application/openmetrics-text: {}}}
+        default: *error
+  /api/changes:
+    get:
+      tags: [Comparisons]
+      operationId: findChanges
+      summary: The services whose behaviour changed, causes first
+      parameters:
+        - {name: q, in: query, description: Only the traces that this TraceQL search finds., schema: *text}
+        - *start
+        - *end
+        - *since
+        - &ago {name: ago, in: query, description: "Takes the baseline from this much earlier, such as `1d`.", schema: *text}
+        - &errors {name: errors, in: query, description: The additional share of requests with an error that matters., schema: {type: string, default: "0.01"}}
+        - &times {name: times, in: query, description: The factor on calls and times that matters., schema: {type: number, default: 2}}
+        - *tenant
+      responses: *object
+  /api/compare:
+    get:
+      tags: [Comparisons]
+      operationId: compare
+      summary: The verdict on a rollout, or what sets a selection of requests apart
+      parameters: &compared
+        - {name: service, in: query, description: "`service.name` of the new pods.", schema: *text, example: checkout}
+        - {name: new, in: query, description: "A version, image tag, pod-template hash, Deployment or TraceQL filter. Default: the newest pods.", schema: *text}
+        - {name: old, in: query, description: "As `new`. Default: the other pods.", schema: *text}
+        - {name: namespace, in: query, description: Only pods of this namespace., schema: *text}
+        - {name: ignore, in: query, description: "Findings that contain one of these texts, with commas, do not fail.", schema: *text}
+        - {name: ok, in: query, description: "Verdicts other than these, such as `pass,inconclusive`, are 409.", schema: *text}
+        - {name: q, in: query, description: Compares the requests that this TraceQL search finds in place of versions., schema: *text}
+        - {name: selection, in: query, description: "With `q`: how the two sides are chosen.", schema: {type: string, enum: [window, widened, slowest]}}
+        - *start
+        - *end
+        - *since
+        - *ago
+        - *errors
+        - *times
+        - *tenant
+      responses: *object
+    post:
+      tags: [Comparisons]
+      operationId: compareCanary
+      summary: The same, as a webhook of Flagger
+      parameters: *compared
+      requestBody: {description: Flagger's payload., content: *json}
+      responses: *object
+  /api/usage:
+    get:
+      tags: [A tenant's state]
+      operationId: getUsage
+      summary: Received and stored spans and bytes
+      parameters:
+        - {name: details, in: query, description: "Adds `history` and `breakdown`, which reads blocks.", schema: {type: boolean, default: true}}
+        - *tenant
+      responses: *object
+  /api/status/ingest:
+    get: {tags: [A tenant's state], operationId: getIngestStatus, summary: "The spans that this node accepted, and its refusals with their reasons", parameters: [*tenant], responses: *object}
+  /api/retention/try:
+    post:
+      tags: [A tenant's state]
+      operationId: tryRetention
+      summary: The effect that rules would have on the newest blocks; changes nothing
+      parameters: [*tenant]
+      requestBody: {description: "The rules `keep`, `keep_percent` and `erase`, as in the settings.", required: true, content: *json}
+      responses: &plain
+        "200": {description: Text., content: {text/plain: {}}}
+        default: *error
+  /metrics/spans:
+    get: {tags: [A tenant's state], operationId: scrapeSpanMetrics, summary: This node's span metrics and service graph, parameters: [*tenant], responses: *scraped}
+  /api/mcp:
+    post:
+      tags: [Clients]
+      operationId: mcp
+      summary: The Model Context Protocol, without sessions
+      parameters: [*tenant]
+      requestBody: {description: A JSON-RPC message., required: true, content: *json}
+      responses: {"200": {description: The JSON-RPC response., content: *json}, "202": {description: A notification was accepted.}, default: *error}
+  /api/echo:
+    get: {tags: [Clients], operationId: echo, summary: Grafana's test of a data source, responses: *plain}
+  /api/status/buildinfo:
+    get: {tags: [Clients], operationId: getBuildInfo, summary: "The version of Tempo's API, and in `branch` that of Vivace", responses: *object}
+  /api/openapi.json:
+    get: {tags: [Clients], operationId: getOpenApi, summary: This API as an OpenAPI document, responses: *object}
+  /:
+    get: {tags: [Web UI], operationId: getPage, summary: The page, responses: {"200": {description: HTML., content: {text/html: {}}}, default: *error}}
+  /ui/{revision}/{file}:
+    get:
+      tags: [Web UI]
+      operationId: getPageFile
+      summary: A file of the page
+      parameters:
+        - {name: revision, in: path, required: true, description: The hash of the page's files., schema: *text}
+        - {name: file, in: path, required: true, description: The file's path., schema: *text}
+      responses: {"200": {description: The file.}, default: *error}
+  /api/status/ui:
+    get: {tags: [Web UI], operationId: getPageSettings, summary: The link to logs and the tenant's longest ranges, parameters: [*tenant], responses: *object}
+  /api/sign-in:
+    get:
+      tags: [Web UI]
+      operationId: beginSignIn
+      summary: The OpenID Connect providers that people can sign in with
+      parameters: [{name: issuer, in: query, description: Returns this provider's authorization address., schema: *text}]
+      responses: *object
+  /api/sign-in/token:
+    post:
+      tags: [Web UI]
+      operationId: finishSignIn
+      summary: Exchanges an authorization code for an ID token
+      requestBody: {description: "The strings `issuer`, `code`, `code_verifier` and `redirect_uri`.", required: true, content: *json}
+      responses: *object
+  /ready:
+    get: {tags: [The node], operationId: ready, summary: "200 while the node serves, otherwise 503", responses: *plain}
+  /metrics:
+    get: {tags: [The node], operationId: scrape, summary: The node's own metrics, responses: *scraped}
+  /status:
+    get: {tags: [The node], operationId: getStatus, summary: An overview with the node's notices, responses: *plain}
+  /status/version:
+    get: {tags: [The node], operationId: getVersion, summary: The version, responses: *plain}
+  /status/config:
+    get:
+      tags: [The node]
+      operationId: getConfig
+      summary: The settings in effect, without secrets
+      parameters: [{name: mode, in: query, description: "Only the differences from the defaults, or the defaults.", schema: {type: string, enum: [diff, defaults]}}]
+      responses: *plain
+  /status/runtime_config:
+    get:
+      tags: [The node]
+      operationId: getRuntimeConfig
+      summary: The settings that are reloaded while the node runs
+      parameters: [{name: mode, in: query, description: Only the differences from the defaults., schema: {type: string, enum: [diff]}}]
+      responses: *plain
+  /status/services:
+    get: {tags: [The node], operationId: getServices, summary: The state of each port, responses: *plain}
+  /status/endpoints:
+    get: {tags: [The node], operationId: getEndpoints, summary: The paths of the query port, responses: *plain}
+  /status/overrides:
+    get: {tags: [The node], operationId: listOverrides, summary: The tenants that have limits of their own, responses: *plain}
+  /status/overrides/{tenant}:
+    get:
+      tags: [The node]
+      operationId: getOverrides
+      summary: A tenant's limits
+      parameters: [{name: tenant, in: path, required: true, description: The tenant., schema: *text, example: shop}]
+      responses: *plain
+  /status/access:
+    get: {tags: [The node], operationId: getAccess, summary: "The access policy in force, without secrets", responses: *plain}
+  /status/tenants:
+    get:
+      tags: [The node]
+      operationId: listTenants
+      summary: The tenants that have spans, one a line
+      parameters: [{name: after, in: query, description: The last tenant of the page before., schema: *text}]
+      responses: *plain
+  /status/usage:
+    get: {tags: [The node], operationId: getAllUsage, summary: The usage of all tenants, responses: *object}
+  /status/erasure:
+    get: {tags: [The node], operationId: getErasure, summary: The progress of each tenant's erasure, responses: *object}
+  /admin/v1/status:
+    get: {tags: [The node], operationId: getAdminStatus, summary: "Members, shards and notices, as `vivace admin status` shows them", responses: *object}
+  /admin/v1/command:
+    post:
+      tags: [The node]
+      operationId: adminCommand
+      summary: A command of `vivace admin`; the query port takes only a single node's `finalize`
+      requestBody: {description: The command., required: true, content: *json}
+      responses: *object
+components:
+  securitySchemes:
+    bearer: {type: http, scheme: bearer, description: A token or a JWT. A node without access control needs none.}
+    basic: {type: http, scheme: basic, description: The token as the password.}
+  parameters:
+    start: {name: start, in: query, description: "The range's start: Unix seconds, milliseconds, microseconds or nanoseconds, or RFC 3339.", schema: *text}
+    end: {name: end, in: query, description: "The range's end, in the same forms.", schema: *text}
+    since: {name: since, in: query, description: "In place of `start`: the range's length, such as `15m`.", schema: *text}
+    tenant: {name: X-Scope-OrgID, in: header, description: "The tenant, where there are several; a query may name `a|b`.", schema: *text}
+    consistency:
+      name: X-Vivace-Consistency
+      in: header
+      description: "`strict` reads everything acknowledged before the query; the others save round trips between nodes."
+      schema: {type: string, enum: [strict, recent, stale], default: strict}
+  responses:
+    error: {description: "The reason. 400: a wrong parameter or query. 401, 403: no credential, or no role. 429, 503: try again.", content: {text/plain: {}}}
+  schemas:
+    Attributes:
+      type: array
+      items: {type: object, properties: {key: *text, value: {type: object, description: OTLP's AnyValue.}}}
+    TraceMatch:
+      type: object
+      properties:
+        traceID: *text
+        rootServiceName: *text
+        rootTraceName: *text
+        startTimeUnixNano: *text
+        durationMs: *integer
+        serviceStats: {type: object, additionalProperties: {type: object, properties: {spanCount: *integer, errorCount: *integer}}}
+        spanSets:
+          type: array
+          items:
+            type: object
+            properties:
+              matched: *integer
+              attributes: &attributes {$ref: "#/components/schemas/Attributes"}
+              spans:
+                type: array
+                items: {type: object, properties: {spanID: *text, name: *text, startTimeUnixNano: *text, durationNanos: *text, attributes: *attributes}}
+    Series:
+      type: object
+      properties:
+        labels: *attributes
+        value: &value {type: [number, string], description: "A number, or `NaN` or `Infinity` as a string."}
+        samples: {type: array, items: {type: object, properties: {timestampMs: *text, value: *value}}}
+        exemplars: {type: array, items: {type: object, properties: {timestampMs: *text, value: *value, labels: *attributes}}}
