@@ -41,6 +41,7 @@ mod collector;
 mod crash;
 mod fixture;
 mod formats;
+mod four_commands;
 mod full_disk;
 mod limits_page;
 mod manual;

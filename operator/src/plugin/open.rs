@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, bail};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::names;
 
@@ -44,8 +45,8 @@ pub fn open(
 }
 
 fn address(scheme: &str, port: u16, token: Option<&str>) -> String {
-    let escaped = |token| percent_encoding::utf8_percent_encode(token, percent_encoding::NON_ALPHANUMERIC);
-    let fragment = token.map(|token| format!("#token={}", escaped(token)));
+    const ESCAPED: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    let fragment = token.map(|token| format!("#token={}", utf8_percent_encode(token, &ESCAPED)));
     format!("{scheme}://localhost:{port}/{}", fragment.unwrap_or_default())
 }
 

@@ -1,0 +1,97 @@
+//! Runs the four commands of docs/kubernetes/install.md, as the page has them, on an empty Kubernetes node.
+
+use std::process::Stdio;
+
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::Command;
+use vivace_e2e::kube::machine::Machine;
+use vivace_e2e::kube::operator_bin;
+use vivace_e2e::process::{Scratch, vivace_bin};
+use vivace_e2e::strict;
+use vivace_e2e::tools::Tool;
+
+use crate::tidy::workspace;
+
+const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/tracing/tracingclusters/main";
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, Kubernetes, kubectl and Helm"]
+async fn four_commands_lead_from_a_checkout_to_a_trace() {
+    let page = std::fs::read_to_string(workspace().join("docs/kubernetes/install.md")).unwrap();
+    let lines: Vec<&str> = page.split("```").nth(1).unwrap().trim().lines().collect();
+    let [load, install, demo, open] = lines[..] else {
+        panic!("{lines:?}")
+    };
+
+    let scratch = Scratch::new("four_commands").unwrap();
+    let (programs, plugins) = (scratch.dir("programs").unwrap(), scratch.dir("plugins").unwrap());
+    std::os::unix::fs::symlink(vivace_bin().unwrap(), programs.join("vivace")).unwrap();
+    for name in ["vivace-operator", "kubectl-tracing", "image"] {
+        std::os::unix::fs::symlink(operator_bin().unwrap().with_file_name(name), programs.join(name)).unwrap();
+    }
+    let mut path = vec![plugins.clone()];
+    path.extend([Tool::Kubectl, Tool::Helm, Tool::Containerd].map(|tool| tool.obtain().unwrap().with_file_name("")));
+    path.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap()));
+    let machine = Machine::start(&scratch).await.unwrap();
+    let shell = |line: &str| {
+        let mut command = Command::new("bash");
+        command
+            .args(["-c", line])
+            .current_dir(workspace())
+            .env_remove("BROWSER");
+        command.env("PATH", std::env::join_paths(&path).unwrap());
+        command.env("KUBECONFIG", machine.dir().join("administrator.kubeconfig"));
+        command.env("KUBECACHEDIR", scratch.path().join("kube-cache"));
+        command.env("CONTAINERD_ADDRESS", machine.socket());
+        command
+            .env("CARGO_TARGET_DIR", scratch.path())
+            .env("PLUGIN_DIR", &plugins);
+        command.env("VIVACE_PROGRAMS", &programs);
+        command.env("VIVACE_CA_BUNDLE", "/etc/ssl/certs/ca-certificates.crt");
+        command
+    };
+    let run = async |line: &str| {
+        let output = shell(line).output().await.unwrap();
+        assert!(
+            output.status.success(),
+            "{line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+    };
+    for line in [load, install, demo] {
+        run(line).await;
+    }
+
+    let mut forward = shell(open).process_group(0).stdout(Stdio::piped()).spawn().unwrap();
+    let mut printed = BufReader::new(forward.stdout.take().unwrap()).lines();
+    printed.next_line().await.unwrap();
+    let line = printed.next_line().await.unwrap().unwrap();
+    let (address, token) = line.rsplit(' ').next().unwrap().split_once("#token=").unwrap();
+    let search = reqwest::Client::new().get(format!("{address}api/search?q=%7B%7D"));
+    let refused = strict::send(search.try_clone().unwrap()).await;
+    let found = strict::send(search.bearer_auth(token)).await;
+    let found = found.unwrap().text().await;
+    let group = rustix::process::Pid::from_raw(forward.id().unwrap().cast_signed()).unwrap();
+    rustix::process::kill_process_group(group, rustix::process::Signal::TERM).unwrap();
+    forward.wait().await.unwrap();
+    assert_eq!(refused.unwrap().status(), 401);
+    assert!(found.unwrap().contains("traceID"));
+
+    // An upgrade adopts the cluster that the hook has created, and neither it nor a new release replaces it.
+    let uid = async || machine.kube.get(CLUSTER).await.unwrap().unwrap()["metadata"]["uid"].clone();
+    let first = uid().await;
+    for line in [
+        &install.replace(" install ", " upgrade "),
+        "helm uninstall vivace -n tracing",
+        install,
+    ] {
+        run(line).await;
+        let cluster = machine.kube.get(CLUSTER).await.unwrap().unwrap();
+        assert_eq!(
+            (uid().await, cluster["metadata"].get("deletionTimestamp")),
+            (first.clone(), None),
+            "{line}"
+        );
+    }
+    machine.stop().await.unwrap();
+}
