@@ -15,7 +15,7 @@
 //! | `memory_limit` | a node in a cgroup of 512 MiB | the binary, root |
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
-//! | `ui`, `ui_trace`, `ui_causes`, `ui_sign_in` | the web UI in a real browser | the binary, Chromium and its driver |
+//! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
 //! | `operator` | the operator on etcd, kube-apiserver and kube-controller-manager | both binaries, tools |
 //! | `scenarios` | multi-node scenarios shared by `operator` and `real_node` | |
 //! | `real_node` | the operator on a full Kubernetes with kubelet and containerd | both binaries, tools, root |
@@ -62,6 +62,7 @@ mod stores;
 mod tempo_clients;
 mod tidy;
 mod ui;
+mod ui_async;
 mod ui_causes;
 mod ui_sign_in;
 mod ui_trace;

@@ -77,7 +77,7 @@ function screenOf({ trace, file, with: other, map, status, usage, q, service, ve
 
 /** @type {(id: string) => any} */
 const byId = (id) => document.getElementById(id);
-const queryBox = queryInput('Trace id or TraceQL', submit, true);
+const queryBox = queryInput('Trace id, TraceQL or any value', submit, true);
 /** @param {string} text */
 const announce = (text) => void (byId('said').textContent = text);
 

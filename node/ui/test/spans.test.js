@@ -51,6 +51,17 @@ test('a span without times, or that ends before it starts, has no duration', () 
   );
 });
 
+test('a running span reaches beyond all else, and its time so far is no duration', () => {
+  const start = BigInt(Date.now() - 3_600_000) * 1_000_000n;
+  const sent = [
+    { traceId: '', spanId: 'AQ==', name: 'job', startTimeUnixNano: `${start}` },
+    { traceId: '', spanId: 'Ag==', name: 'step', startTimeUnixNano: `${start}`, endTimeUnixNano: `${start + 995n}` },
+  ];
+  const { spans, end } = toTrace({ resourceSpans: [{ scopeSpans: [{ spans: sent }] }] });
+  assert.deepEqual([end, spans[0].end, spans[0].duration, spans[1].soFar], [1095, 1095, NaN, undefined]);
+  assert.equal(Math.round((spans[0].soFar ?? 0) / 3600e9), 1);
+});
+
 test('a trace that was not found has no spans', () => {
   assert.deepEqual(toTrace({}), { spans: [], base: '0', end: 0 });
 });

@@ -7,11 +7,13 @@ import {
   conditions,
   durationsOf,
   hasFilter,
+  idAsValue,
   idIn,
   literal,
   placeAt,
   queryOf,
   slowestFirst,
+  soughtText,
   splitSymptom,
   tokens,
   withFilter,
@@ -43,11 +45,34 @@ test('a trace id is found in pasted text', () => {
   }
 });
 
-test('a word becomes a search for names', () => {
+test('TraceQL is kept, and other text is searched in all values', () => {
   assert.equal(queryOf(' '), '{ }');
-  assert.equal(queryOf('{ status = error }'), '{ status = error }');
-  assert.equal(queryOf('orders'), '{ name =~ ".*orders.*" || resource.service.name =~ ".*orders.*" }');
-  assert.equal(queryOf('GET /a.b'), '{ name =~ ".*GET /a\\\\.b.*" || resource.service.name =~ ".*GET /a\\\\.b.*" }');
+  for (const query of [
+    '{ status = error }',
+    '({ } >> { }) | count() > 1',
+    '2 * ({ } | rate())',
+    'by(name) | { }',
+    '{ "a" = .b }',
+    '{ unfinished',
+  ]) {
+    assert.equal(queryOf(query), query);
+  }
+  assert.equal(queryOf('GET /a.b'), '{ .* =~ ".*GET /a\\\\.b.*" }');
+  assert.equal(queryOf('*=ORD-1'), '{ .* = "ORD-1" }');
+  for (const text of ['ORD-4711', 'GET /users/{id}', 'https://a.test/?b=c', 'YQ==', '{"order": 1}', '<b>', 'C:\\a "b"', 'a.*']) {
+    assert.equal(soughtText(queryOf(text)), text.toLowerCase(), text);
+  }
+  assert.equal(soughtText(queryOf('"a=b"')), 'a=b');
+  assert.equal(soughtText(idAsValue('ab12')), 'ab12');
+  assert.deepEqual(['{ span.* = "A" }', '{ .* =~ "a|b" }', '{ span."*" = "a" }'].map(soughtText), ['a', '', undefined]);
+});
+
+test('link operators are tokens, and are completed between filters', () => {
+  assert.deepEqual(
+    tokens('{}->>{}&<<-{}').map(({ text }) => text),
+    ['{', '}', '->>', '{', '}', '&<<-', '{', '}'],
+  );
+  assert.deepEqual([placeAt('{ } &<', 6).kind, placeAt('{ } &<', 6).from, placeAt('{ .a <', 6).kind], ['operator', 4, 'value']);
 });
 
 test('a string literal escapes quotes, backslashes and line breaks', () => {

@@ -10,7 +10,7 @@ import { fetchJson, pause } from '../core/api_client.js';
 import { el, replace, set } from '../core/dom.js';
 import { store, stored } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
-import { attribute, literal, placeAt } from '../core/traceql.js';
+import { ANY_ATTRIBUTE, attribute, literal, placeAt } from '../core/traceql.js';
 
 /** @import { Place } from '../core/traceql.js' */
 
@@ -22,17 +22,40 @@ const WAIT_MS = 80;
 /** Cache of the last request and answer of each kind. @type {Record<string, [string, Promise<Proposal[]>]>} */
 const last = {};
 
+/** @type {Proposal[]} */
+const OPERATORS = [
+  ['>', 'children'],
+  ['>>', 'descendants'],
+  ['<', 'parents'],
+  ['<<', 'ancestors'],
+  ['->>', 'spans that these link to'],
+  ['<<-', 'spans that link to these'],
+  ['&->>', 'these, and the spans they link to'],
+  ['&<<-', 'these, and the spans that link to them'],
+];
+/** Names that the node's list of tags lacks. @type {Proposal[]} */
+const COMPUTED = [
+  ...ANY_ATTRIBUTE.map((name) => /** @type {Proposal} */ ([name, 'any attribute'])),
+  ['span:running', 'has no end yet'],
+  ['link:wait', 'since the linked span ended'],
+];
+
 /** @param {Place} place @returns {Promise<Proposal[]>} */
 async function proposals({ kind, name, before }) {
-  if (kind === 'none') return [];
+  if (kind === 'operator') return OPERATORS;
+  if (name === 'span:running') return ['true', 'false'].map((text) => [text, '']);
+  if (kind === 'none' || COMPUTED.some(([text]) => text === name)) return [];
   const params = { q: before, ...allowed(windowOf(read())).params };
   const key = JSON.stringify([name, params, read().tenant]);
-  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params) : values(name, params)];
+  if (last[kind]?.[0] !== key) last[kind] = [key, kind === 'name' ? attributeNames(params).then(withComputed) : values(name, params)];
   return last[kind][1].catch((error) => {
     delete last[kind];
     throw error;
   });
 }
+
+/** @param {Proposal[]} names */
+const withComputed = (names) => [...new Map([...names, ...COMPUTED])];
 
 /** @param {Record<string, string | number>} params @returns {Promise<Proposal[]>} */
 export async function attributeNames(params) {
@@ -56,7 +79,7 @@ async function values(name, params) {
 function matching(all, typed) {
   const wanted = typed.replace(/^["\x60]/, '').toLowerCase();
   /** @param {Proposal} one */
-  const rank = ([text]) => text.toLowerCase().indexOf(wanted) + text.length / 1000;
+  const rank = ([text]) => text.toLowerCase().indexOf(wanted) + text.length / 1000 + (ANY_ATTRIBUTE.includes(text) ? 0.5 : 0);
   const found = all.filter(([text]) => text.toLowerCase().includes(wanted));
   return found.sort((a, b) => rank(a) - rank(b)).slice(0, SHOWN_MAX);
 }

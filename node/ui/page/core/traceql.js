@@ -25,7 +25,8 @@ export function idIn(text) {
 }
 
 /**
- * The query for typed text: TraceQL is kept, `key=value` pairs become a filter, a plain word searches names.
+ * The query for typed text: TraceQL is kept, `key=value` pairs become a filter, and other text, or any in quotes, is
+ * searched in all values.
  * @param {string} text
  * @returns {string}
  */
@@ -33,14 +34,46 @@ export function queryOf(text) {
   const typed = text.trim();
   if (typed === '') return '{ }';
   const signs = typed.replace(/"(?:\\.|[^"\\])*"/g, '');
-  if (/[{}]/.test(signs)) return typed;
-  if (/[=<>]|!~/.test(signs)) return `{ ${typed.replace(PAIR, expandPair)} }`;
-  const pattern = literal(`.*${escapeRegex(typed)}.*`);
-  return `{ name =~ ${pattern} || resource.service.name =~ ${pattern} }`;
+  if (QUERY.test(signs) && !JSON_OBJECT.test(typed)) return typed;
+  if (CONDITION.test(typed)) return `{ ${typed.replace(PAIR, expandPair)} }`;
+  return anyValue(escapeRegex(/^"(.+)"$/s.exec(typed)?.[1] ?? typed));
+}
+
+/** Before its first brace a query has only brackets and arithmetic, or a stage such as `by(name) |`. */
+const QUERY = /^([\d\s().*/+-]*|[\s(]*\w+\(.*\|[\s(]*)\{/s;
+const JSON_OBJECT = /^\{\s*"[^"]*"\s*:/;
+/** A key with an operator and a value, or the scoped attribute that begins a longer expression. */
+const CONDITION = /^[\s(!]*([\w.:*-]+\s*([=!]~|[!<>]?=|[<>])\s*[^\s=]|(span|resource)?\.[^=<>]+[=<>])/;
+
+/** The search for spans with a value that contains a match. @param {string} pattern */
+const anyValue = (pattern) => `{ .* =~ ${literal(`.*${pattern}.*`)} }`;
+
+/** The search for an id as a value, in the forms that `idIn` takes: either case, and with the dashes of a UUID. @param {string} id */
+export function idAsValue(id) {
+  const pattern = escapeRegex(id).replace(/^(\w{8})(\w{4})(\w{4})(\w{4})(\w{12})$/, '$1-?$2-?$3-?$4-?$5');
+  return anyValue(/[a-f]/i.test(id) ? `(?i:${pattern})` : pattern);
+}
+
+export const ANY_ATTRIBUTE = ['.*', 'span.*', 'resource.*', 'event.*'];
+
+/**
+ * The text that a query seeks in any attribute, in lower case: empty for a pattern that is more than a text, and `undefined`
+ * for a query without such a condition.
+ * @param {string} query
+ */
+export function soughtText(query) {
+  const all = tokens(query).map(({ text }) => text);
+  const at = all.findIndex((text) => ANY_ATTRIBUTE.includes(text));
+  if (at < 0) return undefined;
+  const value = (all[at + 2] ?? '').replace(/^["\x60]|["\x60]$/g, '').replace(/\\(["\\])/g, '$1');
+  if (all[at + 1] === '=') return value.toLowerCase();
+  const pattern = value.replace(/^(\(\?i\))?\.\*|(?<!\\)\.\*$/g, '').replace(/^\(\?i:(.*)\)$/, '$1');
+  const text = pattern.replace(/\\(.)/g, '$1');
+  return escapeRegex(text) === pattern ? text.toLowerCase() : '';
 }
 
 /** Key, operator, value, and the space or `and` before another pair. */
-const PAIR = /([\w.:-]+)\s*([=!]~|[!<>]?=|[<>])\s*("(?:\\.|[^"\\])*"|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(]))?/gi;
+const PAIR = /([\w.:*-]+)\s*([=!]~|[!<>]?=|[<>])\s*("(?:\\.|[^"\\])*"|[^\s()&|]+)(\s+(?:and\s+)?(?=[\w.(*]))?/gi;
 const ALIASES = new Map([
   ['service', 'resource.service.name'],
   ['operation', 'name'],
@@ -219,7 +252,7 @@ function split(inside, operator) {
 
 /** @typedef {{ text: string, from: number, to: number }} Token */
 
-const TOKEN = /"(?:\\.|[^"\\])*"?|`[^`]*`?|&&|\|\||&?(?:>>|<<|!>>|!<<)|[!=<>]=|[=!]~|[{}()|,=<>!+*/^~]|[^\s{}()|,=<>!"`&]+|\S/g;
+const TOKEN = /"(?:\\.|[^"\\])*"?|`[^`]*`?|&&|\|\||&?(?:->>|<<-|>>|<<|!>>|!<<)|[!=<>]=|[=!]~|[{}()|,=<>!+*/^~]|[^\s{}()|,=<>!"`&]+|\S/g;
 
 /** @param {string} query @returns {Token[]} */
 export function tokens(query) {
@@ -232,7 +265,7 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
 /**
  * The completion context at the caret.
  * @typedef {object} Place
- * @property {'name' | 'value' | 'none'} kind
+ * @property {'name' | 'value' | 'operator' | 'none'} kind
  * @property {number} from Start of the word that a proposal replaces
  * @property {number} to
  * @property {string} typed The word up to the caret
@@ -246,6 +279,8 @@ const OPERATORS = ['=', '!=', '=~', '!~', '>', '>=', '<', '<='];
  * @returns {Place}
  */
 export function placeAt(query, caret) {
+  const operator = /\}[\s)]*(&?[-<>][-<>]*)$/.exec(query.slice(0, caret))?.[1];
+  if (operator) return { kind: 'operator', from: caret - operator.length, to: caret, typed: operator, name: '', before: '{ }' };
   const all = tokens(query.slice(0, caret));
   const last = all.at(-1);
   // A word that the caret touches is being typed; operators and closed strings are complete.

@@ -16,7 +16,7 @@
  * @property {string} [file] The dropped file; a trace id selects one of its traces
  * @property {string} [span] Selected span
  * @property {string} [find] Text to find in the trace
- * @property {string} [view] `flame`, `events` or `statistics`
+ * @property {string} [view] `flame`, `events`, `statistics` or `linked`
  * @property {string} [from] Zoom, nanoseconds since the trace's start
  * @property {string} [to]
  * @property {string} [closed] Comma-separated span ids of collapsed rows

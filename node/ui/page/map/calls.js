@@ -12,7 +12,7 @@ import { partialNotice } from '../components/error_view.js';
 import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE } from '../core/conventions.js';
 import { el, table } from '../core/dom.js';
 import { count, duration, percent } from '../core/format.js';
-import { keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
+import { failedOf, keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
 import { equals, FAILED, serviceIs, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
@@ -25,6 +25,9 @@ const [QUEUES, DATABASES] = [QUEUE, DATABASE].map(ofSpan);
 /** In groups that fit into one `by`. */
 const PEERS = [PEER.slice(0, 3), PEER.slice(3), RPC_SERVICE].map(ofSpan);
 const CALL_STATUS = 'parent.span:status';
+const WAIT = 'quantile_over_time(link:wait, .95)';
+/** Each consumer that names no queue costs a query, and each of its sources three. */
+const LINKED_MAX = 10;
 
 /** @param {string[]} fields */
 const noneOf = (fields) => fields.map((field) => ` && ${field} = nil`).join('');
@@ -37,6 +40,7 @@ const BETWEEN_SERVICES = `${CALLER} != ${SERVICE} && (kind != consumer || (${non
  * @property {string[]} by The labels that identify it besides the service
  * @property {(service: string, ...values: string[]) => string[]} ends Both vertices, from the values of those labels
  * @property {boolean} [hasClient] The parent is the client span. Its time and status count, because they include the network.
+ * @property {boolean} [mayWait] Consumers among its spans may link to their producers.
  */
 
 /** @type {Kind[]} */
@@ -60,6 +64,7 @@ const KINDS = [
     by: [key, 'kind'],
     ends: (/** @type {string[]} */ ...[service, queue, kind]) =>
       kind === 'producer' ? [service, `${queue}\tqueue`] : [`${queue}\tqueue`, service],
+    mayWait: true,
   })),
 ];
 
@@ -89,20 +94,22 @@ export async function loadCalls(filter, { params }) {
     return series;
   }
   /** @param {Kind} kind @returns {Promise<Call[]>} */
-  async function callsOf({ spans, by, ends, hasClient }) {
+  async function callsOf({ spans, by, ends, hasClient, mayWait }) {
     const [selected, names] = [withFilter(filter, spans), [SERVICE, ...by]];
     const key = keyOf(...names);
     const counts = await seriesOf(`${selected} | count_over_time() by (${names}, status${hasClient ? `, ${CALL_STATUS}` : ''})`);
     if (counts.length === 0) return [];
     const time = hasClient ? 'parent.span:duration' : 'duration';
     const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(${time}, .95) by (${names})`), key);
+    const waits = valuesBy(mayWait ? await seriesOf(`${withFilter(selected, 'kind = consumer')} | ${WAIT} by (${names})`) : [], key);
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
       const { labels } = group[0];
       const [from, to] = ends(labels[SERVICE] ?? '', ...textsOf(labels, by));
       const q = names.map((name) => equals(name, labels[name])).reduce(withFilter, selected);
       const failed = withFilter(q, hasClient ? `(${FAILED} || ${CALL_STATUS} = error)` : FAILED);
       const errors = total(group.filter((one) => [one.labels.status, one.labels[CALL_STATUS]].includes('error')));
-      return { from, to, q, failed, calls: total(group), errors: errors / total(group), p95: (p95.get(id) ?? NaN) * 1e9 };
+      const [took, wait] = [p95, waits].map((seconds) => (seconds.get(id) ?? NaN) * 1e9);
+      return { from, to, q, failed, calls: total(group), errors: errors / total(group), p95: took, wait };
     });
   }
   /** A peer that answers with spans is a service, whose calls are counted above, but for those that never reached it. @param {Kind} kind */
@@ -121,22 +128,61 @@ export async function loadCalls(filter, { params }) {
       ...unanswered.filter(({ to }) => services.has(to)).map((call) => ({ ...call, to: services.get(call.to) })),
     ];
   }
-  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers)]);
+  /** The calls of consumers that name no queue, from the queue that their linked span names, or else from its service. */
+  async function callsByLinks() {
+    const unnamed = withFilter(filter, `kind = consumer && nestedSetParent < 0 && link:spanID != ""${noneOf(QUEUES)}`);
+    /** @param {import('../core/metrics.js').Series[]} series */
+    const busiest = (series) => {
+      if (series.length > LINKED_MAX) lacks.push(`links of consumers that name no queue are shown for the ${LINKED_MAX} busiest`);
+      return series.toSorted((a, b) => (b.value ?? 0) - (a.value ?? 0)).slice(0, LINKED_MAX);
+    };
+    /** @type {Call[]} */
+    const calls = [];
+    for (const consumer of busiest(await seriesOf(`${unnamed} | count_over_time() by (${SERVICE})`))) {
+      const to = consumer.labels[SERVICE];
+      const [own, by] = [withFilter(unnamed, equals(SERVICE, to)), [SERVICE, ...QUEUES]];
+      for (const { labels } of busiest(await seriesOf(`${own} ->> { } | count_over_time() by (${by})`))) {
+        const [service, ...queues] = textsOf(labels, by);
+        const source = `{ ${by.map((name) => equals(name, labels[name])).join(' && ')} }`;
+        const [q, failed] = [own, withFilter(own, FAILED)].map((spans) => `${source} <<- ${spans}`);
+        const stages = ['count_over_time() by (status)', 'quantile_over_time(duration, .95)', WAIT];
+        const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
+        const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
+        const from = queues.some(Boolean) ? `${queues.find(Boolean)}\tqueue` : service;
+        if (total(counts) > 0 && from !== to)
+          calls.push({ from, to, q, failed, calls: total(counts), errors: total(failedOf(counts)) / total(counts), p95, wait });
+      }
+    }
+    return calls;
+  }
+  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers), callsByLinks()]);
   return { calls: merged(calls.flat()), lacks };
 }
 
 /**
- * One call for each pair of vertices, the busiest first. Its p95 is the largest among the parts that have 5 % of its calls.
+ * One call for each pair of vertices, the busiest first. Its p95 is the largest among the parts that have 5 % of its calls,
+ * and its wait the largest of all.
  * @param {Call[]} calls
  */
 export function merged(calls) {
-  const pairs = Map.groupBy(calls.toSorted((a, b) => b.calls - a.calls), ({ from, to }) => `${from}\n${to}`);
+  const pairs = Map.groupBy(
+    calls.toSorted((a, b) => b.calls - a.calls),
+    ({ from, to }) => `${from}\n${to}`,
+  );
   const all = Array.from(pairs.values(), (parts) => {
     const calls = parts.reduce((sum, part) => sum + part.calls, 0);
     const errors = parts.map((part) => part.calls * part.errors);
     const p95 = Math.max(...parts.filter((part, at) => at === 0 || part.calls * 20 >= calls).map((part) => part.p95));
     const { failed } = parts[errors.indexOf(Math.max(...errors))];
-    return { ...parts[0], failed, calls, errors: errors.reduce((sum, part) => sum + part) / calls, p95 };
+    const waits = parts.flatMap(({ wait = NaN }) => (wait >= 0 ? wait : []));
+    return {
+      ...parts[0],
+      ...(waits.length > 0 && { wait: Math.max(...waits) }),
+      failed,
+      calls,
+      errors: errors.reduce((sum, part) => sum + part) / calls,
+      p95,
+    };
   });
   return all.sort((a, b) => b.calls - a.calls);
 }
@@ -147,13 +193,23 @@ export function vertexLabel(vertex) {
   return type ? [name, el('span.soft', ` ${type}`)] : el('a', { href: href({ service: name }) }, serviceLabel(name));
 }
 
-export const CALL_COLUMNS = { Calls: 'number', Errors: 'number', p95: 'number' };
+/** @param {Call} call */
+export const hasWait = ({ wait = NaN }) => wait >= 0;
+
+/** @param {Call[]} calls */
+export const callColumns = (calls) => ({
+  Calls: 'number',
+  Errors: 'number',
+  p95: 'number',
+  ...(calls.some(hasWait) && { 'Waited, p95': 'number' }),
+});
 
 /** @param {Call} call */
-export const callCells = ({ q, failed, calls, errors, p95 }) => [
+export const callCells = ({ q, failed, calls, errors, p95, wait = NaN }) => [
   el('a', { href: href({ q }), title: 'Their traces' }, count(calls)),
   errors > 0 ? el(`a.${errors >= ERRORS_BAD ? 'error' : ''}`, { href: href({ q: failed }) }, percent(errors)) : '–',
   duration(p95),
+  ...(wait >= 0 ? [duration(wait)] : []),
 ];
 
 /** Two sections: the callers of a service, and its dependencies. @param {string} service @param {Window} window */
@@ -167,7 +223,7 @@ export async function neighbours(service, window) {
       'section',
       el('h2', title),
       partialNotice(...lacks),
-      rows.length > 0 ? table('calls', { Name: '', ...CALL_COLUMNS }, rows) : el('p.soft', 'None in this window.'),
+      rows.length > 0 ? table('calls', { Name: '', ...callColumns(all) }, rows) : el('p.soft', 'None in this window.'),
       all.length > rows.length && el('p.soft', `The ${rows.length} busiest of ${count(all.length)}.`),
     );
   }

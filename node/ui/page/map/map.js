@@ -14,7 +14,7 @@ import { count, counted, duration, percent } from '../core/format.js';
 import { layout } from './layout.js';
 import { queryMetrics, SERVICE } from '../core/metrics.js';
 import { allowed, rangeNote } from '../core/time_range.js';
-import { CALL_COLUMNS, callCells, ERRORS_BAD, loadCalls, vertexLabel } from './calls.js';
+import { callCells, callColumns, ERRORS_BAD, hasWait, loadCalls, vertexLabel } from './calls.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { serviceIs, withFilter } from '../core/traceql.js';
 
@@ -93,7 +93,7 @@ export function open(root, state, context) {
       return { q: service.includes('\t') ? shown.map(({ q }) => q).join(' || ') : withFilter(filter, serviceIs(service)) };
     };
     const rows = shown.map((call) => [vertexLabel(call.from), vertexLabel(call.to), ...callCells(call)]);
-    const heads = { Caller: '', Called: '', ...CALL_COLUMNS };
+    const heads = { Caller: '', Called: '', ...callColumns(shown) };
     if (rows.length > 0)
       replace(
         place,
@@ -145,7 +145,7 @@ function drawing(calls, services, roots, causes, link) {
       d += `H${x}C${x + bend} ${y} ${side === 0 ? end + bend : end - bend} ${middle} ${end} ${middle}`;
       [x, y] = [end + WIDTH, middle];
     }
-    const text = `${call.from} → ${call.to}: ${count(call.calls)} calls, ${percent(call.errors)} errors, p95 ${duration(call.p95)}`;
+    const text = `${call.from} → ${call.to}: ${count(call.calls)} calls, ${percent(call.errors)} errors, p95 ${duration(call.p95)}${hasWait(call) ? `, waited ${duration(call.wait ?? 0)}` : ''}`;
     return svg(
       `path.call.${side < 0 ? 'back' : ''}.${call.errors >= ERRORS_BAD ? 'failed' : ''}.${isOnWay(call, causes) ? 'affected' : ''}`,
       { d, 'stroke-width': Math.max(1.5, 10 * Math.sqrt(call.calls / most)) },
@@ -155,13 +155,14 @@ function drawing(calls, services, roots, causes, link) {
   const nodes = services.map((name) => {
     const [x, y] = at(name);
     const [label, type = ''] = name.split('\t');
+    const waits = calls.filter((call) => call.from === name && hasWait(call)).map(({ wait = 0 }) => wait);
     const isCause = causes.some(({ service }) => isNamed(name, service));
     return el(
       `a.service-node.${type && 'untraced'}.${isCause ? 'blamed' : ''}`,
       { ...link(name), style: { left: `${x}px`, top: `${y - BOX / 2}px`, '--service': type ? '' : colourOf(name) } },
       isCause && el('span.error', { title: 'A cause of the change' }, '! '),
       label || '(no name)',
-      type && el('small', type),
+      type && el('small', type, waits.length > 0 && ` · wait ${duration(Math.max(...waits))}`),
     );
   });
   return el(

@@ -24,6 +24,7 @@ import { atLeast, equals, FAILED, serviceIs, slowestFirst, withFilter } from '..
 import { between, edges, go, href, windowOf } from '../core/url_state.js';
 import { neighbours } from '../map/calls.js';
 import { ERROR_COLUMNS, loadErrors } from './error_groups.js';
+import { neverEnded, runningNow } from './running_now.js';
 import { listItems, searchTraces, slowestSpans } from './trace_lists.js';
 
 const REFRESH_MS = 10_000;
@@ -103,6 +104,7 @@ export function open(root, state, context) {
     'No requests in this window: no span of the kind server or consumer.',
   );
   const calls = el('div.two.neighbours');
+  const unfinished = el('div.two.unfinished');
   const [newest, slowest] = [el('ol.traces'), el('ol.traces.slowest')];
   const content = el(
     'div.overview',
@@ -243,6 +245,20 @@ export function open(root, state, context) {
     if (!isAll && !calls.firstChild) await attempt(calls, async () => replace(calls, await neighbours(service, recent)));
   }
 
+  /** A week is searched only once. @type {ReturnType<typeof neverEnded> | undefined} */
+  let dead;
+  /** A job that has run for hours is shown also while nothing else arrives. @param {boolean} isEmpty */
+  function drawUnfinished(isEmpty) {
+    const before = isEmpty ? nothing : services.element;
+    if (before.nextSibling !== unfinished) before.after(unfinished);
+    return attempt(unfinished, async () => {
+      const running = await noted(runningNow(spans, recent));
+      const ended = await noted(dead ?? neverEnded(spans));
+      dead = Promise.resolve(ended);
+      refresh(unfinished, running.element, ended.element);
+    });
+  }
+
   /** Whether a long window has spans before its searchable part. */
   const hasOlderSpans = async () =>
     recent !== window && total((await queryMetrics(`${spans} | count_over_time()`, window.params)).series) > 0;
@@ -271,6 +287,7 @@ export function open(root, state, context) {
         refresh(newest, listItems(entries));
         await drawAll();
       }
+      if (window.isLive) await drawUnfinished(isEmpty);
       replace(problems, partialNotice(...lacks));
       if (!window.isLive) return;
       await pause(isEmpty ? WAIT_MS : Math.max(REFRESH_MS, (recent.seconds * 1000) / REFRESHES_PER_WINDOW));

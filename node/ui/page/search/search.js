@@ -10,6 +10,8 @@ import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
 import { showDifferences } from './differences.js';
+import { matchedValues, runningSpan } from './matched.js';
+import { RUNNING } from '../core/running.js';
 import { scatterPlot } from './scatter_plot.js';
 import { button, closeButton, el, replace, set } from '../core/dom.js';
 import { count, counted, inSeconds, moment, msOf } from '../core/format.js';
@@ -29,12 +31,15 @@ import {
   queryOf,
   serviceIs,
   slowestFirst,
+  soughtText,
   withFilter,
   withoutFilter,
   withoutHints,
 } from '../core/traceql.js';
 
 const PAGE = 200;
+/** Spans of each trace from which the column "Matched" is filled. */
+const MATCHED_MAX = 5;
 const LIVE_MS = 2000;
 /** Live polls overlap by this much, since spans arrive late. */
 const LIVE_OVERLAP_SECONDS = 10;
@@ -51,7 +56,7 @@ let chosen = '';
 
 /**
  * @param {any} trace
- * @returns {{ id: string, startMs: number, seconds: number, service: string, name: string, spans: number, errors: number, services: string[], span?: string }}
+ * @returns {{ id: string, startMs: number, seconds: number, service: string, name: string, spans: number, errors: number, services: string[], span?: string, matched: import('./matched.js').MatchedSpan[] }}
  */
 function foundOf({
   traceID: id,
@@ -65,17 +70,22 @@ function foundOf({
   /** @type {[string, { spanCount?: number, errorCount?: number }][]} */
   const stats = Object.entries(serviceStats);
   stats.sort(([, a], [, b]) => (b.spanCount ?? 0) - (a.spanCount ?? 0));
+  /** @type {import('./matched.js').MatchedSpan[]} */
+  const matched = (spanSet?.spans ?? []).toSorted(
+    (/** @type {any} */ a, /** @type {any} */ b) => (b.durationNanos ?? 0) - (a.durationNanos ?? 0),
+  );
   return {
     id,
     startMs: msOf(startTimeUnixNano),
     // Traces under a millisecond have a place on the logarithmic scale, too.
-    seconds: Math.max(durationMs, 0.5) / 1000,
+    seconds: Math.max(durationMs, Number(matched[0]?.durationNanos ?? 0) / 1e6, 0.5) / 1000,
     service,
     name,
     spans: stats.reduce((total, [, one]) => total + (one.spanCount ?? 0), 0),
     errors: stats.reduce((total, [, one]) => total + (one.errorCount ?? 0), 0),
     services: stats.map(([name]) => name),
-    span: spanSet?.spans?.[0]?.spanID,
+    span: matched[0]?.spanID,
+    matched,
   };
 }
 
@@ -95,7 +105,11 @@ const ORDERS = {
 export function open(root, state, context) {
   const typed = queryOf(state.q ?? '');
   const query = isMetrics(typed) ? typed : withoutHints(typed);
-  const defaultSort = /slowest\s*=\s*true/.test(typed.slice(query.length)) ? 'took' : 'started';
+  const isRunning = hasFilter(query.replace(/span:running\s*=\s*true/, RUNNING), RUNNING) && !!onlyFilter(query);
+  const sought = soughtText(query);
+  /** Whether the last column shows the matched spans instead of the services. */
+  const showsMatches = isRunning || sought !== undefined;
+  const defaultSort = isRunning || /slowest\s*=\s*true/.test(typed.slice(query.length)) ? 'took' : 'started';
   const wanted = windowOf(state);
   const window = allowed(wanted, 'search');
   const conditions = onlyFilter(query);
@@ -143,7 +157,7 @@ export function open(root, state, context) {
   const filter = (condition) => go({ ...read(), q: withFilter(query, condition) });
   // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
-  const addressOf = ({ id, span }) => ({ trace: id, q: query === '{ }' ? null : query, span: conditions ? null : span });
+  const addressOf = ({ id, span }) => ({ trace: id, q: query === '{ }' ? null : query, span: conditions && !showsMatches ? null : span });
 
   const plot = scatterPlot(
     (fromMs, toMs, low, high) => {
@@ -154,7 +168,10 @@ export function open(root, state, context) {
     },
     (dot) => go(addressOf(dot)),
   );
-  const heads = Object.entries(ORDERS).map(([key, [text]]) => [key, button(text, () => sortBy(key), { class: 'link' })]);
+  const heads = Object.entries(ORDERS).map(([key, [text]]) => [
+    key,
+    showsMatches && key === 'services' ? 'Matched' : button(text, () => sortBy(key), { class: 'link' }),
+  ]);
   const list = virtualList({
     label: 'Traces',
     kind: 'found',
@@ -191,6 +208,9 @@ export function open(root, state, context) {
   const tools = el(
     'div.tools',
     button('Errors', () => go({ ...read(), q: (hasFailed ? withoutFilter : withFilter)(query, FAILED) }), { 'aria-pressed': hasFailed }),
+    button('Running', () => go({ ...read(), q: (isRunning ? withoutFilter : withFilter)(query, RUNNING), sort: null }), {
+      'aria-pressed': isRunning,
+    }),
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
@@ -210,7 +230,7 @@ export function open(root, state, context) {
   );
   // Times of other days begin with their date.
   const style = { '--started': moment(edges(window)[0]).includes(' ') ? '172px' : '96px' };
-  const body = el('div.trace-body', { style }, el('div.view', list.element), panel);
+  const body = el(`div.trace-body.${showsMatches ? 'with-matches' : ''}`, { style }, el('div.view', list.element), panel);
   replace(root, note, plot.element, !wanted.isLive && changesLine(loadChanges(wanted)), tools, problems, body);
 
   /** @param {import('../core/url_state.js').Changes} changes */
@@ -281,8 +301,15 @@ export function open(root, state, context) {
     [el('span', inSeconds(trace.seconds)), el('span.bar', { style: { width: `${(50 * trace.seconds) / longest}%` } })],
     count(trace.spans),
     trace.errors > 0 ? el('span.error', `! ${count(trace.errors)}`) : '–',
-    [trace.services.slice(0, 4).map((name) => serviceLabel(name)), trace.services.length > 4 && ` +${trace.services.length - 4}`],
+    lastCell(trace),
   ];
+
+  /** @param {Found} trace */
+  function lastCell({ matched, services }) {
+    if (sought !== undefined) return matchedValues(matched, sought);
+    if (isRunning) return matched[0] && runningSpan(matched[0]);
+    return [services.slice(0, 4).map((name) => serviceLabel(name)), services.length > 4 && ` +${services.length - 4}`];
+  }
 
   function compared() {
     const [quick, slow] = sorted.filter(({ id }) => ticked.includes(id)).sort((a, b) => a.seconds - b.seconds);
@@ -313,7 +340,9 @@ export function open(root, state, context) {
   }
 
   function drawPlot() {
-    const [from, to] = edges(range);
+    const [first, to] = edges(range);
+    // Running spans are also found before the window.
+    const from = isRunning ? Math.min(first, ...sorted.map(({ startMs }) => startMs)) : first;
     // A page of the newest traces would look like a burst at the right edge.
     const listed = extraDots.length > 0 && !isSlowest && !isLive ? [] : sorted;
     const dots = [...new Map([...extraDots, ...listed].map((dot) => [dot.id, dot])).values()];
@@ -344,7 +373,10 @@ export function open(root, state, context) {
   }
 
   /** @param {Record<string, string | number>} when */
-  const search = (when) => fetchJson('/api/search', { q: isSlowest ? slowestFirst(query) : query, limit: PAGE, spss: 1, ...when });
+  function search(when) {
+    const q = isRunning ? `${query} | select(name)` : query;
+    return fetchJson('/api/search', { q: isSlowest ? slowestFirst(q) : q, limit: PAGE, spss: showsMatches ? MATCHED_MAX : 1, ...when });
+  }
 
   function more() {
     const [next, mine] = [cursor, loads];

@@ -24,6 +24,7 @@ export function criticalPath(rows) {
   const path = { own: new Map(), whole: new Map(), reason: '' };
   const root = rootOf(rows);
   if (!root) return { ...path, reason: 'the root span is not here' };
+  if (root.span.soFar !== undefined) return { ...path, reason: 'the root span has not ended' };
   if (!(root.span.duration > 0)) return { ...path, reason: 'the root span has no duration' };
 
   const timed = rows.filter(({ kind, span }) => kind === SPAN && span.duration > 0).sort((a, b) => b.span.end - a.span.end);

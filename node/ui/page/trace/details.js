@@ -16,10 +16,11 @@ import { copyButton } from '../components/clipboard.js';
 import { button, closeButton, el, replace } from '../core/dom.js';
 import { count, duration, idOf, moment, msOf, shortId, times } from '../core/format.js';
 import { attempt } from '../components/error_view.js';
+import { hasNeverEnded, runningText } from '../core/running.js';
 import { settings } from '../core/settings.js';
 import { logsUrl } from './logs_link.js';
 import { openReader } from './value_reader.js';
-import { nanosSince } from './spans.js';
+import { isException, nanosSince } from './spans.js';
 import { ALIKE, extentOf, MISSING, parentOf, skewOf } from './tree.js';
 import { linksTo, operation } from './baseline.js';
 import { condition, plainText, readable } from './attribute_value.js';
@@ -84,7 +85,7 @@ export function details(view, on) {
       'Events',
       events.map((event) => [
         el(
-          `h4.${event.name === 'exception' ? 'error' : ''}`,
+          `h4.${isException(event) ? 'error' : ''}`,
           event.name || '(no name)',
           el('span.soft', ` +${duration(since(event.timeUnixNano ?? '') - start)}`),
         ),
@@ -151,7 +152,7 @@ export function details(view, on) {
   /** @param {Row} row */
   function spanOf(row) {
     const { span } = row;
-    const { sent, scope, start } = span;
+    const { sent, scope, start, soFar } = span;
     const skew = skewOf(row, trace.end);
     const ids = Object.entries({ 'trace id': sent.traceId, 'span id': sent.spanId, 'parent id': sent.parentSpanId }).flatMap(([key, id]) =>
       id ? [{ key, value: { stringValue: idOf(id) } }] : [],
@@ -161,7 +162,7 @@ export function details(view, on) {
         'p.facts',
         serviceLabel(span.service),
         el('span', sent.kind?.replace('SPAN_KIND_', '').toLowerCase() ?? 'no kind'),
-        el('b', duration(span.duration) || 'no duration'),
+        el('b', soFar === undefined ? duration(span.duration) || 'no duration' : runningText(soFar)),
         el(
           'span.soft',
           { title: start < 0 ? '' : moment(msOf(trace.base) + start / 1e6) },
@@ -169,7 +170,8 @@ export function details(view, on) {
         ),
         settings.logs_url && el('a.logs', { href: logsUrl(settings.logs_url, span, read().tenant), ...NEW_TAB }, 'Logs'),
       ),
-      Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
+      soFar === undefined && Number.isNaN(span.duration) ? el('p.warning', 'It ends before it starts, or lacks a time.') : usually(row),
+      hasNeverEnded(soFar ?? 0) && el('p.warning', 'No end has arrived within a day: its process has died, or the end was lost.'),
       span.isFailed && el('p.error', '! ', shownValue('Status message', sent.status?.message || 'Failed, without a message')),
       skew > 0 &&
         el('p.warning', `It begins ${duration(skew)} before its parent: the clocks of the two hosts differ by that much or more.`),

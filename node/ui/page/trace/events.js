@@ -7,7 +7,7 @@ import { serviceLabel } from '../components/colour.js';
 import { el } from '../core/dom.js';
 import { duration } from '../core/format.js';
 import { virtualList } from '../components/virtual_list.js';
-import { nanosSince } from './spans.js';
+import { isException, nanosSince } from './spans.js';
 import { SPAN } from './tree.js';
 import { plainText } from './attribute_value.js';
 
@@ -31,7 +31,7 @@ export function events(view, on) {
       const { row, event, time } = all[index];
       const attributes = (event.attributes ?? []).map(({ key, value }) => `${key}=${plainText(value).slice(0, 200)}`);
       return [
-        { class: event.name === 'exception' ? 'failed' : '' },
+        { class: isException(event) ? 'failed' : '' },
         `+${duration(time)}`,
         serviceLabel(row.span.service, row.span.name),
         event.name,

@@ -8,6 +8,7 @@ import { canvasFor } from '../components/canvas.js';
 import { colourOf } from '../components/colour.js';
 import { el, hasModifier, replace } from '../core/dom.js';
 import { duration } from '../core/format.js';
+import { runningText } from '../core/running.js';
 import { axis } from './timeline.js';
 import { SPAN, topOf, toRows } from './tree.js';
 
@@ -80,7 +81,9 @@ export function flame(view, on) {
       onclick: (event) => choose(rowAt(event)),
       onpointermove(event) {
         const row = rowAt(event);
-        canvas.title = row ? `${textOf(row)} · ${duration(row.span.duration)}` : '';
+        canvas.title = row
+          ? `${textOf(row)} · ${row.span.soFar === undefined ? duration(row.span.duration) : runningText(row.span.soFar)}`
+          : '';
       },
     },
     head,

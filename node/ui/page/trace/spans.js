@@ -1,6 +1,6 @@
 /**
  * The spans of an answer, with the fields needed for drawing decoded once. Other fields stay as the node sent them and are
- * decoded on demand. Pure.
+ * decoded on demand. Pure, but for the clock that running spans are measured by.
  *
  * Times are nanoseconds since `base`, the first start of the trace: a double holds 104 days of them exactly, but not
  * the 19 digits of a Unix time.
@@ -49,13 +49,18 @@
  * @property {boolean} isFailed
  * @property {number} start Nanoseconds since `base`; -1 if the span has no start.
  * @property {number} duration Nanoseconds; NaN if the span ends before it starts or lacks a time.
- * @property {number} end Equal to the start if there is no duration.
+ * @property {number} end Equal to the start if there is no duration; the end of the trace if the span is running.
+ * @property {number} [soFar] For a running span, the nanoseconds from its start until the trace was decoded.
  */
 
 /** @typedef {{ spans: Span[], base: string, end: number }} Trace `base`: nanoseconds since 1970, in digits; `end`: the last one, since `base`. */
 
+/** Running spans are drawn this much beyond all else. Drawn until now, one that began hours ago would leave no room for the others. */
+const RUNNING_MARGIN = 1.1;
+
 /** @param {{resourceSpans?: ResourceSpans[]}} trace @returns {Trace} */
 export function toTrace({ resourceSpans = [] }) {
+  /** @type {Span[]} */
   const spans = resourceSpans.flatMap(({ resource = {}, scopeSpans = [] }) => {
     const service = textOf(resource.attributes, 'service.name');
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
@@ -77,6 +82,14 @@ export function toTrace({ resourceSpans = [] }) {
     if (took >= 0) span.duration = took;
     span.end = span.start + Math.max(took, 0);
     end = Math.max(end, span.end);
+    // A part without a name only adds to a span, which has not arrived.
+    if (!Number(to) && span.name) span.soFar = Math.max(0, Date.now() * 1e6 - Number(from));
+  }
+  const running = spans.filter(({ soFar }) => soFar !== undefined);
+  if (running.length > 0) {
+    for (const { sent } of running) for (const { timeUnixNano = '' } of sent.events ?? []) end = Math.max(end, since(timeUnixNano));
+    end = Math.ceil(end * RUNNING_MARGIN || (running[0].soFar ?? 0));
+    for (const span of running) span.end = end;
   }
   return { spans, base, end };
 }
@@ -98,3 +111,7 @@ export function nanosSince(base) {
  * @param {string} key
  */
 export const textOf = (attributes, key) => attributes?.find((pair) => pair.key === key)?.value?.stringValue ?? '';
+
+/** An exception that came as a log record has a name of its own. @param {SpanEvent} event */
+export const isException = ({ name, attributes = [] }) =>
+  name === 'exception' || attributes.some(({ key }) => key.startsWith('exception.'));

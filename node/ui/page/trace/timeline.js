@@ -11,11 +11,14 @@ import { colourOf } from '../components/colour.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, duration, times } from '../core/format.js';
 import { indented, virtualList } from '../components/virtual_list.js';
+import { hasNeverEnded, runningText } from '../core/running.js';
 import { nanosSince } from './spans.js';
 import { ALIKE, extentOf, MISSING, openRows, parentOf, skewOf, SPAN } from './tree.js';
 import { isClosed, ticks } from './view_state.js';
 
 const TICKS = 5;
+/** The part of the axis that the arrowhead of a running span takes. */
+const ARROW = 0.02;
 const MISSING_TEXT = 'parent not received: sampled away, late or never sent';
 /** @type {Record<string, string>} */
 const WORDS = { ns: 'nanoseconds', µs: 'microseconds', ms: 'milliseconds', s: 'seconds', min: 'minutes', h: 'hours', d: 'days' };
@@ -23,11 +26,27 @@ const WORDS = { ns: 'nanoseconds', µs: 'microseconds', ms: 'milliseconds', s: '
 /** @param {number} ns */
 const inWords = (ns) => duration(ns).replace(/[a-zµ]+/g, (unit) => WORDS[unit]);
 
-/** The labels of a time axis. @param {View} view */
+/** The labels of a time axis. @param {Pick<View, 'from' | 'to'>} view */
 export function axis(view) {
   /** @param {number} time */
   const left = (time) => ((time - view.from) / (view.to - view.from)) * 100;
   return ticks(view, TICKS).map((time) => left(time) < 95 && el('span', { style: { left: `${left(time)}%` } }, duration(time)));
+}
+
+/**
+ * Boxes from, to, from, to… as a path. Boxes that begin at the same pixel are drawn once.
+ * @param {Pick<View, 'from' | 'to'>} view
+ * @param {number[]} edges
+ * @param {number} top
+ * @param {number} bottom
+ */
+export function boxPath(view, edges, top, bottom) {
+  /** Clamped to just outside the visible range. @param {number} time */
+  const x = (time) => Math.round(Math.max(-9, Math.min(1009, ((time - view.from) / (view.to - view.from)) * 1000)));
+  /** @type {Map<number, number>} */
+  const ends = new Map();
+  for (let at = 0; at < edges.length; at += 2) ends.set(x(edges[at]), Math.max(ends.get(x(edges[at])) ?? 0, x(edges[at + 1])));
+  return Array.from(ends, ([left, right]) => `M${left} ${top}H${right}V${bottom}H${left}z`).join('');
 }
 
 /** @param {View} view @param {ViewEvents} on */
@@ -61,20 +80,8 @@ export function timeline(view, on) {
     return true;
   }
 
-  /**
-   * Boxes from, to, from, to… as a path. Boxes that begin at the same pixel are drawn once.
-   * @param {number[]} edges
-   * @param {number} top
-   * @param {number} bottom
-   */
-  function boxes(edges, top, bottom) {
-    /** Clamped to just outside the visible range. @param {number} time */
-    const x = (time) => Math.round(Math.max(-9, Math.min(1009, ((time - view.from) / (view.to - view.from)) * 1000)));
-    /** @type {Map<number, number>} */
-    const ends = new Map();
-    for (let at = 0; at < edges.length; at += 2) ends.set(x(edges[at]), Math.max(ends.get(x(edges[at])) ?? 0, x(edges[at + 1])));
-    return Array.from(ends, ([left, right]) => `M${left} ${top}H${right}V${bottom}H${left}z`).join('');
-  }
+  /** @type {(edges: number[], top: number, bottom: number) => string} */
+  const boxes = (edges, top, bottom) => boxPath(view, edges, top, bottom);
 
   /** @param {Row} row @returns {ReturnType<import('../components/virtual_list.js').RowsOptions['fill']>} */
   function fill(row) {
@@ -87,6 +94,8 @@ export function timeline(view, on) {
     const factor = (isGroup ? children : [row]).reduce((most, each) => Math.max(most, view.unusual.get(each) ?? 0), 0);
     const skew = skewOf(row, view.trace.end);
     const isFailed = !isMissing && span.isFailed;
+    const soFar = kind === SPAN ? span.soFar : undefined;
+    const openEnd = soFar !== undefined && (hasNeverEnded(soFar) ? 'never ended' : 'running');
     const isMatched = view.matched.includes(row);
     const label = isMissing ? MISSING_TEXT : `${isGroup ? `${count(size - 1)} × ` : ''}${span.name || '(no name)'}`;
     const { own, whole } = view.path;
@@ -96,7 +105,7 @@ export function timeline(view, on) {
     const spoken = [
       service,
       label,
-      inWords(took) || 'no duration',
+      soFar === undefined ? inWords(took) || 'no duration' : runningText(soFar),
       isFailed && 'failed',
       factor && `${isGroup ? 'up to ' : ''}${Math.round(factor)} times the usual`,
       critical.length > 0 && 'critical',
@@ -104,7 +113,13 @@ export function timeline(view, on) {
     ];
     return [
       {
-        class: [isFailed && 'failed', isMissing && 'missing', isMatched && 'matched', view.found.includes(row) && 'has-text']
+        class: [
+          isFailed && 'failed',
+          openEnd && 'open-ended',
+          isMissing && 'missing',
+          isMatched && 'matched',
+          view.found.includes(row) && 'has-text',
+        ]
           .filter(Boolean)
           .join(' '),
         style: { '--service': isMissing ? 'var(--soft)' : colourOf(service) },
@@ -119,8 +134,9 @@ export function timeline(view, on) {
         !isMissing && parentOf(row)?.span.service !== service && el('span.service', service || '(no service)'),
         el('span.name', { title: `${service} ${label}`.slice(0, 2000) }, label),
         el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)}` : skew > 0 && `clock −${duration(skew)}`),
+        openEnd && el(`span.badge.${openEnd === 'running' ? 'running' : 'warning'}`, openEnd),
       ),
-      !isMissing && (duration(took) || '–'),
+      !isMissing && (soFar === undefined ? duration(took) || '–' : `${duration(soFar)}…`),
       svg(
         'svg',
         { viewBox: '0 0 1000 24', preserveAspectRatio: 'none' },
@@ -131,7 +147,16 @@ export function timeline(view, on) {
             24,
           ),
         }),
-        svg('path.ran', { d: boxes(isGroup ? children.flatMap((child) => [child.span.start, child.span.end]) : [from, to], 8, 16) }),
+        svg('path.ran', {
+          d: boxes(
+            isGroup
+              ? children.flatMap((child) => [child.span.start, child.span.end])
+              : [from, openEnd ? Math.min(to, view.to - (view.to - view.from) * ARROW) : to],
+            8,
+            16,
+          ),
+        }),
+        openEnd && svg('path.arrow', { d: 'M984 4L1000 12L984 20z' }),
         svg('path.critical', { d: boxes(critical, 20, 21) }),
         svg('path.events', {
           d: boxes(

@@ -8,7 +8,7 @@
 /** @import { Trace } from './spans.js' */
 /** @import { Row } from './tree.js' */
 /** @import { View } from './view_state.js' */
-import { go, read } from '../core/url_state.js';
+import { go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { serviceLabel } from '../components/colour.js';
@@ -20,13 +20,16 @@ import { events } from './events.js';
 import { findText, firstFailure, nextOf } from './find.js';
 import { flame } from './flame.js';
 import { count, counted, duration, idOf, moment, msOf, zoneName } from '../core/format.js';
+import { linked, neighboursText } from './linked.js';
 import { minimap } from './minimap.js';
 import { criticalPath } from './critical_path.js';
 import { attempt } from '../components/error_view.js';
+import { allowed } from '../core/time_range.js';
 import { toTrace } from './spans.js';
 import { statistics } from './statistics.js';
 import { timeline } from './timeline.js';
-import { onlyFilter, withFilter } from '../core/traceql.js';
+import { hasNeverEnded, runningText } from '../core/running.js';
+import { idAsValue, onlyFilter, withFilter } from '../core/traceql.js';
 import { rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
 import { isClosed, rowId, rowsOf } from './view_state.js';
@@ -34,17 +37,20 @@ import { isClosed, rowId, rowsOf } from './view_state.js';
 /** Attempts to fetch a trace that may still be arriving. */
 const TRIES_MAX = 15;
 const TRY_AGAIN_MS = 2000;
+/** Shorter ids are more likely a value than a trace id without its leading zeros. */
+const ID_DIGITS_MIN = 14;
 /** More folds would not fit into a URL. */
 const FOLDS_MAX = 100;
 /** Debounce of URL updates, because browsers rate-limit history changes. */
 const WRITE_AFTER_MS = 200;
 /** The views by their name in the URL. */
-/** @type {[string, string, typeof timeline | typeof flame | typeof events][]} */
+/** @type {[string, string, typeof timeline | typeof flame | typeof events | typeof linked][]} */
 const VIEWS = [
   ['', 'Timeline', timeline],
   ['flame', 'Flame', flame],
   ['events', 'Events', events],
   ['statistics', 'Statistics', statistics],
+  ['linked', 'Linked', linked],
 ];
 
 /** @type {import('../start.js').Module['open']} */
@@ -55,6 +61,7 @@ export function open(root, state, context) {
   const load = () =>
     attempt(root, async () => {
       replace(root, el('p.absent', 'Loading the trace…'));
+      const asValue = el('p');
       for (let tries = 1; ; tries += 1) {
         const [answer] = await Promise.all([fetchJson(`/api/v2/traces/${encodeURIComponent(state.trace ?? '')}`), loadSettings()]);
         const trace = toTrace(answer.trace ?? {});
@@ -69,10 +76,12 @@ export function open(root, state, context) {
             'div.absent',
             el('h1', 'No span of this trace is here'),
             el('p', 'It may be on its way, sampled away, or older than what this node keeps.'),
+            asValue,
             isLast ? button('Ask again', load) : el('p.soft', 'It is asked for again every 2 seconds.'),
           ),
         );
         if (isLast || (tries === 1 && (await openAsSpanId(state.trace ?? '')))) return;
+        if (tries === 1 && (await openAsValue(state.trace ?? '', asValue))) return;
         await pause(TRY_AGAIN_MS);
       }
     });
@@ -100,6 +109,21 @@ async function openAsSpanId(span) {
   const isFound = traces.length > 0 && traces[0].traceID !== span;
   if (isFound) go({ trace: traces[0].traceID, span }, { push: false });
   return isFound;
+}
+
+/**
+ * Digits that name no trace may be an order number. Returns whether their search was opened; for a long id it is only offered,
+ * because the trace may still arrive.
+ * @param {string} id
+ * @param {HTMLElement} offer
+ */
+async function openAsValue(id, offer) {
+  const q = idAsValue(id);
+  const { traces = [] } = await fetchJson('/api/search', { q, limit: 1, spss: 1, ...allowed(windowOf(read()), 'search').params });
+  const isOpened = traces.length > 0 && id.length < ID_DIGITS_MIN;
+  if (isOpened) go({ q }, { push: false });
+  else replace(offer, el('a', { href: href({ q }) }, traces.length > 0 ? 'Other traces have it as a value' : 'Search for it as a value'));
+  return isOpened;
 }
 
 /**
@@ -133,7 +157,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     to: length,
   };
 
-  /** @type {ReturnType<typeof timeline> | ReturnType<typeof flame> | ReturnType<typeof events> | undefined} */
+  /** @type {ReturnType<typeof timeline> | ReturnType<typeof flame> | ReturnType<typeof events> | ReturnType<typeof linked> | undefined} */
   let current;
   /** The state that was last drawn. @type {Record<string, any>} */
   let drawn = { view: 'none' };
@@ -323,18 +347,26 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     else current?.draw();
   }
 
+  const neighbours = button('', () => change({ view: 'linked' }), { class: 'link', hidden: true });
+  async function addNeighbours() {
+    const text = await neighboursText(trace);
+    replace(neighbours, text).hidden = !text;
+  }
+
   const errors = view.failed.length;
+  const soFar = spans.reduce((most, { span }) => Math.max(most, span.soFar ?? -1), -1);
   title(`${top.span.service} ${top.span.name}`.slice(0, 100));
   replace(
     root,
     el(
       'div.trace-head',
       el('h1', serviceLabel(top.span.service, top.span.name)),
-      el('b', duration(length)),
+      soFar < 0 ? el('b', duration(length)) : el(`b.${hasNeverEnded(soFar) ? 'warning' : 'running'}`, runningText(soFar)),
       el('span', counted(spans.length, 'span')),
       el('span', counted(new Set(spans.map(({ span }) => span.service)).size, 'service')),
       errors > 0 && el('span.error', `! ${counted(errors, 'error')}`),
       el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
+      neighbours,
     ),
     lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
     map.element,
@@ -366,6 +398,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   focusView();
   announce(`${counted(spans.length, 'span')}, ${counted(errors, 'error')}`);
   if (begin && !origin) attempt(problems, addUsual);
+  if (!origin) attempt(problems, addNeighbours);
   const { q } = read();
   if (q && onlyFilter(q)) attempt(problems, () => addMatches(q));
   return {

@@ -58,7 +58,7 @@ export function toRows(spans, { isPlain = false } = {}) {
   function grouped(children) {
     if (isPlain || children.length < ALIKE_MIN) return children;
     const alike = Map.groupBy(children, ({ span, children: { length } }) =>
-      length > 0 ? '' : `${span.service}\n${span.name}\n${span.sent.status?.code}`,
+      length > 0 || span.soFar !== undefined ? '' : `${span.service}\n${span.name}\n${span.sent.status?.code}`,
     );
     const group = new Map(
       [...alike].flatMap(([key, all]) => {

@@ -1,0 +1,126 @@
+/**
+ * Follows span links from one trace, hop by hop: to the traces that caused it, and to those that it caused. The store is
+ * passed in, so this module makes no request.
+ *
+ * Each trace is visited once, so links to itself and cycles end. A bound that is met becomes a note below the trace that met it.
+ */
+
+/** @import { Span, Trace } from './spans.js' */
+import { count, counted, idOf } from '../core/format.js';
+import { nanosSince } from './spans.js';
+
+/** Bounds of each direction: hops, traces of one hop, and the spans after which no further trace is loaded. */
+export const [HOPS_MAX, HOP_TRACES_MAX, SPANS_MAX] = [5, 50, 50_000];
+/** Traces that are loaded at a time. */
+const BATCH = 5;
+/** So many neighbours of one service and name share a row. */
+const FOLDED_MIN = 3;
+
+/**
+ * @typedef {object} Hop A trace, with the link by which it was reached.
+ * @property {string} id
+ * @property {Trace} trace Without spans if the store lacks it.
+ * @property {Span} [span] Its end of that link.
+ * @property {number} wait Nanoseconds from the linked span's end to the linking span's start; NaN if either is unknown.
+ * @property {number} [waitEnd] Nanoseconds since the first trace's start.
+ * @property {Hop[]} next The traces one hop further.
+ * @property {string} [note] The bound that was met here.
+ */
+
+/**
+ * @typedef {object} Store
+ * @property {(id: string) => Promise<Trace>} load
+ * @property {(hops: Hop[]) => Promise<string[]>} linking Ids of traces that link to these; more than a hop may have, if there are.
+ */
+
+/** The links of a trace to other traces. @param {Trace} trace */
+export const linksOf = ({ spans }) =>
+  spans.flatMap((span) =>
+    (span.sent.links ?? [])
+      .filter(({ traceId }) => traceId && traceId !== span.sent.traceId)
+      .map((link) => ({ span, id: idOf(link.traceId), spanId: link.spanId })),
+  );
+
+/** The link with the longest wait from one trace to another. @param {Pick<Hop, 'trace'>} from @param {Pick<Hop, 'id' | 'trace'>} to */
+function linkBetween(from, to) {
+  const byId = new Map(to.trace.spans.map((span) => [span.sent.spanId, span]));
+  const offset = nanosSince(to.trace.base)(from.trace.base);
+  const links = linksOf(from.trace)
+    .filter(({ id }) => id === to.id)
+    .map(({ span: linking, spanId }) => {
+      const linked = byId.get(spanId);
+      return { linking, linked, wait: linked && linked.duration >= 0 ? Math.max(0, offset + linking.start - linked.end) : NaN };
+    });
+  return links.sort((a, b) => (b.wait || 0) - (a.wait || 0))[0];
+}
+
+/**
+ * The tree of a trace's causes or effects.
+ * @param {Trace} first
+ * @param {'causes' | 'effects'} direction
+ * @param {Store} store
+ * @returns {Promise<Hop>}
+ */
+export async function follow(first, direction, store) {
+  const isCauses = direction === 'causes';
+  /** @type {Hop} */
+  const root = { id: idOf(first.spans[0].sent.traceId), trace: first, wait: NaN, next: [] };
+  const seen = new Set([root.id]);
+  let spans = 0;
+  for (let [hops, frontier] = [0, [root]]; frontier.length > 0; hops += 1) {
+    const found = isCauses ? frontier.flatMap(({ trace }) => linksOf(trace).map(({ id }) => id)) : await store.linking(frontier);
+    const ids = [...new Set(found)].filter((id) => !seen.has(id));
+    const most = hops < HOPS_MAX ? Math.min(ids.length, HOP_TRACES_MAX) : 0;
+    /** @type {Hop[]} */
+    const reached = [];
+    let at = 0;
+    for (; at < most && spans < SPANS_MAX; at = Math.min(most, at + BATCH)) {
+      const batch = ids.slice(at, Math.min(most, at + BATCH));
+      for (const { id, trace } of await Promise.all(batch.map(async (id) => ({ id, trace: await store.load(id) })))) {
+        seen.add(id);
+        spans += trace.spans.length;
+        for (const near of frontier) {
+          const link = isCauses ? linkBetween(near, { id, trace }) : linkBetween({ trace }, near);
+          if (!link) continue;
+          const waitEnd = nanosSince(first.base)((isCauses ? near.trace : trace).base) + link.linking.start;
+          const hop = { id, trace, span: isCauses ? link.linked : link.linking, wait: link.wait, waitEnd, next: [] };
+          near.next.push(hop);
+          reached.push(hop);
+          break;
+        }
+      }
+    }
+    if (at < ids.length) {
+      const bound = hops === HOPS_MAX ? `${HOPS_MAX} hops` : at < most ? `${count(SPANS_MAX)} spans` : `${HOP_TRACES_MAX} traces a hop`;
+      frontier[0].note = `${isCauses ? counted(ids.length - at, 'more trace') : 'More traces'} not followed: the bound is ${bound}`;
+    }
+    frontier = reached.filter(({ trace }) => trace.spans.length > 0);
+  }
+  return root;
+}
+
+/** @typedef {{ hops: Hop[], depth: number, isOpen?: boolean, note?: string }} LinkedRow One trace, a batch of them, or a note. */
+
+/**
+ * The rows beyond some traces, the oldest first. The rows beyond a folded batch are those of all its traces.
+ * @param {Hop[]} near
+ * @param {Set<Hop>} opened The first traces of unfolded batches
+ * @param {boolean} [isUpwards] Further hops stand above their trace, so that time runs downwards among causes too.
+ * @param {number} [depth]
+ * @returns {LinkedRow[]}
+ */
+export function rowsBeyond(near, opened, isUpwards = false, depth = 1) {
+  /** @param {LinkedRow[]} nearer @param {LinkedRow[]} further */
+  const inOrder = (nearer, further) => (isUpwards ? [...further, ...nearer] : [...nearer, ...further]);
+  /** @param {Hop[]} hops */
+  const folded = (hops) => inOrder([{ hops, depth }], rowsBeyond(hops, opened, isUpwards, depth + 1));
+  const next = near.flatMap((hop) => hop.next).sort((a, b) => Number(a.trace.base) - Number(b.trace.base));
+  const alike = Map.groupBy(next, ({ span, trace }) => `${trace.spans.length > 0}\n${span?.service}\n${span?.name}`);
+  const rows = [...alike.values()].flatMap((hops) => {
+    if (hops.length >= FOLDED_MIN && !opened.has(hops[0])) return folded(hops);
+    const members = hops.flatMap((hop) => folded([hop]));
+    return hops.length < FOLDED_MIN ? members : [{ hops, depth, isOpen: true }, ...members];
+  });
+  const notes = near.flatMap(({ note }) => (note ? [{ hops: [], depth, note }] : []));
+  return inOrder(rows, notes);
+}
