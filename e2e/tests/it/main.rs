@@ -61,6 +61,7 @@ mod store_refusals;
 mod stores;
 mod tempo_clients;
 mod tidy;
+mod tutorial;
 mod ui;
 mod ui_async;
 mod ui_causes;

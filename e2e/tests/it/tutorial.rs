@@ -1,0 +1,93 @@
+//! Follows `docs/tutorial.md`: runs its commands on free ports, and makes its clicks in a real Chromium.
+
+use std::process::Command;
+use std::time::Duration;
+
+use serde_json::json;
+use vivace_e2e::browser::{Browser, Options};
+use vivace_e2e::process::{Node, Process};
+
+use crate::fixture::{binary, fixture};
+
+const TUTORIAL: &str = include_str!("../../../docs/tutorial.md");
+
+/// The arguments of each command of the tutorial, with the output that it shows.
+fn commands() -> impl Iterator<Item = (&'static str, &'static str)> {
+    TUTORIAL.split("```console\n").skip(1).map(|block| {
+        let (command, output) = block.split("```").next().unwrap().split_once('\n').unwrap();
+        (command.strip_prefix("$ cargo vivace ").unwrap(), output)
+    })
+}
+
+/// A shell that runs the program with `arguments`, which may have quotes.
+fn shell(arguments: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.arg("-c").arg(format!("exec \"$0\" {arguments}")).arg(binary());
+    command
+}
+
+/// Clicks the link or button that the tutorial names in italics.
+async fn click(browser: &Browser, text: &str) {
+    assert!(TUTORIAL.contains(&format!("*{text}*")), "{text}");
+    let found = format!("[...document.querySelectorAll('a, button')].find((one) => one.innerText === '{text}')");
+    let clicked = format!("{found} && !{found}.click()");
+    browser.until(&clicked).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium"]
+async fn the_tutorial_leads_to_the_slow_pod() {
+    let fixture = fixture("tutorial", json!({}));
+    let (folder, mut commands) = (fixture.scratch.path(), commands());
+    let ports = "--otlp-grpc-listen 127.0.0.1:0 --otlp-http-listen 127.0.0.1:0 --http-listen 127.0.0.1:0";
+    let mut serve = shell(&format!("{} {ports}", commands.next().unwrap().0));
+    serve.current_dir(folder);
+    let process = Process::start("vivace", serve, folder).await.unwrap();
+    let mut node = Node::from_process(process).await.unwrap();
+    let url = node.http_url();
+    let ready = format!("{url}/ready");
+    node.process
+        .wait_for_http(&ready, Duration::from_secs(60))
+        .await
+        .unwrap();
+
+    for (arguments, shown) in commands {
+        let address = match arguments.starts_with("load") {
+            true => format!("--endpoint {}", node.otlp_grpc),
+            false => format!("--url {url}"),
+        };
+        let output = shell(&format!("{arguments} {address}")).output().unwrap();
+        let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(
+            output.status.code(),
+            Some(i32::from(arguments == "changes")),
+            "{printed}"
+        );
+        // Numbers differ from run to run; all other words must come, in their order.
+        let mut words = printed.split_whitespace();
+        for word in shown.split_whitespace().filter(|word| word.parse::<f64>().is_err()) {
+            assert!(
+                words.any(|printed| printed == word),
+                "{arguments}: no {word} in\n{printed}"
+            );
+        }
+    }
+
+    let pod = TUTORIAL.split("on pod ").nth(1).unwrap().lines().next().unwrap();
+    let browser = Browser::start(folder, Options::default()).await.unwrap();
+    browser.open(&url).await.unwrap();
+    browser.text(&format!("for Charge, on pod {pod}")).await.unwrap();
+    click(&browser, "An affected trace beside a usual one").await;
+    let selected = "document.querySelector('.pair-row[aria-selected=true]')?.innerText.includes('Payment/Charge')";
+    browser.until(selected).await.unwrap();
+    browser.run("history.back()", &[]).await.unwrap();
+    click(&browser, "Its spans").await;
+    browser.until("document.querySelector('.row.found')").await.unwrap();
+    click(&browser, "For whom?").await;
+    click(&browser, "k8s.pod.name").await;
+    let slow = format!(
+        "/{pod}\\s.*\\s2(\\.\\d+)? s$/m.test(document.querySelector('.panel').innerText.replace(/\\n\\t/g, ' '))"
+    );
+    browser.until(&slow).await.unwrap();
+    browser.end().await.unwrap();
+}
