@@ -171,7 +171,8 @@ impl Extraction<'_> {
             .map(|side| side.as_ref().and_then(|side| side.filter.as_ref()));
         let matches = filters.map(|filter| filter.map(|filter| self.reader.matches(filter)).transpose());
         let matches = matches.collect::<Result<Vec<_>>>()?;
-        let rows = self.rows_in_window(|resource| is_on_side[resource] != [false; 2]);
+        let mut rows = self.rows_in_window(|resource| is_on_side[resource] != [false; 2]);
+        self.reader.retain_finished(&mut rows)?;
         let names = self.reader.group(&[ColumnRef::Name], &rows)?;
 
         let (levels, mut operations) = (self.levels, HashMap::new());

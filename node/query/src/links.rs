@@ -94,7 +94,7 @@ impl Links {
     }
 }
 
-fn is_wait(field: &Field) -> bool {
+pub(crate) fn is_wait(field: &Field) -> bool {
     matches!(field.name, Name::Intrinsic(Intrinsic::LinkWait, _))
 }
 

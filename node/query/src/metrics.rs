@@ -312,8 +312,7 @@ impl MetricsPlan {
 
     /// The ascending traces that are to be looked up by id, instead of scanning the window.
     pub fn only_traces(&self) -> Option<&[TraceId]> {
-        let lookup = self.collection.as_ref().filter(|collection| collection.is_lookup)?;
-        Some(lookup.only_spans()?.traces())
+        self.collection.as_ref()?.looked_up.as_deref()
     }
 
     /// The number of span ids that travel with the plan, roughly.

@@ -16,7 +16,7 @@ use crate::engine::filter::may_satisfy;
 use crate::engine::row_expr::{self, Program};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, Type};
-use crate::links::SpanSet;
+use crate::links::{SpanSet, is_wait};
 use crate::matcher::Matcher;
 use crate::source::{Chunk, ColumnRef};
 use crate::value::{CompareOp, Static};
@@ -117,6 +117,17 @@ impl Predicate {
                 self.fields(&mut fields);
                 fields.iter().any(Field::is_added_by_parts)
             }
+        }
+    }
+
+    /// [`Predicate::relaxed`] for a scan that does not follow links.
+    pub(crate) fn relaxed_without_links(&self) -> Predicate {
+        let mut fields = Vec::new();
+        self.fields(&mut fields);
+        match self {
+            _ if !fields.iter().any(is_wait) => self.relaxed(),
+            Predicate::And(parts) => and(parts.iter().map(Predicate::relaxed_without_links).collect()),
+            _ => Predicate::All,
         }
     }
 

@@ -75,7 +75,7 @@ impl TagFilter {
     pub fn new(window: TimeRange, filter: Option<&Expr>) -> Result<TagFilter> {
         Ok(TagFilter {
             window,
-            predicate: Predicate::compile(filter)?.relaxed(),
+            predicate: Predicate::compile(filter)?.relaxed_without_links(),
         })
     }
 

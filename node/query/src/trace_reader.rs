@@ -139,6 +139,13 @@ impl<'c> TraceReader<'c> {
         Ok(matches)
     }
 
+    /// Removes the rows that are parts of spans ([`model::parts`]).
+    pub fn retain_finished(&self, rows: &mut Vec<u32>) -> Result<()> {
+        let parts = self.ctx.unfinished_rows()?;
+        rows.retain(|row| !parts.contains(*row));
+        Ok(())
+    }
+
     /// By row: start, duration, kind or status; 0 where it is absent or negative.
     pub fn numbers(&self, column: &ColumnRef) -> Result<Vec<u64>> {
         let mut numbers = vec![0; self.ctx.rows];

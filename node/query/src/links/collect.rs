@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::TraceId;
 use model::column::{Values, slice_at};
 use model::otlp::linked_spans;
 
@@ -21,8 +22,8 @@ pub(crate) struct Collection {
     pub(crate) lists_links: bool,
     /// Only these spans are listed, or only the links to them.
     pub(crate) among: Option<Arc<SpanSet>>,
-    /// Whether the traces of `among` are looked up by id, at any time, instead of scanning the window.
-    pub(crate) is_lookup: bool,
+    /// Traces that are looked up by id instead of scanning the window, ascending.
+    pub(crate) looked_up: Option<Vec<TraceId>>,
     /// Beyond `limit`, the entries of an even sample of traces are kept; otherwise the newest.
     pub(crate) is_sample: bool,
     pub(crate) limit: usize,
@@ -51,7 +52,7 @@ pub struct Collected {
 }
 
 crate::impl_codec! {
-    Collection { lists_links, among, is_lookup, is_sample, limit }
+    Collection { lists_links, among, looked_up, is_sample, limit }
     Entry { rank, span, target, unix_nanos }
     Collected { entries, found, limit }
 }

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use model::TraceId;
 use model::times::JOINED_WITHIN_NANOS;
 
 use super::collect::{Collected, Collection, Entry};
@@ -124,6 +125,12 @@ fn returns_linking_spans(pipeline: &Pipeline) -> bool {
     }
 }
 
+/// The trace to which a filter is restricted by its id.
+fn one_trace(side: &SpansetExpr) -> Option<TraceId> {
+    let SpansetExpr::Filter(filter) = side else { return None };
+    only_trace(&Predicate::compile(filter.as_ref()).ok()?)
+}
+
 fn reads_wait(expr: &Expr) -> bool {
     let mut fields = Vec::new();
     expr_fields(expr, &mut fields);
@@ -195,6 +202,9 @@ where
             body: Body::Metrics(expr.unwrap_or(MetricsExpr::Scalar(0.0))),
             hints: Vec::new(),
         };
+        let named = sides.first().and_then(|side| one_trace(side)).map(|trace| vec![trace]);
+        let looked_up = collection.looked_up.or(named);
+        let window = looked_up.as_ref().map_or(window, |_| TimeRange::ALWAYS);
         let end = window.end_unix_nanos.max(window.start_unix_nanos.saturating_add(1));
         let request = MetricsRequest {
             intervals: Intervals::instant(window.start_unix_nanos, end)?,
@@ -204,6 +214,7 @@ where
         plan.collection = Some(Collection {
             is_sample: self.is_sample,
             limit: self.bounds.links_max,
+            looked_up,
             ..collection
         });
         let legs = (self.scan)(Arc::new(plan)).await?.legs;
@@ -254,7 +265,7 @@ where
             }
             let collection = Collection {
                 among: Some(Arc::new(wanted.clone())),
-                is_lookup,
+                looked_up: is_lookup.then(|| wanted.traces.clone()),
                 ..Collection::default()
             };
             for (leg, spans) in self.collect(sides, window, collection).await?.into_iter().enumerate() {
@@ -298,18 +309,13 @@ where
         targets: &SpansetExpr,
         window: TimeRange,
     ) -> Result<Vec<(SpanRef, SpanRef)>, E> {
-        let is_one_trace = match targets {
-            SpansetExpr::Filter(filter) => only_trace(&Predicate::compile(filter.as_ref())?).is_some(),
-            _ => false,
-        };
         let pair = |link: &Entry| Some((link.span, link.target?));
         let mut links = None;
-        if !is_one_trace {
+        if one_trace(targets).is_none() {
             links = Some(self.links(sources, window, None).await?);
         }
         if links.as_ref().is_none_or(Collected::is_cut) {
-            let everywhere = if is_one_trace { TimeRange::ALWAYS } else { self.near };
-            let spans = self.collect(&[targets], everywhere, Collection::default()).await?.pop();
+            let spans = self.collect(&[targets], self.near, Collection::default()).await?.pop();
             if let Some(spans) = spans.filter(|spans| !spans.is_cut()) {
                 let spans: SpanSet = spans.into_entries().into_iter().map(|entry| entry.span).collect();
                 if spans.spans.is_empty() {

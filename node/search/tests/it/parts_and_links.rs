@@ -76,10 +76,10 @@ fn any_new_filter() -> impl Strategy<Value = String> {
         "link:wait > 0ns",
         "link:wait = 0ns",
         ".* = \"ab\"",
-        ".* =~ \"a.\"",
+        ".* =~ \"a.*\"",
         "span.* = 2",
         "event.* = true",
-        "resource.* =~ \"[b1]\"",
+        "resource.* =~ \"b|1\"",
         "!(.* = \"0.50\")",
     ];
     let term = prop_oneof![proptest::sample::select(terms).prop_map(str::to_owned), any_term()];
