@@ -8,7 +8,7 @@ use model::value::field;
 use model::{SpanId, TraceId};
 pub use query::value::{SpanKind, Status};
 
-use crate::{Converted, Result, check_size};
+use crate::{Converted, Error, Result, check_size};
 
 /// Memory of a resource or scope besides its own bytes, counted against the size limit.
 const GROUP_BYTES: usize = 128;
@@ -204,6 +204,9 @@ pub struct RequestBuilder {
     bytes_max: usize,
     cut: BTreeMap<&'static str, u64>,
     scratch: Vec<u8>,
+    has_valid: bool,
+    /// The error of the first invalid span, and their number.
+    invalid: Option<(Error, u64)>,
 }
 
 /// Values grouped by their encoded resource or scope.
@@ -264,6 +267,30 @@ impl RequestBuilder {
     /// Counts a part of a span that is left out, by its metric label.
     pub fn count_cut(&mut self, reason: &'static str) {
         *self.cut.entry(reason).or_default() += 1;
+    }
+
+    /// Takes the result of converting one span, so that an invalid one costs only itself.
+    ///
+    /// Errors: [`Error::TooLarge`], which concerns the whole request.
+    pub(crate) fn skip_invalid(&mut self, converted: Result<()>) -> Result<()> {
+        match converted {
+            Ok(()) => self.has_valid = true,
+            Err(error @ Error::TooLarge { .. }) => return Err(error),
+            Err(error) => self.invalid.get_or_insert((error, 0)).1 += 1,
+        }
+        Ok(())
+    }
+
+    /// Errors: that of the first invalid span if none was valid, since the body is then probably in another format.
+    pub(crate) fn finish_valid(mut self) -> Result<Converted> {
+        let skipped = match self.invalid.take() {
+            Some((error, _)) if !self.has_valid => return Err(error),
+            invalid => Vec::from_iter(invalid.map(|(_, count)| ("invalid_span", count))),
+        };
+        Ok(Converted {
+            skipped,
+            ..self.finish()
+        })
     }
 
     pub fn finish(self) -> Converted {

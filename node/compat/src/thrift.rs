@@ -168,6 +168,19 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Reads a struct with `read`. If that fails, the reader moves behind the struct and the inner result has the error.
+    ///
+    /// Errors: the end of the struct cannot be found, because Thrift gives no lengths.
+    pub(crate) fn recovering<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<Result<T>> {
+        let start = self.clone();
+        let result = read(self);
+        if result.is_err() {
+            *self = start;
+            self.skip(Type::Struct)?;
+        }
+        Ok(result)
+    }
+
     pub(crate) fn skip(&mut self, ty: Type) -> Result<()> {
         self.skip_nested(ty, DEPTH_MAX)
     }

@@ -12,9 +12,12 @@ pub fn from_protobuf(request: &[u8], bytes_max: usize) -> Result<Converted> {
     let mut batch = Batch::new(bytes_max);
     for_each(request, 1, |message| {
         let resource = read_process(bytes(message, 2)?, &mut batch)?;
-        for_each(message, 1, |span| push_span(span, resource, &mut batch))
+        for_each(message, 1, |span| {
+            let pushed = push_span(span, resource, &mut batch);
+            batch.builder.skip_invalid(pushed)
+        })
     })?;
-    Ok(batch.builder.finish())
+    batch.builder.finish_valid()
 }
 
 fn read_process(message: &[u8], batch: &mut Batch) -> Result<ResourceId> {

@@ -10,7 +10,7 @@ pub fn from_thrift(body: &[u8], bytes_max: usize) -> Result<Converted> {
     let (mut reader, mut batch) = (Reader::new(body), Batch::new(bytes_max));
     read_batch(&mut reader, &mut batch)?;
     reader.finish()?;
-    Ok(batch.builder.finish())
+    batch.builder.finish_valid()
 }
 
 /// Converts an `emitBatch` message. Its first byte distinguishes the compact from the binary protocol.
@@ -28,7 +28,7 @@ pub fn from_datagram(datagram: &[u8], bytes_max: usize) -> Result<Converted> {
             (_, other) => reader.skip(other)?,
         }
     }
-    Ok(batch.builder.finish())
+    batch.builder.finish_valid()
 }
 
 fn read_batch(reader: &mut Reader<'_>, batch: &mut Batch) -> Result<()> {
@@ -67,8 +67,9 @@ fn read_process(reader: &mut Reader<'_>, batch: &mut Batch) -> Result<ResourceId
 fn read_spans(reader: &mut Reader<'_>, resource: ResourceId, batch: &mut Batch) -> Result<()> {
     for _ in 0..reader.struct_list()? {
         batch.items = ItemCount::default();
-        let span = read_span(reader, batch)?;
-        batch.builder.push(resource, &span.to_otlp())?;
+        let span = reader.recovering(|reader| read_span(reader, batch))?;
+        let pushed = span.and_then(|span| batch.builder.push(resource, &span.to_otlp()));
+        batch.builder.skip_invalid(pushed)?;
     }
     Ok(())
 }

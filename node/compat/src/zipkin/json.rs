@@ -89,29 +89,18 @@ fn convert(body: &[u8], bytes_max: usize, push: Push) -> Result<Converted> {
         builder
     };
     let mut builder = new_builder();
-    let error = match each_element(&text, |span| push(span, &mut builder)) {
+    match each_element(&text, |span| push(span, &mut builder)) {
         Ok(()) => return Ok(builder.finish()),
         Err(error @ Error::TooLarge { .. }) => return Err(error),
-        Err(error) => error,
-    };
+        Err(_) => builder = new_builder(),
+    }
     // Finding the end of each span before it is parsed takes a second pass, so only flawed requests are read this way.
-    let (mut builder, mut valid, mut invalid) = (new_builder(), 0, 0);
     each_element(&text, |raw: &RawValue| {
         let span = serde_json::from_str(raw.get()).map_err(Error::from);
-        match span.and_then(|span| push(span, &mut builder)) {
-            Ok(()) => valid += 1,
-            Err(error @ Error::TooLarge { .. }) => return Err(error),
-            Err(_) => invalid += 1_u64,
-        }
-        Ok(())
+        let pushed = span.and_then(|span| push(span, &mut builder));
+        builder.skip_invalid(pushed)
     })?;
-    if valid == 0_u64 {
-        return Err(error);
-    }
-    Ok(Converted {
-        skipped: vec![("invalid_span", invalid)],
-        ..builder.finish()
-    })
+    builder.finish_valid()
 }
 
 /// Passes each element of a JSON list to `visit`, up to the first error.

@@ -10,8 +10,11 @@ use crate::{Converted, ItemCount, Result};
 /// Converts a `ListOfSpans`.
 pub fn from_protobuf(body: &[u8], bytes_max: usize) -> Result<Converted> {
     let mut builder = RequestBuilder::new(bytes_max);
-    for_each(body, 1, |span| read_span(span)?.push_to(&mut builder))?;
-    Ok(builder.finish())
+    for_each(body, 1, |span| {
+        let pushed = read_span(span).and_then(|span| span.push_to(&mut builder));
+        builder.skip_invalid(pushed)
+    })?;
+    builder.finish_valid()
 }
 
 fn read_span(message: &[u8]) -> Result<Span<'_>> {

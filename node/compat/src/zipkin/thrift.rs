@@ -13,10 +13,12 @@ use crate::{Converted, ItemCount, Result};
 pub fn from_thrift_v1(body: &[u8], bytes_max: usize) -> Result<Converted> {
     let (mut reader, mut builder) = (Reader::new(body), RequestBuilder::new(bytes_max));
     for _ in 0..reader.struct_list()? {
-        read_span(&mut reader, &mut builder)?.push_to(&mut builder)?;
+        let span = reader.recovering(|reader| read_span(reader, &mut builder))?;
+        let pushed = span.and_then(|span| span.push_to(&mut builder));
+        builder.skip_invalid(pushed)?;
     }
     reader.finish()?;
-    Ok(builder.finish())
+    builder.finish_valid()
 }
 
 fn read_span<'a>(reader: &mut Reader<'a>, builder: &mut RequestBuilder) -> Result<SpanV1<'a>> {

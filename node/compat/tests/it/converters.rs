@@ -355,6 +355,27 @@ fn every_truncation_is_refused() {
 }
 
 #[test]
+fn an_invalid_span_costs_only_itself_in_protobuf_and_thrift() {
+    let spans = |id, list| {
+        let valid = || Struct(vec![(1, I64(1)), (id, I64(2))]);
+        List(vec![valid(), Struct(vec![(list, List(vec![I32(1)]))]), valid()])
+    };
+    let valid = message(&[(1, &[1; 16])]);
+    let three = message(&[(1, &valid), (1, b"\x0a\x7f"), (1, &valid)]);
+    let cases: [(Converter, Vec<u8>); 4] = [
+        (jaeger::from_thrift, Struct(vec![(2, spans(3, 10))]).binary()),
+        (jaeger::from_protobuf, message(&[(1, &three)])),
+        (zipkin::from_thrift_v1, spans(4, 6).binary()),
+        (zipkin::from_protobuf, three.clone()),
+    ];
+    for (converter, body) in cases {
+        let converted = converter(&body, 1 << 20).unwrap();
+        assert_eq!(lines(&converted.request).len(), 2);
+        assert_eq!(converted.skipped, [("invalid_span", 1)]);
+    }
+}
+
+#[test]
 fn output_and_items_are_bounded() {
     for (name, send, converter) in ENCODINGS {
         assert_eq!(
