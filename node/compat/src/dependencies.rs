@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use query::source::TimeRange;
 use serde::Serialize;
 
-use crate::plan::{Counts, Plan};
+use crate::plan::{Counts, MILLISECOND, Plan};
 use crate::stored::PEER_SERVICE;
 
 /// Calls from one service to another, in the JSON format of both Jaeger and Zipkin.
@@ -54,7 +54,10 @@ pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) 
 ///
 /// The root stands in for a parent that is missing. Unlike in Zipkin, a producer and its consumer that name no broker are
 /// linked directly, because OpenTelemetry's spans seldom name one.
-pub(crate) fn zipkin(window: TimeRange) -> Plan {
+pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
+    // Zipkin counts whole traces by their start. A whole second keeps most calls of a trace that began just before the end.
+    let second = 1_000 * MILLISECOND;
+    window.end_unix_nanos = window.end_unix_nanos.div_ceil(second).saturating_mul(second);
     let [peer, new_peer] = PEER_SERVICE.map(|key| format!("span.{key}"));
     let has_peer = format!("({peer} != nil || {new_peer} != nil)");
     let leaf = "(kind = client && span:childCount = 0)";
@@ -65,24 +68,35 @@ pub(crate) fn zipkin(window: TimeRange) -> Plan {
     );
     let is_orphan = r#"(parent = nil && span:parentID != nil && rootServiceName != "")"#;
     let has_parent = format!("{PARENT_SERVICE} != nil");
+    let other_endpoint = ["address", "port"].map(|part| {
+        let own = format!("span.network.local.{part}");
+        format!("{own} != parent.{own} || ({own} = nil) != (parent.{own} = nil)")
+    });
+    // Zipkin puts a span whose endpoint is not that of its shared parent below the parent's client.
+    let displaced = format!(
+        "(parent.span.zipkin.shared = true && ({}))",
+        other_endpoint.join(" || ")
+    );
+    let displaced_calls = format!("{displaced} && ({leaf} || {kindless})");
+    // In the order in which `zipkin_links` takes them.
     let queries = vec![
         count(
             &format!(
                 "{has_parent} && (kind = server || ({PARENT_SERVICE} != {SERVICE} \
-                 && ({leaf} || {brokerless} || ({kindless} && {has_peer} && {below_kind}))))"
+                 && (({leaf} && !{displaced}) || {brokerless} || ({kindless} && {has_peer} && {below_kind}))))"
             ),
-            &format!("{PARENT_SERVICE}, {SERVICE}, kind, status"),
+            &format!("kind, status, {SERVICE}, {PARENT_SERVICE}"),
         ),
         count(
             &format!("{is_orphan} && (kind = server || ({leaf} && rootServiceName != {SERVICE}))"),
-            &format!("rootServiceName, {SERVICE}, kind, status"),
+            &format!("kind, status, {SERVICE}, rootServiceName"),
         ),
         count(
             &format!(
                 "{has_peer} && (kind = producer || kind = consumer || {leaf} || {kindless} \
                  || (kind = server && {PARENT_SERVICE} = nil && !{is_orphan}))"
             ),
-            &format!("{SERVICE}, {peer}, {new_peer}, kind, status"),
+            &format!("kind, status, {SERVICE}, {peer}, {new_peer}"),
         ),
         // Calls that failed only on the client's side, where the two sides have ids of their own.
         count(
@@ -92,6 +106,14 @@ pub(crate) fn zipkin(window: TimeRange) -> Plan {
             ),
             &format!("{PARENT_SERVICE}, {SERVICE}"),
         ),
+        format!(
+            "{{ {displaced} && {leaf} }} || ({{ {displaced} && {kindless} }} >> {{ {leaf} && !({below_kind}) }}) \
+             | count_over_time() by ({SERVICE})"
+        ),
+        count(&displaced_calls, &format!("{SERVICE}, {PARENT_SERVICE}")),
+        format!(
+            "{{ {displaced_calls} }} < {{ parent.span:id = span:id }} | count_over_time() by ({SERVICE}, {PARENT_SERVICE})"
+        ),
     ];
     Plan::Counts {
         queries,
@@ -100,24 +122,69 @@ pub(crate) fn zipkin(window: TimeRange) -> Plan {
     }
 }
 
-/// The number of labels tells which kind of query a count is from.
+/// The labels and the count of each series.
+fn rows(counts: &Counts) -> impl Iterator<Item = (Vec<&str>, u64)> {
+    counts
+        .iter()
+        .map(|(labels, count)| (labels.iter().map(String::as_str).collect(), *count))
+}
+
+/// The parent with the highest count for each service, from counts by service and parent.
+fn most_frequent_parents(counts: &Counts) -> BTreeMap<&str, &str> {
+    let mut rows = Vec::from_iter(rows(counts));
+    rows.sort_by_key(|(_, count)| *count);
+    let mut parents = BTreeMap::new();
+    for (labels, _) in rows {
+        if let [service, parent] = labels[..] {
+            parents.insert(service, parent);
+        }
+    }
+    parents
+}
+
 fn zipkin_links(counts: &[Counts]) -> Vec<Dependency> {
+    let [children, orphans, peers, client_errors, displaced, servers, callers] = counts else {
+        return Vec::new();
+    };
     let mut links = Links::default();
-    for (labels, count) in counts.iter().flatten() {
-        let (parent, child, is_call, is_error) = match Vec::from_iter(labels.iter().map(String::as_str))[..] {
-            [parent, child] => (parent, child, false, true),
-            [parent, child, kind, status] => {
-                let is_callee = matches!(kind, "server" | "consumer");
-                (parent, child, true, is_callee && status == "error")
-            }
-            [service, "nil", peer, kind, status] | [service, peer, _, kind, status] => match kind {
-                "server" | "consumer" => (peer, service, true, status == "error"),
-                _ => (service, peer, true, status == "error"),
-            },
-            _ => continue,
-        };
-        let [calls, errors] = [is_call, is_error].map(|is_counted| count * u64::from(is_counted));
+    let mut add = |parent: &str, child: &str, calls, errors| {
         links.add(parent.to_lowercase(), child.to_lowercase(), calls, errors);
+    };
+    let is_callee = |kind| matches!(kind, "server" | "consumer");
+    for (labels, count) in rows(children).chain(rows(orphans)) {
+        if let [kind, status, service, parent] = labels[..] {
+            add(
+                parent,
+                service,
+                count,
+                count * u64::from(is_callee(kind) && status == "error"),
+            );
+        }
+    }
+    for (labels, count) in rows(peers) {
+        if let [kind, status, service, peer, ..] = labels[..] {
+            let (parent, child) = if is_callee(kind) {
+                (peer, service)
+            } else {
+                (service, peer)
+            };
+            add(parent, child, count, count * u64::from(status == "error"));
+        }
+    }
+    for (labels, count) in rows(client_errors) {
+        if let [parent, child] = labels[..] {
+            add(parent, child, 0, count);
+        }
+    }
+    // TraceQL cannot group by a grandparent, so displaced calls count from the most frequent caller of their server.
+    let [servers, callers] = [servers, callers].map(most_frequent_parents);
+    for (labels, count) in rows(displaced) {
+        let [service] = labels[..] else { continue };
+        let Some(server) = servers.get(service) else { continue };
+        let caller = callers.get(server).unwrap_or(server);
+        if !caller.eq_ignore_ascii_case(service) {
+            add(caller, service, count, 0);
+        }
     }
     links.into_list()
 }

@@ -6,7 +6,7 @@ use crate::live_limits::now_unix_nanos;
 use crate::single_node::start_with;
 use crate::strict;
 
-const SETTINGS: &str = "receivers: {zipkin: {address: 0}}\nquery: {zipkin: {}, jaeger: {}}";
+const SETTINGS: &str = "receivers: {zipkin: {address: 0}}\nquery: {zipkin: {}, jaeger: {address: 0}}";
 
 async fn get(url: String, parameters: &[(&str, &str)]) -> Value {
     let url = reqwest::Url::parse_with_params(&url, parameters).unwrap();
@@ -80,7 +80,7 @@ async fn zipkins_links_include_brokers_and_callers_without_spans() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), SETTINGS).await;
     let micros = now_unix_nanos() / 1_000 - 5_000_000;
-    // Id, parent, kind, service, peer, and whether the span failed.
+    // Id, parent, kind, service, peer, and whether the span failed. Span 12 has another endpoint than its shared parent.
     let spans = [
         (1, 0, "SERVER", "api", "legacy", false),
         (2, 1, "PRODUCER", "api", "kafka", false),
@@ -93,10 +93,13 @@ async fn zipkins_links_include_brokers_and_callers_without_spans() {
         (8, 99, "CLIENT", "orphan", "", false),
         (10, 1, "PRODUCER", "api", "", false),
         (11, 10, "CONSUMER", "direct", "", false),
+        (12, 7, "CLIENT", "shared", "", false),
     ];
     let spans = spans.map(|(id, parent, kind, service, peer, has_failed)| {
         json!({"traceId": "1", "id": id, "parentId": parent, "kind": kind, "timestamp": micros + id, "duration": 1,
-            "localEndpoint": {"serviceName": service}, "remoteEndpoint": {"serviceName": peer},
+            "shared": id == 7 && kind == "SERVER",
+            "localEndpoint": {"serviceName": service, "port": if id == 12 { 0 } else { 80 }},
+            "remoteEndpoint": {"serviceName": peer},
             "tags": {"error": has_failed.then_some("boom")}})
     });
     post(
@@ -115,7 +118,7 @@ async fn zipkins_links_include_brokers_and_callers_without_spans() {
     };
     assert_eq!(
         Vec::from_iter(links.as_array().unwrap().iter().map(link)).join(", "),
-        "api>direct 0/1, api>kafka 0/1, api>orphan 0/1, api>pay 1/1, api>shared 0/1, kafka>mail 1/1, legacy>api 0/1, pay>db 0/1"
+        "api>direct 0/1, api>kafka 0/1, api>orphan 0/1, api>pay 1/1, api>shared 0/2, kafka>mail 1/1, legacy>api 0/1, pay>db 0/1"
     );
     node.stop().await;
 }
