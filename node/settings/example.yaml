@@ -189,7 +189,7 @@ limits:
     queries_memory_max: 384MiB # held by all queries of the tenant at once, per node
     trim_trace_ids: false # true: without leading zeros in search answers, as Tempo writes them
     # search_range_max: 7d # by default any; beyond a week a search stops at its budget, and says how far it got
-    metrics_range_max: 1d # of queries that scan spans; summaries answer any range
+    metrics_range_max: 1d # beyond it summaries answer if they can; any other value also refuses longer scans
     search_limit_max: 262144 # traces
     spans_per_spanset_max: 100
     tag_values_bytes_max: 1MB

@@ -36,14 +36,11 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
     let patterns = format!("{{ {} }}", many(".a =~ \"x.*\"", " || ", 160));
     let huge = "{ .a =~ \"(a{1000}){1000}\" }";
     let by = format!("{{ }} | rate() by({})", many(".a", ", ", 50));
-    let week = 7 * 86_400;
-    let end = 1_700_000_000_i64;
-    let (start, end) = ((end - 10 * week).to_string(), end.to_string());
     let search = "/api/search";
     let range = "/api/metrics/query_range";
     let spansets = many("{ }", " >> ", 640);
     let stages = format!("{{ }} | {}", many("count() > 0", " | ", 1_280));
-    let cases: [(&str, Parameters<'_>, &str); 10] = [
+    let cases: [(&str, Parameters<'_>, &str); 9] = [
         (search, vec![("q", &spansets)], "more than 64 spanset filters"),
         (search, vec![("q", &stages)], "more than 128 pipeline stages"),
         (search, vec![("q", &nested)], "64"),
@@ -53,11 +50,6 @@ async fn ten_times_a_limit_is_refused_with_the_limits_name() {
             search,
             vec![("q", "{ }"), ("spss", "1000")],
             "spans per span set exceeds 100",
-        ),
-        (
-            range,
-            vec![("q", "{ } | rate() by (.a)"), ("start", &start), ("end", &end)],
-            "metrics_range_max",
         ),
         (
             range,

@@ -24,7 +24,7 @@ pub type Encoder<T> = Box<dyn FnOnce(T) -> Result<Vec<u8>> + Send>;
 /// Encodes one trace from OTLP bytes. An encoder whose output can be many times its input stops at the given size.
 pub type TraceEncoder = fn(&[u8], usize) -> Result<Vec<u8>>;
 
-/// Span counts by the values of a query's `by(...)`.
+/// Span counts by the values of a query's `by(...)`. A field that the spans lack has no value in the list.
 pub type Counts = BTreeMap<Vec<String>, u64>;
 
 pub enum Plan {
@@ -46,6 +46,8 @@ pub enum Plan {
         queries: Vec<String>,
         window: TimeRange,
         step_nanos: u64,
+        /// The time that each point covers, if that is longer than the step.
+        sliding_nanos: u64,
         encode: Encoder<Vec<Vec<Series>>>,
     },
     /// The id and the times of each matching trace.

@@ -213,6 +213,8 @@ pub struct MetricsPlan {
     pub(crate) expr: MetricsExpr,
     is_long_range: bool,
     may_estimate: bool,
+    /// See [`MetricsPlan::with_sliding_window`]; 0 for none.
+    sliding_nanos: u64,
     text: String,
     /// `None` if the query follows no links; empty until they are resolved.
     pub(crate) links: Option<Links>,
@@ -281,6 +283,7 @@ impl MetricsPlan {
             expr: expr.clone(),
             is_long_range: false,
             may_estimate: query.is_hinted("sample"),
+            sliding_nanos: 0,
             text: query.to_string(),
             links: query.follows_links().then(Links::default),
             bindings: Bindings::default(),
@@ -341,6 +344,16 @@ impl MetricsPlan {
 
     pub fn intervals(&self) -> Intervals {
         self.intervals
+    }
+
+    /// Makes each sample cover the `nanos` up to it, rounded up to whole steps, as a range vector of PromQL does. The first
+    /// samples cover only the steps that the query has. Only [`MetricsPartial::finish`] depends on it.
+    #[must_use]
+    pub fn with_sliding_window(self, nanos: u64) -> MetricsPlan {
+        MetricsPlan {
+            sliding_nanos: nanos,
+            ..self
+        }
     }
 
     /// Whether the query has the hint `sample=true`, which allows an estimate where a scan would cost too much.

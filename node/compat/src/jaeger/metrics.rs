@@ -1,7 +1,7 @@
 //! `/api/metrics`, the backend of the Monitor tab of Jaeger's UI: calls, errors and latencies, computed from the stored
 //! spans.
 //!
-//! Each point covers one `step`; `ratePer`, the width of Prometheus's sliding window, is ignored.
+//! Each point covers the `ratePer` up to it, and at least one `step`.
 
 use std::collections::HashMap;
 
@@ -72,6 +72,7 @@ pub(super) fn plan(name: &str, request: &Request) -> Result<Plan> {
         queries,
         window: request.lookback(HOUR)?,
         step_nanos: request.nanos("step", MILLISECOND)?.unwrap_or(STEP),
+        sliding_nanos: request.nanos("ratePer", MILLISECOND)?.unwrap_or(0),
         encode: Box::new(encode),
     })
 }

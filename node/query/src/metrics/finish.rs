@@ -292,7 +292,14 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
         compare_lines(partial, *top as usize, points, scale, &mut lines)?;
         return Ok(lines.collected);
     }
+    let steps = plan.sliding_nanos.div_ceil(plan.intervals.step_nanos());
+    let steps = steps.min(points as u64).max(1) as u32;
     for (key, buckets) in &partial.groups {
+        let windows = (steps > 1).then(|| buckets.sliding(steps, points as u32, budget));
+        let windows = windows.transpose()?;
+        let (buckets, held) = windows
+            .as_ref()
+            .map_or((buckets, 0), |(windows, held)| (windows, *held));
         let labels = group_labels(leg, key);
         let exemplars: Vec<Exemplar> = buckets
             .values()
@@ -344,7 +351,12 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                 };
                 let step_seconds = plan.intervals.step_nanos() as f64 / 1e9;
                 let values = match function {
-                    Function::Rate => line(&|bucket| bucket.count as f64 * scale / step_seconds, 0.0),
+                    Function::Rate => {
+                        let sums = line(&|bucket| bucket.count as f64 * scale / step_seconds, 0.0).into_iter();
+                        sums.zip(1u32..)
+                            .map(|(sum, had)| sum / f64::from(had.min(steps)))
+                            .collect()
+                    }
                     Function::CountOverTime => line(&|bucket| bucket.count as f64 * scale, 0.0),
                     Function::MinOverTime(_) => line(&|bucket| of(bucket, |m| m.min), f64::NAN),
                     Function::MaxOverTime(_) => line(&|bucket| of(bucket, |m| m.max), f64::NAN),
@@ -360,6 +372,7 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                 lines.push(labels, values, exemplars)?;
             }
         }
+        budget.release(held);
     }
     Ok(lines.collected)
 }

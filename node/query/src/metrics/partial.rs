@@ -10,6 +10,8 @@ use super::attributes::Comparison;
 use super::exemplars::{ExemplarTraces, Rank};
 use super::sketch::Sketch;
 use crate::links::Collected;
+use crate::budget::Budget;
+use crate::error::Result;
 use crate::value::Static;
 
 /// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
@@ -230,6 +232,25 @@ impl Timeline {
     /// The buckets in the order of their intervals.
     pub fn values(&self) -> impl Iterator<Item = &Bucket> {
         self.0.iter().map(|(_, bucket)| bucket)
+    }
+
+    /// The timeline of `points` intervals in which each bucket also holds the `steps - 1` before it, without exemplars.
+    /// Returns the bytes that it has charged to `budget` too.
+    pub(super) fn sliding(&self, steps: u32, points: u32, budget: &Budget) -> Result<(Timeline, usize)> {
+        let (mut windows, mut held) = (Vec::new(), 0);
+        for index in 0..points {
+            budget.check()?;
+            let end = self.0.partition_point(|(at, _)| *at <= index);
+            let inside = self.0[..end].iter().rev().take_while(|(at, _)| index - at < steps);
+            let mut inside = inside.map(|(_, bucket)| bucket.clone());
+            let Some(mut sum) = inside.next() else { continue };
+            inside.for_each(|bucket| sum.merge(bucket));
+            sum.exemplar = None;
+            budget.hold(sum.held_bytes())?;
+            held += sum.held_bytes();
+            windows.push((index, sum));
+        }
+        Ok((Timeline(windows), held))
     }
 
     fn merge(&mut self, other: Timeline) {

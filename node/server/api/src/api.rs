@@ -190,6 +190,9 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
     let path = route::without_prefix(head.uri.path(), &api.settings.query.path_prefix);
     let route = route::route(path);
     let pattern = route.as_ref().map_or("other", Route::pattern);
+    let ignored = route
+        .as_ref()
+        .and_then(|route| params::ignored_header(route, head.uri.query()));
     let result = match route {
         None => Err(api.misdirected(Purpose::of_request(path)).unwrap_or_else(|| {
             ApiError::new(
@@ -213,6 +216,7 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Err(refusal) => failure(&refusal),
     };
     response.headers_mut().extend(consistency::mark(&head.headers));
+    response.headers_mut().extend(ignored);
     crate::net::observe_request(&api.metrics, pattern, method, &response, started);
     response
 }

@@ -14,6 +14,7 @@ mod connections;
 mod corpus;
 mod damaged_log;
 mod distributed_queries;
+mod drilldown;
 mod erasure;
 mod imports;
 mod issuer;

@@ -210,19 +210,17 @@ async fn a_metrics_query_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_long_range_is_accepted_only_if_summaries_can_answer_it() {
-    let server = open("").await;
+async fn a_changed_metrics_range_max_refuses_what_needs_a_longer_scan() {
+    let server = open("limits: {defaults: {metrics_range_max: 2d}}").await;
     for (query, refusal) in [
         (
             "%7Bkind=server%7D|quantile_over_time(duration,.99)by(resource.service.name)",
             None,
         ),
         ("(%7Bstatus=error%7D|rate())/(%7B%7D|rate())&step=1h", None),
-        ("%7B%7D|rate()&step=7m", Some("a multiple of 5m")),
-        (
-            "%7B%7D|rate()by(.a)",
-            Some("only resource.service.name, kind and status"),
-        ),
+        ("%7B%7D|rate()&step=7m", None),
+        ("%7B%7D|rate()by(.a)", Some("exceeds metrics_range_max")),
+        ("%7B%7D|rate()by(.a)with(sample=true)", None),
         ("%7B%7D|rat()", Some("invalid TraceQL query")),
     ] {
         let response = server

@@ -9,6 +9,7 @@
 //! - a repeated parameter, an invalid percent escape or a NUL is rejected.
 
 mod compare;
+mod ignored;
 mod metrics;
 mod pick;
 mod time;
@@ -27,7 +28,8 @@ use crate::api_error::{ApiError, Kind};
 use crate::backend::querier::TraceSources;
 
 pub(crate) use compare::{parse_changes, parse_compare};
-pub(crate) use metrics::{Shape, flag, parse_metrics, parse_scrape, window_of};
+pub(crate) use ignored::ignored_header;
+pub(crate) use metrics::{Shape, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};

@@ -190,6 +190,7 @@ impl Api {
         limits.series_max = series_max as usize;
         let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
         let asked = asked.with_stats(|answer: &MetricsAnswer| &answer.stats);
+        let advice = params::long_scan_advice(&plan);
         let query = MetricsQuery {
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
@@ -203,7 +204,13 @@ impl Api {
                 asked,
                 self.querier.metrics(query, on_progress),
             )
-            .await?;
+            .await
+            .map_err(|refusal| match (advice, refusal.kind) {
+                (Some(advice), Kind::AnswerTooLarge | Kind::TimedOut) => {
+                    ApiError::new(refusal.kind, format!("{}. {advice}", refusal.message))
+                }
+                _ => refusal,
+            })?;
         caller.audience.adapt(answer, series_max)
     }
 

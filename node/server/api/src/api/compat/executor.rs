@@ -3,6 +3,8 @@
 //! Each query of a plan runs like a query to Tempo's API: it waits in the query queue and has the tenant's limits. The
 //! whole plan times out after the tenant's `query_time_max`.
 
+use std::sync::Arc;
+
 use compat::plan::{Counts, Found, Plan, Search, Selection, TraceEncoder};
 use futures::StreamExt as _;
 use http::HeaderMap;
@@ -100,11 +102,12 @@ impl Executor<'_> {
                 queries,
                 window,
                 step_nanos,
+                sliding_nanos,
                 encode,
             } => {
                 let mut results = Vec::new();
                 for query in &queries {
-                    results.push(self.series(query, window, Some(step_nanos)).await?);
+                    results.push(self.series(query, window, Some(step_nanos), sliding_nanos).await?);
                 }
                 Box::new(|| encode(results))
             }
@@ -189,7 +192,7 @@ impl Executor<'_> {
                 start_unix_nanos,
                 end_unix_nanos,
             };
-            for series in self.series(query, window, None).await? {
+            for series in self.series(query, window, None, 0).await? {
                 let labels = series.labels.iter().map(|(_, value)| match value {
                     Static::Str(text) => text.to_string(),
                     other => other.to_string(),
@@ -208,6 +211,7 @@ impl Executor<'_> {
         query: &str,
         window: TimeRange,
         step_nanos: Option<u64>,
+        sliding_nanos: u64,
     ) -> Result<Vec<Series>, ApiError> {
         let (api, caller) = (self.api, self.caller);
         let pairs = Params::from_pairs(vec![
@@ -219,7 +223,8 @@ impl Executor<'_> {
         ]);
         let shape = step_nanos.map_or(Shape::Instant, |_| Shape::Range);
         let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
-        let answer = api.run_metrics(caller, params.plan()?, params.series_max, None).await?;
+        let plan = Arc::unwrap_or_clone(params.plan()?).with_sliding_window(sliding_nanos);
+        let answer = api.run_metrics(caller, Arc::new(plan), params.series_max, None).await?;
         let cut = answer.is_cut.then_some("the answer exceeds metrics_series_max");
         self.record_missing(answer.stats.missing, cut);
         let bytes = POINT_BYTES * answer.series.iter().map(|series| series.samples.len()).sum::<usize>();

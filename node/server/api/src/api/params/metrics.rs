@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::cells::INTERVAL_NANOS;
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
+use settings::Limits;
 
 use super::time::instant;
 use super::{NANOS, Params, Rules, check_length, duration_text, excerpt, invalid_query, nanos, refuse};
@@ -22,7 +23,7 @@ pub(crate) struct MetricsParams {
     pub(crate) query: String,
     pub(crate) request: MetricsRequest,
     pub(crate) series_max: u32,
-    /// Longer than `metrics_range_max`, so that only summaries or a sample may answer it.
+    /// Longer than `metrics_range_max`, so that summaries or a sample answer it if they can.
     is_long_range: bool,
 }
 
@@ -106,14 +107,21 @@ impl MetricsParams {
     }
 }
 
-/// Refuses a range beyond `metrics_range_max` unless summaries answer it, or it allows an estimate.
+/// The way out for a query over a long range that only a scan can answer; `None` for any other query.
+pub(crate) fn long_scan_advice(plan: &MetricsPlan) -> Option<&'static str> {
+    let advice = "Any range is answered for rates, counts and functions of duration whose filter and by() name only \
+                  resource.service.name, name, kind, status and nestedSetParent < 0. Other queries are estimated if they \
+                  end in with(sample=true)";
+    (plan.is_long_range() && plan.summary_pipelines().is_none() && !plan.may_estimate()).then_some(advice)
+}
+
+/// Refuses a scan beyond a `metrics_range_max` that was changed. The default leaves it to the query's budget, because
+/// Drilldown's breakdowns and comparisons cannot be given a hint.
 fn check_long_range(plan: &MetricsPlan, range_nanos: u64, rules: &Rules<'_>) -> Result<(), ApiError> {
-    if plan.summary_pipelines().is_some() || plan.may_estimate() {
+    let is_changed = rules.limits.metrics_range_max != Limits::default().metrics_range_max;
+    let Some(advice) = long_scan_advice(plan).filter(|_| is_changed) else {
         return Ok(());
-    }
-    let advice = "Longer ranges are answered for rates, counts and functions of duration whose filter and by() name only \
-                  resource.service.name, name, kind, status and nestedSetParent < 0. Others are estimated if they end \
-                  in with(sample=true)";
+    };
     Err(refuse(format!(
         "metrics query time range exceeds metrics_range_max: {} is longer than {}. {advice}",
         duration_text(range_nanos),

@@ -120,7 +120,6 @@ fn errors_name_the_invalid_parameter() {
         ("q=x&exemplars=many", "invalid exemplars"),
         ("q=x&maxSeries=-1", "invalid maxSeries"),
         ("q=x&instant=maybe", "invalid instant"),
-        ("q={}|rate()by(.a)&start=0&end=86401", "metrics_range_max"),
         ("q=x&start=1000&end=11001&step=1", "metrics_intervals_max"),
         ("q=a&q=b", "given twice"),
     ] {
