@@ -46,14 +46,15 @@ pub fn plan(path: &str, request: &[u8], now_unix_nanos: u64) -> Result<Plan> {
     let stream = |found: Found| Ok(found.traces.concat());
     let one_trace = |found: Found| Ok(found.or_not_found("trace not found")?.traces.concat());
     let find = |each| search().map(|search| Plan::traces(Selection::Search(search), each, stream));
+    let kindless = if package == V3 { "internal" } else { "" };
     Ok(match (package, method) {
         (_, "GetServices") => search::services(|names| frame(&strings(&names))),
-        (V2, "GetOperations") => search::operations(&text(request, 1)?, &text(request, 2)?, |all| {
+        (V2, "GetOperations") => search::operations(&text(request, 1)?, &text(request, 2)?, kindless, |all| {
             let mut names: Vec<_> = all.iter().map(|operation| operation.name.clone()).collect();
             names.dedup();
             frame(&[strings(&names), operations(2, &all)].concat())
         })?,
-        (_, "GetOperations") => search::operations(&text(request, 1)?, &text(request, 2)?, |all| {
+        (_, "GetOperations") => search::operations(&text(request, 1)?, &text(request, 2)?, kindless, |all| {
             frame(&operations(1, &all))
         })?,
         (_, "GetDependencies") => {

@@ -26,6 +26,7 @@ pub fn plan(request: &Request) -> Result<Plan> {
         ["api", "operations"] => search::operations(
             request.required("service")?,
             request.get("spanKind").unwrap_or_default(),
+            "",
             envelope,
         )?,
         ["api", "traces"] => Plan::traces(selection(request)?, encode::to_json, |found| Ok(traces(&found))),

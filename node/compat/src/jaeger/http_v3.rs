@@ -26,7 +26,9 @@ pub fn plan(request: &Request) -> Result<Plan> {
                 request.required("service")?,
                 request.get("spanKind").unwrap_or_default(),
             );
-            search::operations(service, kind, |operations| to_bytes(&json!({"operations": operations})))?
+            search::operations(service, kind, "internal", |operations| {
+                to_bytes(&json!({"operations": operations}))
+            })?
         }
         ["api", "v3", "traces", id] => Plan::traces(Selection::Ids(parse_ids([id])?), resource_spans, result),
         ["api", "v3", "traces"] => Plan::traces(selection(&request)?, resource_spans, result),

@@ -79,17 +79,21 @@ pub(super) struct Operation {
     pub(super) span_kind: &'static str,
 }
 
-/// The operations of one kind, or of all if `kind` is empty. Spans without a kind count as internal.
-pub(super) fn operations(service: &str, kind: &str, encode: fn(Vec<Operation>) -> Vec<u8>) -> Result<Plan> {
-    let kinds = match kind {
-        "" => SpanKind::ALL[1..].to_vec(),
-        name => vec![kind_of(name.as_bytes()).ok_or_else(|| invalid("spanKind"))?],
+/// The operations of one kind, or of all if `kind` is empty. Spans without a kind are listed as `kindless`: Jaeger's storage
+/// leaves their kind empty, and its v3 API calls it internal.
+pub(super) fn operations(
+    service: &str,
+    kind: &str,
+    kindless: &'static str,
+    encode: fn(Vec<Operation>) -> Vec<u8>,
+) -> Result<Plan> {
+    let kinds = match (kind, kind_of(kind.as_bytes())) {
+        ("", _) => SpanKind::ALL.to_vec(),
+        (_, Some(SpanKind::Internal)) if kind == kindless => vec![SpanKind::Unspecified, SpanKind::Internal],
+        (_, kind) => vec![kind.ok_or_else(|| invalid("spanKind"))?],
     };
     let lookup = |kind: &SpanKind| {
-        let condition = match kind {
-            SpanKind::Internal => "(kind = internal || kind = unspecified)".to_owned(),
-            kind => format!("kind = {}", kind.word()),
-        };
+        let condition = format!("kind = {}", kind.word());
         (traceql::span_name(), all([service_is(service), condition]))
     };
     Ok(Plan::Values {
@@ -99,10 +103,15 @@ pub(super) fn operations(service: &str, kind: &str, encode: fn(Vec<Operation>) -
             for (kind, names) in kinds.iter().zip(lists) {
                 operations.extend(names.into_iter().map(|name| Operation {
                     name,
-                    span_kind: kind.word(),
+                    span_kind: if *kind == SpanKind::Unspecified {
+                        kindless
+                    } else {
+                        kind.word()
+                    },
                 }));
             }
             operations.sort();
+            operations.dedup();
             Ok(encode(operations))
         }),
     })

@@ -436,6 +436,11 @@ async fn jaeger_queries() {
             json!([{"name": "query", "spanKind": "client"}]),
         ),
         (
+            "operations?service=Front",
+            "/data/3",
+            json!({"name": "orphan", "spanKind": ""}),
+        ),
+        (
             "v3/operations?service=Front",
             "/operations/3",
             json!({"name": "orphan", "spanKind": "internal"}),
