@@ -23,7 +23,12 @@ const SERVICE: &str = "resource.service.name";
 const PARENT_SERVICE: &str = "parent.resource.service.name";
 
 fn count(condition: &str, labels: &str) -> String {
-    format!("{{ {SERVICE} != nil && {condition} }} | count_over_time() by ({labels})")
+    count_spans(&format!("{{ {SERVICE} != nil && {condition} }}"), labels)
+}
+
+/// Running spans count too, because a one-way call never ends.
+fn count_spans(spans: &str, labels: &str) -> String {
+    format!("{spans} | count_over_time() by ({labels}) with(running=true)")
 }
 
 /// Jaeger counts each span whose parent belongs to another service.
@@ -106,13 +111,16 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
             ),
             &format!("{PARENT_SERVICE}, {SERVICE}"),
         ),
-        format!(
-            "{{ {displaced} && {leaf} }} || ({{ {displaced} && {kindless} }} >> {{ {leaf} && !({below_kind}) }}) \
-             | count_over_time() by ({SERVICE})"
+        count_spans(
+            &format!(
+                "{{ {displaced} && {leaf} }} || ({{ {displaced} && {kindless} }} >> {{ {leaf} && !({below_kind}) }})"
+            ),
+            SERVICE,
         ),
         count(&displaced_calls, &format!("{SERVICE}, {PARENT_SERVICE}")),
-        format!(
-            "{{ {displaced_calls} }} < {{ parent.span:id = span:id }} | count_over_time() by ({SERVICE}, {PARENT_SERVICE})"
+        count_spans(
+            &format!("{{ {displaced_calls} }} < {{ parent.span:id = span:id }}"),
+            &format!("{SERVICE}, {PARENT_SERVICE}"),
         ),
     ];
     Plan::Counts {

@@ -9,9 +9,9 @@ use model::{SpanId, TraceId};
 use super::attributes::Comparison;
 use super::exemplars::{ExemplarTraces, Rank};
 use super::sketch::Sketch;
-use crate::links::Collected;
 use crate::budget::Budget;
 use crate::error::Result;
+use crate::links::Collected;
 use crate::value::Static;
 
 /// The values of a series' `by(...)` fields, in order. Keys are ordered, so that truncation is deterministic.
