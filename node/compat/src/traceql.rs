@@ -61,7 +61,8 @@ pub(crate) fn durations(min_nanos: Option<u64>, max_nanos: Option<u64>) -> Resul
 /// The condition for the service that is shown as `name`, given the condition on its attribute.
 pub(crate) fn shown_service(name: &str, condition: String) -> String {
     match name {
-        UNKNOWN_SERVICE => any([condition, format!("{} = nil", service())]),
+        // TraceQL refuses `= nil` for the service.
+        UNKNOWN_SERVICE => any([condition, format!("!({} != nil)", service())]),
         _ => condition,
     }
 }
