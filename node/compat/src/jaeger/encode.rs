@@ -17,6 +17,8 @@ use crate::Result;
 use crate::otlp::{SpanKind, Status, span_id_of, trace_id_of};
 use crate::stored::{self, StoredSpan, span_id_text, trace_id_text};
 
+/// The warning of a span without an end. Jaeger's model needs a duration, which is 0 for such a span.
+const NO_END: &str = "the span has not ended";
 /// JavaScript rounds larger integers.
 const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
 
@@ -121,7 +123,7 @@ struct JsonSpan<'a> {
     logs: Vec<JsonLog<'a>>,
     #[serde(rename = "processID")]
     process_id: String,
-    warnings: (),
+    warnings: Option<[&'static str; 1]>,
 }
 
 #[derive(Serialize)]
@@ -190,7 +192,7 @@ pub(super) fn spans_to_json(spans: &[StoredSpan<'_>], bytes_max: usize) -> Resul
             fields: log_fields(event).collect(),
         })),
         process_id: process_id(stored),
-        warnings: (),
+        warnings: (!stored.has_end()).then_some([NO_END]),
     });
     let processes = spans
         .chunk_by(|one, other| one.resource_index == other.resource_index)
@@ -233,6 +235,9 @@ pub(super) fn write_span(out: &mut Vec<u8>, stored: &StoredSpan<'_>) {
         write_bytes(out, 1, stored.service.as_bytes());
         write_tags(out, 2, stored.resource_attributes().map(Tag::of));
     });
+    if !stored.has_end() {
+        write_bytes(out, 12, NO_END.as_bytes());
+    }
 }
 
 /// Appends a `Timestamp` or a `Duration`.

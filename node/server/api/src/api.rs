@@ -27,6 +27,7 @@ mod query_log;
 mod query_queue;
 mod retention;
 pub(crate) mod route;
+mod running;
 mod scrape;
 mod span_metrics;
 mod status;

@@ -125,7 +125,9 @@ impl Pruning {
         let tree = Tree::of(spans);
         let mut group_of: Vec<Option<usize>> = vec![None; spans.len()];
         let mut groups: Vec<Group> = Vec::new();
-        let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty());
+        // A running span has no duration to sum up.
+        let has_end = |at: usize| spans[at].end_time_unix_nano != 0;
+        let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty() && has_end(*at));
         let leaves = group_by_key(leaves, |at| {
             let parent = tree.parent[at].map(|parent| spans[parent].name.as_str());
             (parent, group_key(spans[at]), self.values(spans[at]))
@@ -141,6 +143,7 @@ impl Pruning {
                 let below = &tree.children[*at];
                 seen.insert(*at)
                     && tree.parent[*at].is_some()
+                    && has_end(*at)
                     && group_of[*at].is_none()
                     && below.iter().all(|child| group_of[*child].is_some())
             });

@@ -16,7 +16,7 @@ use super::answer::{fixed_values, service};
 use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
 use super::partial::Audience;
 use super::query_log::{Asked, Requester};
-use super::{consistency, trace_size};
+use super::{consistency, running, trace_size};
 use crate::api::pruning::{Pruned, Pruning};
 use crate::api_error::{ApiError, Kind};
 use crate::backend::progress::OnProgress;
@@ -100,6 +100,10 @@ impl Api {
                 .stats
                 .missing
                 .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits));
+        }
+        if Audience::of(headers) == Audience::Dashboard {
+            let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());
+            answer.trace = self.cpu.run(move || running::with_provisional_ends(trace, now)).await?;
         }
         let found = FoundTrace {
             answer,

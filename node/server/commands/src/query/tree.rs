@@ -42,7 +42,7 @@ pub(super) fn print(trace: &Trace, screen: Screen) -> String {
     };
     let end = spans
         .iter()
-        .map(|(_, span)| span.end_time_unix_nano)
+        .map(|(_, span)| span.end_time_unix_nano.max(span.start_time_unix_nano))
         .fold(start, u64::max);
     let lines = lines(&spans);
     let services: HashSet<&str> = spans.iter().map(|(service, _)| *service).collect();
@@ -59,7 +59,7 @@ pub(super) fn print(trace: &Trace, screen: Screen) -> String {
     let names: Vec<String> = lines.iter().map(name).collect();
     let service_width = widest(lines.iter().map(|line| line.service)).clamp(7, 24);
     let name_width = widest(&names).min(NAME_MAX + 2 * DEPTH_MAX);
-    let took: Vec<String> = lines.iter().map(|line| time::duration(length(line.span))).collect();
+    let took: Vec<String> = lines.iter().map(|line| length(line.span)).collect();
     let took_width = widest(&took);
     let used = service_width + name_width + took_width + 6;
     let bar_width = screen.width.saturating_sub(used).clamp(BAR_MIN, BAR_MAX);
@@ -89,8 +89,11 @@ fn service_name(resource: &ResourceSpans) -> &str {
     }
 }
 
-fn length(span: &Span) -> u64 {
-    span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano)
+fn length(span: &Span) -> String {
+    match span.end_time_unix_nano {
+        0 => "running".to_owned(),
+        end => time::duration(end.saturating_sub(span.start_time_unix_nano)),
+    }
 }
 
 fn lines<'a>(spans: &[(&'a str, &'a Span)]) -> Vec<Line<'a>> {
@@ -151,7 +154,8 @@ fn name(line: &Line<'_>) -> String {
     format!("{}{name}", line.branch)
 }
 
-/// The span's timeline bar, with a resolution of an eighth of a column and at least that wide.
+/// The span's timeline bar, with a resolution of an eighth of a column and at least that wide. That of a running
+/// span reaches the edge.
 fn bar(span: &Span, start: u64, end: u64, columns: usize) -> String {
     const LEFT: [char; 8] = ['█', '▉', '▊', '▋', '▌', '▍', '▎', '▏'];
     let whole = (end - start).max(1) as f64;
@@ -160,7 +164,11 @@ fn bar(span: &Span, start: u64, end: u64, columns: usize) -> String {
         ((part * (columns * 8) as f64).round() as usize).min(columns * 8)
     };
     let from = (eighths(span.start_time_unix_nano) / 8).min(columns - 1);
-    let to = eighths(span.end_time_unix_nano).max(from * 8 + 1);
+    let to = match span.end_time_unix_nano {
+        0 => columns * 8,
+        end => eighths(end),
+    };
+    let to = to.max(from * 8 + 1);
     let (full, rest) = ((to - from * 8) / 8, (to - from * 8) % 8);
     let mut bar = " ".repeat(from);
     bar.extend(std::iter::repeat_n('█', full));

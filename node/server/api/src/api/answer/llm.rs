@@ -71,8 +71,13 @@ fn span_object(span: &Span, service: &str, trace_start: u64) -> Value {
         "startMs".into(),
         millis(span.start_time_unix_nano.saturating_sub(trace_start)).into(),
     );
-    let nanos = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
-    out.insert("durationMs".into(), millis(nanos).into());
+    match span.end_time_unix_nano {
+        0 => out.insert("running".into(), true.into()),
+        end => out.insert(
+            "durationMs".into(),
+            millis(end.saturating_sub(span.start_time_unix_nano)).into(),
+        ),
+    };
     if let Some(status) = &span.status {
         if status.code == 2 {
             out.insert("status".into(), "error".into());
