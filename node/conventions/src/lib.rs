@@ -14,6 +14,8 @@ pub const PEER: [&str; 6] = [
     "peer.hostname",
     "http.host",
 ];
+/// The URL of a client's request; its host names the peer if no attribute of [`PEER`] does.
+pub const URL: [&str; 2] = ["url.full", "http.url"];
 /// The interface that an RPC calls; it names the peer if no attribute of [`PEER`] does.
 pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
 pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
@@ -32,6 +34,14 @@ pub fn peer_name(value: &str) -> Option<&str> {
     let name = with_port.map_or(value, |(name, _)| name);
     let is_address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     (!name.is_empty() && !is_address(value) && !is_address(name)).then_some(name)
+}
+
+/// The host and port of an absolute URL, without credentials.
+pub fn url_host(url: &[u8]) -> Option<&[u8]> {
+    let (scheme, rest) = url.split_at(url.iter().position(|byte| *byte == b'/')?);
+    let rest = rest.strip_prefix(b"//").filter(|_| scheme.ends_with(b":"))?;
+    let authority = rest.split(|byte| matches!(byte, b'/' | b'?' | b'#')).next()?;
+    authority.rsplit(|byte| *byte == b'@').next()
 }
 
 /// Whether a span's name stands for many endpoints. HTTP spans without a route are named by their method alone, and
@@ -62,6 +72,18 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(peer_name(value), name, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_host_of_a_url_has_no_credentials_and_no_path() {
+        for (url, host) in [
+            ("https://pay.example/v1?to=a@b", Some("pay.example")),
+            ("http://me:secret@cart:80?a", Some("cart:80")),
+            ("/login?next=https://shop/", None),
+            ("cart", None),
+        ] {
+            assert_eq!(url_host(url.as_bytes()), host.map(str::as_bytes), "{url}");
         }
     }
 

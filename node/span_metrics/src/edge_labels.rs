@@ -19,14 +19,14 @@ pub(crate) fn is_message(client: Option<&EdgeEndpoint>, server: Option<&EdgeEndp
 }
 
 /// The rules that derive an edge's labels.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct EdgeLabels {
     /// The label of each dimension, or its separate client and server labels.
     dimensions: Vec<Dimension>,
     has_virtual_node: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 enum Dimension {
     /// The server's value, else the client's.
     Merged(Arc<str>),
@@ -56,7 +56,10 @@ impl EdgeLabels {
         let database = client
             .and_then(|client| client.database.as_ref())
             .filter(|_| server.is_none());
-        let of_peer = |other: Option<&EdgeEndpoint>| other.and_then(|other| other.peer.clone());
+        let of_peer = |other: Option<&EdgeEndpoint>| match other? {
+            other if other.is_messaging => Some(other.queue_name()),
+            other => other.peer.clone(),
+        };
         let client_name = client.map(|endpoint| Arc::clone(&endpoint.service));
         let client_name = client_name.or_else(|| of_peer(server)).unwrap_or_else(|| USER.into());
         let server_name = server.map(|endpoint| Arc::clone(&endpoint.service));
@@ -78,7 +81,12 @@ impl EdgeLabels {
             }
         };
         if let Some(virtual_node) = virtual_node {
-            pairs.push(pair("connection_type", "virtual_node"));
+            // A broker that is named as a peer is a virtual node like any other.
+            let is_queue = client
+                .or(server)
+                .is_some_and(|only| only.is_messaging && only.peer.is_none());
+            let connection_type = if is_queue { "messaging_system" } else { "virtual_node" };
+            pairs.push(pair("connection_type", connection_type));
             if self.has_virtual_node {
                 pairs.push(pair("virtual_node", virtual_node));
             }

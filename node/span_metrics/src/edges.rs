@@ -4,18 +4,23 @@
 //! a single span. A client span and its child server span form an edge even within one service. If one endpoint sends
 //! no span, its name is derived from the other span. This applies to databases, callers of a root span, and
 //! uninstrumented peers ("virtual nodes").
+//!
+//! A queue is such a node. A producer without a consumer among its children has an edge to its queue, and each link of a
+//! consumer is an edge from its queue. Neither needs the other span, so both are exact in any cluster; only the waiting
+//! time does ([`crate::queue_waits`]).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hashbrown::HashMap;
-use model::TraceId;
+use model::otlp::linked_spans;
+use model::{SpanId, TraceId};
 use settings::span_metrics::processors::Processor;
 
 use crate::edge_labels::{EdgeLabels, is_message};
 use crate::endpoint_slots::{EndpointSlots, Slot, SlottedEndpoint};
-use crate::endpoints::{EdgeEndpoint, EndpointInterner, EndpointRules, Role};
+use crate::endpoints::{EdgeEndpoint, EndpointInterner, EndpointRules, PRODUCER, Role};
 use crate::histogram::{Durations, HistogramForm, seconds};
 use crate::label_cache::{LabelCache, SpanValues};
 use crate::label_sets::{LabelSets, Now, SeriesStart, SetId, SetSize};
@@ -23,6 +28,7 @@ use crate::memory::{Budgets, Memory};
 use crate::operations::Operations;
 use crate::options::Options;
 use crate::page_text::PageText;
+use crate::queue_waits::{Message, ProducerKey, QueueWaits};
 use crate::recent_spans::{Millis, Outcome, RecentSpan, RecentSpans};
 use crate::series::{Exemplar, Series, Value};
 use crate::slice::Slice;
@@ -155,6 +161,14 @@ struct Totals {
     messaging: Option<(SeriesStart, Durations)>,
 }
 
+impl Totals {
+    fn observe_wait(&mut self, form: &HistogramForm, nanos: u64, parts: u64, trace: TraceId, now: Now) {
+        let begin = || (SeriesStart::new(now), Durations::new(form));
+        let (_, durations) = self.messaging.get_or_insert_with(begin);
+        observe(durations, form, nanos, parts, trace, now);
+    }
+}
+
 /// The label sets and counters of one tenant's service graph.
 #[derive(Debug)]
 pub(crate) struct EdgeSets {
@@ -166,6 +180,7 @@ pub(crate) struct EdgeSets {
     /// When the histograms last changed their form; `None` if they never did.
     form_since: Option<SeriesStart>,
     has_messaging: bool,
+    waits: QueueWaits,
     sets: LabelSets<Totals>,
     /// Cache of label sets by the ids of both endpoints (0 for an endpoint without spans). Valid for one version of
     /// `sets`.
@@ -225,6 +240,7 @@ impl EdgeSets {
             form: HistogramForm::new(options.generator.histograms, &processor.histogram_buckets),
             form_since: None,
             has_messaging: processor.enable_messaging_system_latency_histogram,
+            waits: QueueWaits::new(&budgets.memory),
             sets: LabelSets::new("client", budgets),
             set_cache: HashMap::new(),
             set_cache_version: 0,
@@ -237,9 +253,12 @@ impl EdgeSets {
     /// Inherits the counts from before a change of options. Histograms whose form changed restart at 0.
     pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.edges, self.form_since) = (before.sets, before.edges, before.form_since);
+        if before.labels == self.labels {
+            self.waits = before.waits;
+        }
         if before.form != self.form {
             let form = &self.form;
-            self.sets.change_values(self.size(), |totals| {
+            self.sets.change_values(self.size(true), |totals| {
                 totals.server = Durations::new(form);
                 totals.client = Durations::new(form);
                 if let Some(messaging) = &mut totals.messaging {
@@ -250,8 +269,8 @@ impl EdgeSets {
         }
     }
 
-    /// The size of one label set.
-    fn size(&self) -> SetSize {
+    /// The size of one label set. An edge from a queue has the histogram of waits even if no other edge has.
+    fn size(&self, is_from_queue: bool) -> SetSize {
         let Names {
             requests,
             failed,
@@ -264,7 +283,7 @@ impl EdgeSets {
         for name in requests.iter().chain(requests.as_ref().map(|_| failed)).chain(info) {
             text = text.single(name);
         }
-        let messaging = self.has_messaging.then_some(messaging);
+        let messaging = (self.has_messaging || is_from_queue).then_some(messaging);
         for name in server.iter().chain(client).chain(messaging) {
             text = text.histogram(name, &self.form);
         }
@@ -298,7 +317,8 @@ impl EdgeSets {
             self.settle(spans, arrived, options, now);
         }
         let ShardSpans { recent, endpoints } = spans;
-        let (mut values, are_all_timely) = (label_cache.begin_slice(slice, operations), slice.late_spans() == 0);
+        let mut values = label_cache.begin_slice(slice, operations);
+        let are_all_timely = slice.late_spans() + slice.unfinished_spans() == 0;
         let mut rows = Vec::with_capacity(operations.of_rows().len());
         for (row, operation) in (slice.start..slice.end).zip(operations.of_rows()) {
             if !are_all_timely && !slice.timing(row as usize).is_some_and(|timing| timing.is_timely) {
@@ -316,18 +336,90 @@ impl EdgeSets {
             let number = recent.next_number().wrapping_add(rows.len() as u32);
             let slot = endpoints.hold(slotted, number, |number| recent.is_evicted(number));
             let EdgeEndpoint {
-                role, database, peer, ..
+                role,
+                database,
+                peer,
+                is_messaging,
+                ..
             } = &*slotted.endpoint;
+            if *is_messaging {
+                let parts = weights.of((row - slice.start) as usize);
+                self.count_messages(slice, row, &slotted.endpoint, parts, arrived, options, now);
+            }
             rows.push(ClassifiedRow {
                 offset: row - slice.start,
                 slot,
                 serves: *role == Role::Serves,
-                may_be_alone: (*role == Role::Calls) & (database.is_some() | peer.is_some()),
+                may_be_alone: (*role == Role::Calls) & (database.is_some() | peer.is_some() | is_messaging),
             });
         }
         let added = recent.extend(recent_spans(slice, &rows, weights, Millis::new(arrived)));
         for root in added.iter().filter(|span| span.parent == [0; 8] && span.serves) {
-            self.count_edge(root.trace, None, root.edge.resolve(endpoints), options, now);
+            if let Some(server) = root.edge.resolve(endpoints).filter(|edge| !edge.endpoint.is_messaging) {
+                self.count_edge(root.trace, None, Some(server), options, now);
+            }
+        }
+    }
+
+    /// Records a producer, or counts the edges from a consumer's queue.
+    #[expect(clippy::too_many_arguments, reason = "takes a span and the state of the node")]
+    fn count_messages(
+        &mut self,
+        slice: &Slice<'_>,
+        row: u32,
+        endpoint: &Arc<EdgeEndpoint>,
+        parts: u64,
+        arrived: Duration,
+        options: &Options,
+        now: Now,
+    ) {
+        let span = slice.table.parts(row);
+        let (trace, start) = (TraceId(span.trace_id), span.start_unix_nanos);
+        let nanos = span.duration_nanos.max(0).cast_unsigned();
+        if span.kind == PRODUCER {
+            let key = ProducerKey::new(trace, SpanId(span.span_id));
+            return self.waits.add_producer(key, start.saturating_add(nanos), arrived);
+        }
+        // A link to the parent repeats the edge that pairing finds.
+        let is_own = |(to, id): &(TraceId, SpanId)| *to == trace && [span.span_id, span.parent_span_id].contains(&id.0);
+        let mut messages = 0;
+        for (to, id) in linked_spans(span.links).filter(|link| !is_own(link) && !endpoint.is_filtered) {
+            messages += 1;
+            let message = Message {
+                producer: ProducerKey::new(to, id),
+                consumer: Arc::clone(endpoint),
+                trace,
+                start_unix_nanos: start,
+                parts,
+                arrived,
+            };
+            if let Some((message, nanos)) = self.waits.add_message(message) {
+                self.count_wait(&message, nanos, options, now);
+            }
+        }
+        let is_root = span.parent_span_id == [0; 8] && endpoint.queue.is_some();
+        let consumer = PendingEdge {
+            endpoint: &**endpoint,
+            start,
+            nanos,
+            parts: PackedParts::new(parts),
+        };
+        for _ in 0..messages.max(u32::from(is_root)) {
+            self.count_edge(trace, None, Some(consumer), options, now);
+        }
+    }
+
+    /// Counts the waits of messages whose producers arrived after their consumers.
+    pub(crate) fn settle_waits(&mut self, options: &Options, now: Now) {
+        for (message, nanos) in self.waits.settle(now.monotonic, self.wait) {
+            self.count_wait(&message, nanos, options, now);
+        }
+    }
+
+    fn count_wait(&mut self, message: &Message, nanos: u64, options: &Options, now: Now) {
+        let set = self.set_of(None, Some(&message.consumer), options, now);
+        if let Some(totals) = self.sets.count(set, now) {
+            totals.observe_wait(&self.form, nanos, message.parts, message.trace, now);
         }
     }
 
@@ -370,10 +462,10 @@ impl EdgeSets {
             }
             Outcome::Alone { edge, is_early } => {
                 let Some(client) = edge.resolve(endpoints) else { return };
-                // A span that is evicted early counts only if it called a database that has never sent a span.
+                // A span that is evicted early counts only if it called a database or a queue that has never sent a span.
                 let endpoint = client.endpoint;
-                let is_uninstrumented =
-                    endpoint.database.is_some() && !endpoint.has_callee_spans.load(Ordering::Relaxed);
+                let is_uninstrumented = (endpoint.database.is_some() || endpoint.is_messaging)
+                    && !endpoint.has_callee_spans.load(Ordering::Relaxed);
                 if !is_early || is_uninstrumented {
                     self.count_edge(trace, Some(client), None, options, now);
                 }
@@ -423,9 +515,7 @@ impl EdgeSets {
             && let Some(nanos) = server.start.checked_sub(client.start.saturating_add(client.nanos))
             && nanos > 0
         {
-            let begin = || (SeriesStart::new(now), Durations::new(form));
-            let (_, durations) = totals.messaging.get_or_insert_with(begin);
-            observe(durations, form, nanos, parts, trace, now);
+            totals.observe_wait(form, nanos, parts, trace, now);
         }
     }
 
@@ -445,7 +535,7 @@ impl EdgeSets {
         if let Some(set) = self.set_cache.get(&key) {
             return *set;
         }
-        let (form, size) = (&self.form, self.size());
+        let (form, size) = (&self.form, self.size(client.is_none() && is_message(None, server)));
         let new = || Totals {
             requests: 0,
             failed: None,
@@ -505,6 +595,7 @@ impl EdgeSets {
             self.set_cache_cleared_at = now.monotonic;
         }
         self.sets.expire(now, stale_after);
+        self.waits.expire(now);
     }
 
     pub(crate) fn admitted(&self) -> usize {

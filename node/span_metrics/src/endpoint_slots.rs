@@ -108,6 +108,7 @@ mod tests {
             is_filtered: false,
             database: None,
             peer: None,
+            queue: None,
             has_callee_spans: AtomicBool::default(),
             dimensions: Box::default(),
         }))

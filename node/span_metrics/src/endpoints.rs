@@ -16,9 +16,11 @@ use crate::source_values::Source;
 
 const SERVER: u8 = 2;
 const CLIENT: u8 = 3;
-const PRODUCER: u8 = 4;
+pub(crate) const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 const ERROR: u8 = 2;
+/// The name of a queue that its spans do not name.
+const UNNAMED_QUEUE: &str = "queue";
 /// The minimum number of endpoints at which unused ones are evicted.
 const EVICTION_THRESHOLD_MIN: usize = 10_000;
 
@@ -50,11 +52,18 @@ pub(crate) struct EdgeEndpoint {
     pub(crate) has_callee_spans: AtomicBool,
     /// The peer's name according to this span, for peers that may send no spans.
     pub(crate) peer: Option<Arc<str>>,
+    /// The queue that a producer or consumer names.
+    pub(crate) queue: Option<Arc<str>>,
     /// Values of the dimensions, in their order.
     pub(crate) dimensions: Box<[Option<Arc<str>>]>,
 }
 
 impl EdgeEndpoint {
+    /// The node that stands for the other end of a producer or consumer whose other span is not in its trace.
+    pub(crate) fn queue_name(&self) -> Arc<str> {
+        self.queue.clone().unwrap_or_else(|| UNNAMED_QUEUE.into())
+    }
+
     /// Every field that identifies the endpoint, except `id`.
     fn key(&self) -> impl Hash + Eq {
         let flags = [self.is_messaging, self.is_error, self.is_filtered];
@@ -64,6 +73,7 @@ impl EdgeEndpoint {
             flags,
             &self.database,
             &self.peer,
+            &self.queue,
             &self.dimensions,
         )
     }
@@ -106,6 +116,13 @@ pub(crate) struct EndpointRules {
     peers: Vec<Attribute>,
     /// Name the peer of a call that has none of `peers`; empty if `peers` were configured.
     conventional_peers: Vec<Attribute>,
+    /// Positions of the sources with a URL's host; empty if `peers` were configured.
+    url_hosts: Vec<usize>,
+    /// Name a queue before `peers` do; empty if `peers` were configured.
+    destinations: Vec<Attribute>,
+    /// Name a queue that `peers` do not.
+    other_queue_names: Vec<Attribute>,
+    messaging_operation: Attribute,
     databases: Vec<Attribute>,
     /// Attributes that take precedence over `databases` as the name of a database.
     database_hosts: [Attribute; 2],
@@ -120,7 +137,16 @@ impl EndpointRules {
         let mut sources = Sources::default();
         let is_default = processor.peer_attributes == ServiceGraphsProcessor::default().peer_attributes;
         let conventional = conventions::PEER.iter().chain(&conventions::RPC_SERVICE);
+        let queues = conventions::QUEUE.map(|key| sources.attribute(key));
+        let urls = conventions::URL.iter().filter(|_| is_default);
         Self {
+            url_hosts: urls.map(|key| sources.position(Source::UrlHost(key))).collect(),
+            destinations: queues.iter().filter(|_| is_default).cloned().collect(),
+            other_queue_names: queues
+                .into_iter()
+                .chain([sources.attribute("messaging.system")])
+                .collect(),
+            messaging_operation: sources.attribute("messaging.operation.type"),
             conventional_peers: conventional
                 .filter(|_| is_default)
                 .map(|key| sources.attribute(key))
@@ -141,6 +167,10 @@ impl EndpointRules {
     pub(crate) fn of(&self, span_values: &SpanValues<'_>) -> Option<EdgeEndpoint> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let (role, is_messaging) = match span_values.kind {
+            // A consumer that pulls its messages is a client of the broker.
+            CLIENT if self.messaging_operation.of_span(span_values).as_deref() == Some("receive") => {
+                (Role::Serves, true)
+            }
             CLIENT => (Role::Calls, false),
             PRODUCER => (Role::Calls, true),
             SERVER => (Role::Serves, false),
@@ -155,17 +185,22 @@ impl EndpointRules {
             let host = first(&self.database_hosts).or_else(|| self.peer(span_values));
             Some(host.unwrap_or(name))
         };
-        let database = if role == Role::Calls { database() } else { None };
-        // A peer name is needed only for a root server span, or for a call that is not to a database.
+        // Only span attributes count: a resource describes itself, not its peer.
+        let of_span = |attributes: &[Attribute]| attributes.iter().find_map(|attribute| attribute.of_span(span_values));
+        let destination = is_messaging.then(|| of_span(&self.destinations)).flatten();
+        let database = (role == Role::Calls && destination.is_none()).then(database).flatten();
+        // A peer name is needed only for a consumer, a root server span, or for a call that is not to a database.
         let may_be_alone = match role {
             Role::Calls => database.is_none(),
-            Role::Serves => span_values.source(self.root).is_some(),
+            Role::Serves => is_messaging || span_values.source(self.root).is_some(),
             Role::Neither => false,
         };
-        // Only span attributes count: a resource describes itself, not its peer.
-        let peer = || {
-            let configured = self.peers.iter().find_map(|attribute| attribute.of_span(span_values));
-            configured.or_else(|| self.conventional_peer(span_values))
+        let peer = || of_span(&self.peers).or_else(|| (!is_messaging).then(|| self.conventional_peer(span_values))?);
+        let peer = (may_be_alone && destination.is_none()).then(peer).flatten();
+        let queue = || {
+            destination
+                .or_else(|| peer.clone())
+                .or_else(|| of_span(&self.other_queue_names))
         };
         Some(EdgeEndpoint {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
@@ -176,7 +211,8 @@ impl EndpointRules {
             is_filtered,
             database,
             has_callee_spans: AtomicBool::new(false),
-            peer: if may_be_alone { peer() } else { None },
+            queue: is_messaging.then(queue).flatten(),
+            peer,
             dimensions: self
                 .dimensions
                 .iter()
@@ -188,7 +224,9 @@ impl EndpointRules {
     /// Only for client spans: on others these attributes name the server itself, or a broker.
     fn conventional_peer(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {
         let name = |attribute: &Attribute| conventions::peer_name(&attribute.of_span(span_values)?).map(Arc::from);
-        (span_values.kind == CLIENT).then(|| self.conventional_peers.iter().find_map(name))?
+        let host = |source: &usize| conventions::peer_name(&span_values.source(*source)?).map(Arc::from);
+        let of_url = || self.url_hosts.iter().find_map(host);
+        (span_values.kind == CLIENT).then(|| self.conventional_peers.iter().find_map(name).or_else(of_url))?
     }
 
     fn peer(&self, span_values: &SpanValues<'_>) -> Option<Arc<str>> {

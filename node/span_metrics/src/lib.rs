@@ -7,7 +7,8 @@
 //! rows of a span table ─► operations ─► label cache (rows with the same labels) ─► label sets ─► series
 //!                                            └► endpoints ─► recent spans ─► edges ─┘
 //! ```
-//! Counts are integers (see [`model::weight`]), so totals do not depend on the order in which spans are counted.
+//! Counts are integers (see [`model::weight`]), so totals do not depend on the order in which spans are counted. Parts
+//! of spans ([`model::parts`]) are never counted.
 //!
 //! Out of scope: which spans a node counts (`shard::span_counter`), and exporting the series (`server::span_metrics`).
 
@@ -29,6 +30,7 @@ mod native;
 mod operations;
 mod options;
 mod page_text;
+mod queue_waits;
 mod recent_spans;
 mod resource;
 mod series;

@@ -42,10 +42,20 @@ impl<'t> Slice<'t> {
         late.count() as u64
     }
 
+    /// The number of rows that are parts of spans.
+    pub(crate) fn unfinished_spans(&self) -> u64 {
+        let before = |end: u32| self.table.unfinished_rows().partition_point(|row| *row < end);
+        (before(self.end) - before(self.start)) as u64
+    }
+
+    /// `None` for a part of a span.
     #[inline]
     pub(crate) fn timing(&self, row: usize) -> Option<Timing> {
         let (first, last) = self.timely_ends;
         let nanos = u64::try_from(*self.table.duration_nanos().get(row)?).unwrap_or(0);
+        if nanos == 0 && self.table.completion(row as u32).is_part() {
+            return None;
+        }
         let start = *self.table.start_unix_nanos().get(row)?;
         Some(Timing {
             nanos,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use model::table::{Interner, SparseBytes};
-use model::{AttributeColumn, AttributeData, ValueType};
+use model::{AttributeColumn, AttributeData, ValueRef, ValueType};
 
 use crate::resource;
 use crate::slice::Slice;
@@ -17,6 +17,8 @@ pub(crate) enum Source {
     StatusMessage,
     /// An attribute of the span.
     Attribute(Box<str>),
+    /// The host of the URL in an attribute of the span. The URL itself may differ in every row.
+    UrlHost(&'static str),
 }
 
 /// Identifies one value of one source, for the lifetime of the table.
@@ -63,12 +65,13 @@ enum Columns<'t> {
     Messages(&'t SparseBytes, usize),
     /// One column for each value type.
     Attribute(Vec<(&'t AttributeColumn, usize)>),
+    Urls(Option<(&'t AttributeColumn, usize)>),
 }
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum SourceValue<'t> {
     Root,
-    Message(&'t [u8]),
+    Text(&'t [u8]),
     Attribute(&'t AttributeColumn, usize),
 }
 
@@ -81,6 +84,10 @@ impl<'t> SourceValues<'t> {
             Source::StatusMessage => {
                 let messages = table.status_message();
                 Columns::Messages(messages, position(messages.rows()))
+            }
+            Source::UrlHost(key) => {
+                let column = table.attribute(key.as_bytes(), ValueType::String);
+                Columns::Urls(column.map(|column| (column, position(column.rows()))))
             }
             Source::Attribute(key) => {
                 let types = [
@@ -107,6 +114,7 @@ impl<'t> SourceValues<'t> {
             match columns {
                 Columns::Messages(messages, at) => mark(&messages.rows()[*at..]),
                 Columns::Attribute(columns) => columns.iter().for_each(|(column, at)| mark(&column.rows()[*at..])),
+                Columns::Urls(column) => column.iter().for_each(|(column, at)| mark(&column.rows()[*at..])),
                 Columns::Parents(parents) => {
                     for (bits, parent) in present.iter_mut().zip(slice.rows_of(parents)) {
                         *bits |= bit_of(source) * u32::from(*parent == [0; 8]);
@@ -130,7 +138,14 @@ impl<'t> SourceValues<'t> {
         match self.columns.get_mut(source)? {
             Columns::Parents(parents) => (*parents.get(row as usize)? == [0; 8]).then_some(SourceValue::Root),
             Columns::Messages(messages, at) => {
-                advance_to(messages.rows(), at, row).then(|| SourceValue::Message(messages.at(*at)))
+                advance_to(messages.rows(), at, row).then(|| SourceValue::Text(messages.at(*at)))
+            }
+            Columns::Urls(column) => {
+                let (column, at) = column.as_mut()?;
+                match advance_to(column.rows(), at, row).then(|| column.value_at(*at))?? {
+                    ValueRef::String(url) => conventions::url_host(url).map(SourceValue::Text),
+                    _ => None,
+                }
             }
             Columns::Attribute(columns) => {
                 let mut found = None;
@@ -167,7 +182,7 @@ impl SourceValue<'_> {
     pub(crate) fn id(self, texts: &mut Interner) -> Option<ValueId> {
         let (form, number) = match self {
             Self::Root => (Form::Root, 0),
-            Self::Message(text) => (Form::Text, texts.intern(text).into()),
+            Self::Text(text) => (Form::Text, texts.intern(text).into()),
             Self::Attribute(column, at) => match column.data() {
                 AttributeData::Dict { ids, .. } => (Form::Dictionary, u64::from(*ids.get(at)?)),
                 AttributeData::Plain(values) => (Form::Text, texts.intern(values.at(at)).into()),
@@ -184,7 +199,7 @@ impl SourceValue<'_> {
     pub(crate) fn text(self) -> Option<Arc<str>> {
         match self {
             Self::Root => Some("true".into()),
-            Self::Message(text) => std::str::from_utf8(text).ok().map(|text| resource::cut(text).into()),
+            Self::Text(text) => std::str::from_utf8(text).ok().map(|text| resource::cut(text).into()),
             Self::Attribute(column, at) => resource::text(column.value_at(at)?).map(|text| Arc::from(&*text)),
         }
     }

@@ -184,7 +184,7 @@ impl TenantCounters {
         }
         let late = slice.late_spans();
         self.late_spans += late;
-        self.counted_spans += u64::from(slice.end - slice.start) - late;
+        self.counted_spans += u64::from(slice.end - slice.start) - late - slice.unfinished_spans();
     }
 
     fn expire(&mut self, now: Now) {
@@ -206,6 +206,7 @@ impl TenantCounters {
     /// Counts the edges of the buffered spans.
     fn settle(&mut self, now: Now) {
         let Some(edges) = &mut self.edges else { return };
+        edges.settle_waits(&self.options, now);
         for spans in self.recent.values_mut() {
             match self.is_ending {
                 true => edges.finish(spans, &self.options, now),

@@ -1,6 +1,8 @@
 //! Tests of a tenant's counters, on an example trace and against a naive count.
 
 mod edges;
+mod queues;
+mod rows;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,6 +16,7 @@ use settings::Period;
 use settings::span_metrics::processors::Processor;
 use settings::span_metrics::{GeneratorSettings, HistogramKind};
 
+use self::rows::append;
 use crate::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters, Value};
 
 const MS: u64 = 1_000_000;
@@ -30,6 +33,8 @@ struct Span {
     start: u64,
     duration: i64,
     is_error: bool,
+    /// The ids of linked spans.
+    links: Vec<u8>,
     trace_state: &'static str,
     attributes: Vec<(&'static str, Attribute)>,
 }
@@ -75,37 +80,6 @@ fn example_trace() -> Vec<Span> {
         span(6, 5, "mail", "consume", CONSUMER, 1050, 5),
         charge,
     ]
-}
-
-fn append(table: &mut SpanTable, span: &Span) {
-    let mut resource = Vec::new();
-    if !span.service.is_empty() {
-        let pair = value::key_value(b"service.name", &text(span.service));
-        model::proto::write_bytes(&mut resource, 1, &pair);
-    }
-    let resource = table.intern_resource(Some(&resource), b"");
-    let id = |id: u8| [0, 0, 0, 0, 0, 0, 0, id];
-    let parts = SpanParts {
-        trace_id: [1; 16],
-        span_id: id(span.id),
-        parent_span_id: id(span.parent),
-        trace_state: span.trace_state.as_bytes(),
-        name: span.name.as_bytes(),
-        kind: span.kind,
-        start_unix_nanos: START + span.start * MS,
-        duration_nanos: span.duration * MS as i64,
-        status: if span.is_error { 3 } else { 0 },
-        ..SpanParts::default()
-    };
-    let mut bytes = Vec::new();
-    write_span(&mut bytes, &parts, |out| {
-        for (key, attribute) in &span.attributes {
-            let mut message = Vec::new();
-            attribute.write_any_value(&mut message);
-            write_attribute(out, key.as_bytes(), ValueRef::from_any_value(&message).unwrap());
-        }
-    });
-    table.append(resource, 0, &bytes).unwrap();
 }
 
 /// `seconds` after the trace began.

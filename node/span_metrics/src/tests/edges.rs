@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::*;
 
-const REQUESTS: &str = "traces_service_graph_request_total";
-const EDGE: [&str; 3] = ["client", "server", "connection_type"];
+pub(super) const REQUESTS: &str = "traces_service_graph_request_total";
+pub(super) const EDGE: [&str; 3] = ["client", "server", "connection_type"];
 
-fn edge_options() -> Options {
+pub(super) fn edge_options() -> Options {
     options(&[Processor::ServiceGraphs])
 }
 
@@ -30,7 +30,7 @@ fn every_pair_of_services_has_an_edge() {
 }
 
 /// Sums of a histogram by edge.
-fn sums(fixture: &mut Fixture, name: &str, now: Now) -> BTreeMap<String, f64> {
+pub(super) fn sums(fixture: &mut Fixture, name: &str, now: Now) -> BTreeMap<String, f64> {
     let series = fixture.counters.collect(now);
     let of_name = series.iter().filter(|series| &*series.name == name);
     let sums = of_name.filter_map(|series| match &series.value {
