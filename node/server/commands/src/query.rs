@@ -26,7 +26,7 @@ use crate::time_arg;
 
 #[derive(Debug, Clone, Args)]
 pub struct QueryArgs {
-    /// A trace id; a TraceQL query; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
+    /// A trace id; a TraceQL query; text to find in any attribute; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
     #[arg(required = true, value_name = "WHAT")]
     pub words: Vec<String>,
     /// Address of the query API
@@ -84,6 +84,8 @@ pub enum Output {
 enum Operation {
     Trace(TraceId),
     Search(String),
+    /// Text to find in any attribute, name or status message.
+    Text(String),
     Range(String),
     Instant(String),
     Explain(String, Explained),
@@ -127,6 +129,7 @@ impl Operation {
             query => {
                 let query = query.join(" ");
                 Ok(match (is_metrics(&query), instant) {
+                    (false, _) if is_text(&query) => Self::Text(query.trim().to_owned()),
                     (false, _) => Self::Search(query),
                     (true, false) => Self::Range(query),
                     (true, true) => Self::Instant(query),
@@ -134,6 +137,12 @@ impl Operation {
             }
         }
     }
+}
+
+/// Whether this is neither TraceQL nor a mistaken attempt at it, which the node should explain.
+fn is_text(typed: &str) -> bool {
+    let start = typed.trim_start_matches(|c: char| c == '(' || c.is_whitespace());
+    !start.is_empty() && !start.starts_with('{') && query::parse(typed).is_err()
 }
 
 /// An invalid query is sent as a search, so that the node reports the error.
@@ -158,9 +167,8 @@ fn slowest_first(text: &str) -> String {
 /// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
 /// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
 pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
-    let operation = Operation::of(&args.words, args.instant)?;
+    let mut operation = Operation::of(&args.words, args.instant)?;
     let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
-    let (path, parameters) = request(&operation, &args);
     // The API has no protobuf response for instant queries.
     let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
     let accept = if is_json {
@@ -168,7 +176,18 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
     } else {
         "application/protobuf"
     };
-    let response = node.get(&path, &parameters, accept).await?;
+    let (path, parameters) = request(&operation, &args);
+    let mut response = node.get(&path, &parameters, accept).await?;
+    // An order number reads as a trace id without its leading zeros.
+    if matches!(operation, Operation::Trace(_)) && !is_json && is_absent(&response) {
+        let text = Operation::Text(args.words.concat());
+        let (path, parameters) = request(&text, &args);
+        if let Ok(found) = node.get(&path, &parameters, accept).await
+            && tempopb::SearchResponse::decode(found.body.clone()).is_ok_and(|found| !found.traces.is_empty())
+        {
+            (operation, response) = (text, found);
+        }
+    }
     let missing = missing(&operation, &response, is_json);
     let text = match args.output {
         Output::Json => indented(&response.body),
@@ -183,6 +202,12 @@ pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::R
         (Some(missing), _) => anyhow::bail!("the answer is incomplete: {missing}"),
     }
     Ok(())
+}
+
+/// Whether the protobuf response to a trace id says that there is no such trace.
+fn is_absent(response: &Fetched) -> bool {
+    let found = tempopb::TraceByIdResponse::decode(response.body.clone());
+    found.is_ok_and(|found| found.message.is_empty() && found.trace.is_none_or(|trace| trace.resource_spans.is_empty()))
 }
 
 /// Why a response is partial. The body of a trace or of metrics has reasons that the header lacks.
@@ -228,6 +253,7 @@ fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Re
             with_notes(tree::print(&trace, screen), unless_empty(found.message))
         }
         Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?, screen), missing),
+        Operation::Text(text) => with_notes(table::print_matches(&Message::decode(body)?, text), missing),
         Operation::Range(_) => {
             let found = tempopb::QueryRangeResponse::decode(body)?;
             with_notes(chart::print(&found, screen), unless_empty(found.message))
@@ -280,6 +306,7 @@ fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static st
         // No time range: searching all blocks for an id is cheap, and users rarely know a trace's time.
         Operation::Trace(id) => (format!("/api/v2/traces/{id}"), Vec::new()),
         Operation::Search(query) => ("/api/search".to_owned(), search(query)),
+        Operation::Text(text) => ("/api/search".to_owned(), search(&query::any_value_search(text))),
         Operation::Range(query) => ("/api/metrics/query_range".to_owned(), measure(query)),
         Operation::Instant(query) => ("/api/metrics/query".to_owned(), measure(query)),
         Operation::Explain(query, kind) => {

@@ -34,6 +34,7 @@ mod otlp_json;
 mod otlp_refusals;
 mod otlp_wrong_port;
 mod pages;
+mod parts_and_links;
 mod references;
 mod refused;
 #[path = "../../../fuzz/replay.rs"]

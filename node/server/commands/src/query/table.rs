@@ -13,6 +13,9 @@ use super::{Screen, counted, time};
 /// Maximum width of a cell, except in the last column.
 const CELL_MAX: usize = 36;
 
+/// The characters of a value that are shown on each side of a match.
+const CONTEXT_CHARS: usize = 24;
+
 /// Rows under a heading, each column as wide as its widest cell; the last column takes the rest of the line.
 fn table(headings: &[&str], rows: &[Vec<String>], line: usize) -> String {
     let last = headings.len() - 1;
@@ -76,6 +79,40 @@ pub(super) fn print_search(found: &SearchResponse, screen: Screen) -> String {
         );
     }
     out
+}
+
+/// One line for each attribute in which `wanted` was found.
+pub(super) fn print_matches(found: &SearchResponse, wanted: &str) -> String {
+    let mut rows = Vec::new();
+    for trace in &found.traces {
+        for span in trace.span_sets.iter().flat_map(|set| &set.spans) {
+            let matched = span.attributes.iter().map(|pair| {
+                let value = pair.value.as_ref().map_or_else(String::new, text);
+                format!("{}={}", pair.key, excerpt(&value, wanted))
+            });
+            let mut matched = Vec::from_iter(matched);
+            if span.name.contains(wanted) {
+                matched.push(format!("name={}", excerpt(&span.name, wanted)));
+            }
+            let (start, service) = (time::instant(span.start_time_unix_nano), &trace.root_service_name);
+            let row = |matched| vec![trace.trace_id.clone(), start.clone(), service.clone(), matched];
+            rows.extend(matched.into_iter().map(row));
+        }
+    }
+    if rows.is_empty() {
+        return format!(
+            "nothing found: no attribute, name or status message contains {}\n",
+            Static::str(wanted)
+        );
+    }
+    table(&["TRACE", "START", "ROOT SERVICE", "MATCH"], &rows, usize::MAX / 2)
+}
+
+/// The first occurrence of `wanted` with its surroundings.
+fn excerpt(value: &str, wanted: &str) -> String {
+    let (before, rest) = value.split_at(value.find(wanted).unwrap_or(0));
+    let before = clip(&String::from_iter(before.chars().rev()), CONTEXT_CHARS);
+    String::from_iter(before.chars().rev()) + &clip(rest, wanted.chars().count() + CONTEXT_CHARS)
 }
 
 fn span_row(span: &Span) -> Vec<String> {

@@ -49,6 +49,11 @@ fn arguments_become_requests() {
             "{ }|--slowest",
             "/api/search?q={ } with(slowest=true)&limit=20&spss=3&since=1h",
         ),
+        (
+            "order|ORD-4711",
+            r#"/api/search?q={ .* =~ ".*order ORD-4711.*" }&limit=20&spss=3&since=1h"#,
+        ),
+        ("({ a", "/api/search?q=({ a&limit=20&spss=3&since=1h"),
         ("{", "/api/search?q={&limit=20&spss=3&since=1h"),
         (
             "{ }|--limit|5|--spss|1|--since|5m",
@@ -243,6 +248,25 @@ TRACE               START                     DURATION  SPANS  SERVICE  NAME
 ";
     assert_eq!(table::print_search(&found, PLAIN), expected);
     assert_eq!(table::print_search(&Default::default(), PLAIN), "nothing found\n");
+
+    let mut found = found;
+    let statement = format!("{}WHERE id = 'ORD-4711'{}", "é".repeat(99), " AND 1".repeat(99));
+    found.traces[0].span_sets[0].spans[0].attributes = vec![text("db.query.text", &statement)];
+    let expected = "\
+TRACE  START                     ROOT SERVICE  MATCH
+0af7   2023-11-14T22:13:20.150Z  shop          db.query.text=…éééééééééééWHERE id = 'ORD-4711' AND 1 AND 1 AND 1 AND…
+";
+    assert_eq!(table::print_matches(&found, "ORD-4711"), expected);
+}
+
+#[test]
+fn a_running_span_is_drawn_to_the_edge() {
+    let mut job = span(1, 0, "job", 0, 0, false);
+    job.end_time_unix_nano = 0;
+    let resource_spans = vec![of("shop", vec![job, span(2, 1, "step", 50, 100, false)])];
+    let printed = tree::print(&tempopb::Trace { resource_spans }, PLAIN);
+    let line = printed.lines().find(|line| line.contains("job")).unwrap();
+    assert!(line.ends_with(&format!("running  {}", "█".repeat(60))), "{printed}");
 }
 
 #[test]
