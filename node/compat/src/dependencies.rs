@@ -31,17 +31,52 @@ fn count_spans(spans: &str, labels: &str) -> String {
     format!("{spans} | count_over_time() by ({labels}) with(running=true)")
 }
 
-/// Jaeger counts each span whose parent belongs to another service.
+/// Counts the producers and consumers that are not parent and child, by service, status and the queue that they name.
+/// Neither side needs the other, so no link is followed. `condition` restricts both.
+fn queue_queries(condition: &str) -> [String; 2] {
+    let names = ["destination.name", "destination", "system"].map(|key| format!("span.messaging.{key}"));
+    let named = format!("({} != nil){condition}", names.join(" != nil || "));
+    let labels = format!("status, {SERVICE}, {}", names.join(", "));
+    let receives = r#"(kind = consumer || span.messaging.operation.type = "receive")"#;
+    let is_linked = r#"(parent = nil || (link:spanID != "" && parent.span:kind != producer))"#;
+    let producers = count(&format!("kind = producer && {named}"), &labels);
+    [
+        format!("{{ kind = consumer }} !< {producers}"),
+        count(&format!("{receives} && {named} && {is_linked}"), &labels),
+    ]
+}
+
+/// Parent, child, calls and errors, from the counts of [`queue_queries`].
+fn queue_links<'a>(producers: &'a Counts, consumers: &'a Counts) -> impl Iterator<Item = (&'a str, &'a str, u64, u64)> {
+    let sides = [(producers, true), (consumers, false)].into_iter();
+    sides.flat_map(|(counts, is_sent)| {
+        rows(counts).filter_map(move |(labels, count)| {
+            let [status, service, queue, ..] = labels[..] else {
+                return None;
+            };
+            let (parent, child) = if is_sent { (service, queue) } else { (queue, service) };
+            Some((parent, child, count, count * u64::from(status == "error")))
+        })
+    })
+}
+
+/// Jaeger counts each span whose parent belongs to another service. Unlike in Jaeger, a queue is a node between linked spans.
 pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) -> Plan {
     let condition = format!("{PARENT_SERVICE} != nil && {PARENT_SERVICE} != {SERVICE}");
+    let calls = count(&condition, &format!("{PARENT_SERVICE}, {SERVICE}"));
     Plan::Counts {
-        queries: vec![count(&condition, &format!("{PARENT_SERVICE}, {SERVICE}"))],
+        queries: queue_queries("").into_iter().chain([calls]).collect(),
         window,
         encode: Box::new(move |counts| {
             let mut links = Links::default();
-            for (labels, count) in counts.iter().flatten() {
-                if let [parent, child] = &labels[..] {
-                    links.add(parent.clone(), child.clone(), *count, 0);
+            if let [producers, consumers, calls] = &counts[..] {
+                for (parent, child, count, _) in queue_links(producers, consumers) {
+                    links.add(parent.to_owned(), child.to_owned(), count, 0);
+                }
+                for (labels, count) in calls {
+                    if let [parent, child] = &labels[..] {
+                        links.add(parent.clone(), child.clone(), *count, 0);
+                    }
                 }
             }
             Ok(encode(links.into_list()))
@@ -58,7 +93,8 @@ pub(crate) fn jaeger(window: TimeRange, encode: fn(Vec<Dependency>) -> Vec<u8>) 
 /// | producer, consumer | to its peer, from its peer |
 ///
 /// The root stands in for a parent that is missing. Unlike in Zipkin, a producer and its consumer that name no broker are
-/// linked directly, because OpenTelemetry's spans seldom name one.
+/// linked directly, because OpenTelemetry's spans seldom name one. Spans without a peer that are not parent and child meet
+/// at the queue that they name.
 pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
     // Zipkin counts whole traces by their start. A whole second keeps most calls of a trace that began just before the end.
     let second = 1_000 * MILLISECOND;
@@ -84,7 +120,7 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
     );
     let displaced_calls = format!("{displaced} && ({leaf} || {kindless})");
     // In the order in which `zipkin_links` takes them.
-    let queries = vec![
+    let mut queries = vec![
         count(
             &format!(
                 "{has_parent} && (kind = server || ({PARENT_SERVICE} != {SERVICE} \
@@ -123,6 +159,7 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
             &format!("{SERVICE}, {PARENT_SERVICE}"),
         ),
     ];
+    queries.extend(queue_queries(&format!(" && !{has_peer}")));
     Plan::Counts {
         queries,
         window,
@@ -151,13 +188,27 @@ fn most_frequent_parents(counts: &Counts) -> BTreeMap<&str, &str> {
 }
 
 fn zipkin_links(counts: &[Counts]) -> Vec<Dependency> {
-    let [children, orphans, peers, client_errors, displaced, servers, callers] = counts else {
+    let [
+        children,
+        orphans,
+        peers,
+        client_errors,
+        displaced,
+        servers,
+        callers,
+        producers,
+        consumers,
+    ] = counts
+    else {
         return Vec::new();
     };
     let mut links = Links::default();
     let mut add = |parent: &str, child: &str, calls, errors| {
         links.add(parent.to_lowercase(), child.to_lowercase(), calls, errors);
     };
+    for (parent, child, calls, errors) in queue_links(producers, consumers) {
+        add(parent, child, calls, errors);
+    }
     let is_callee = |kind| matches!(kind, "server" | "consumer");
     for (labels, count) in rows(children).chain(rows(orphans)) {
         if let [kind, status, service, parent] = labels[..] {
