@@ -231,6 +231,9 @@ export function onlyFilter(query) {
   return (before + after).trim() === '' ? conditions(inside) : undefined;
 }
 
+/** Whether the node can evaluate a query within one trace, to mark its spans. @param {string} query */
+export const marksSpans = (query) => !!onlyFilter(query) && !tokens(query).some(({ text }) => text === 'link:wait');
+
 /**
  * Splits at an operator outside brackets.
  * @param {string} inside

@@ -9,6 +9,7 @@
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
 import { partialNotice } from '../components/error_view.js';
+import { ApiError } from '../core/api_client.js';
 import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE } from '../core/conventions.js';
 import { el, table } from '../core/dom.js';
 import { count, duration, percent } from '../core/format.js';
@@ -93,6 +94,12 @@ export async function loadCalls(filter, { params }) {
     lacks.push(lack);
     return series;
   }
+  /** Following links can meet limits that the other queries do not; the map is then drawn without. @param {unknown} error */
+  function withoutLinks(error) {
+    if (!(error instanceof ApiError) || error.wants) throw error;
+    lacks.push(`links were not followed: ${error.message}`);
+    return [];
+  }
   /** @param {Kind} kind @returns {Promise<Call[]>} */
   async function callsOf({ spans, by, ends, hasClient, mayWait }) {
     const [selected, names] = [withFilter(filter, spans), [SERVICE, ...by]];
@@ -101,7 +108,8 @@ export async function loadCalls(filter, { params }) {
     if (counts.length === 0) return [];
     const time = hasClient ? 'parent.span:duration' : 'duration';
     const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(${time}, .95) by (${names})`), key);
-    const waits = valuesBy(mayWait ? await seriesOf(`${withFilter(selected, 'kind = consumer')} | ${WAIT} by (${names})`) : [], key);
+    const waited = `${withFilter(selected, 'kind = consumer')} | ${WAIT} by (${names})`;
+    const waits = valuesBy(mayWait ? await seriesOf(waited).catch(withoutLinks) : [], key);
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
       const { labels } = group[0];
       const [from, to] = ends(labels[SERVICE] ?? '', ...textsOf(labels, by));
@@ -155,7 +163,7 @@ export async function loadCalls(filter, { params }) {
     }
     return calls;
   }
-  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers), callsByLinks()]);
+  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers), callsByLinks().catch(withoutLinks)]);
   return { calls: merged(calls.flat()), lacks };
 }
 

@@ -27,6 +27,7 @@ import {
   durationsOf,
   FAILED,
   hasFilter,
+  marksSpans,
   onlyFilter,
   queryOf,
   serviceIs,
@@ -157,7 +158,11 @@ export function open(root, state, context) {
   const filter = (condition) => go({ ...read(), q: withFilter(query, condition) });
   // A query with several filters cannot mark spans within one trace, so its matched span is selected instead.
   /** @param {{ id: string, span?: string }} one */
-  const addressOf = ({ id, span }) => ({ trace: id, q: query === '{ }' ? null : query, span: conditions && !showsMatches ? null : span });
+  const addressOf = ({ id, span }) => ({
+    trace: id,
+    q: query === '{ }' ? null : query,
+    span: marksSpans(query) && !showsMatches ? null : span,
+  });
 
   const plot = scatterPlot(
     (fromMs, toMs, low, high) => {
@@ -229,7 +234,7 @@ export function open(root, state, context) {
     said,
   );
   // Times of other days begin with their date.
-  const style = { '--started': moment(edges(window)[0]).includes(' ') ? '172px' : '96px' };
+  const style = { '--started': isRunning || moment(edges(window)[0]).includes(' ') ? '172px' : '96px' };
   const body = el(`div.trace-body.${showsMatches ? 'with-matches' : ''}`, { style }, el('div.view', list.element), panel);
   replace(root, note, plot.element, !wanted.isLive && changesLine(loadChanges(wanted)), tools, problems, body);
 

@@ -29,7 +29,7 @@ import { toTrace } from './spans.js';
 import { statistics } from './statistics.js';
 import { timeline } from './timeline.js';
 import { hasNeverEnded, runningText } from '../core/running.js';
-import { idAsValue, onlyFilter, withFilter } from '../core/traceql.js';
+import { idAsValue, marksSpans, onlyFilter, withFilter } from '../core/traceql.js';
 import { rootOf, SPAN, toRows } from './tree.js';
 import { matchesOf, operation, unusualRows, usualOf, usualTrace } from './baseline.js';
 import { isClosed, rowId, rowsOf } from './view_state.js';
@@ -400,7 +400,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   if (begin && !origin) attempt(problems, addUsual);
   if (!origin) attempt(problems, addNeighbours);
   const { q } = read();
-  if (q && onlyFilter(q)) attempt(problems, () => addMatches(q));
+  if (q && marksSpans(q)) attempt(problems, () => addMatches(q));
   return {
     update,
     close() {
