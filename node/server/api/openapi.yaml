@@ -327,7 +327,7 @@ paths:
     post:
       tags: [Clients]
       operationId: mcp
-      summary: The Model Context Protocol, without sessions
+      summary: The Model Context Protocol, with `query.mcp_enabled`
       parameters: [*tenant]
       requestBody: {description: A JSON-RPC message., required: true, content: *json}
       responses: {"200": {description: The JSON-RPC response., content: *json}, "202": {description: A notification was accepted.}, default: *error}

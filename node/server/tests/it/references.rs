@@ -74,7 +74,7 @@ fn parameters<'a>(document: &'a Value, operation: &'a Value) -> impl Iterator<It
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_openapi_document_has_the_nodes_routes_methods_and_parameters() {
     let dir = tempfile::tempdir().unwrap();
-    let node = start_with(dir.path(), "receivers: {log_events: true}\n").await;
+    let node = start_with(dir.path(), "receivers: {log_events: true}\nquery: {mcp_enabled: true}\nspan_metrics: {defaults: {processors: [span-metrics]}}\n").await;
     let document: Value = serde_json::from_str(&node.page("/api/openapi.json").await).unwrap();
     let is_of_queries = |path: &str| document["paths"][path].get("servers").is_none();
     let paths = operations(&document).into_iter().map(|(path, ..)| path);
@@ -242,7 +242,11 @@ fn http_page(document: &Value) -> String {
 async fn the_metrics_page_lists_a_nodes_metrics() {
     let dir = tempfile::tempdir().unwrap();
     // Some metrics exist only with a size budget, or once a tenant has spans.
-    let node = start_with(dir.path(), "limits: {retention_bytes_max: 100GiB}\n").await;
+    let node = start_with(
+        dir.path(),
+        "flush: {tail_age: 1s}\nlimits: {retention_bytes_max: 100GiB}\n",
+    )
+    .await;
     node.load(1).await;
     let scraped = node.wait_for_text("/metrics", "vivace_cluster_bucket_bytes").await;
     node.stop().await;

@@ -82,6 +82,10 @@ impl Declarations {
 
     /// A default that the printed settings omit, from its expression.
     fn spelled(&self, field: &Field, file: &str) -> Option<String> {
+        // This constant stands for "no limit".
+        if field.default == "ANY_RANGE" {
+            return None;
+        }
         let constant = file.split_once(&format!("const {}: ", field.default));
         let constant = constant.and_then(|(_, rest)| rest.split_once(" = ")?.1.split(';').next());
         let expression = constant.unwrap_or(&field.default);
