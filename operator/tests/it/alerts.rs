@@ -231,12 +231,14 @@ async fn the_rules_and_the_metrics_of_the_operators_faults_are_recorded() {
             "_errors_total",
             "_leader",
         ];
-        let lines = page
+        // The samples of a family have no order.
+        let lines: BTreeSet<&str> = page
             .lines()
-            .filter(|line| !line.starts_with('#') && queried.iter().any(|word| line.contains(word)));
+            .filter(|line| !line.starts_with('#') && queried.iter().any(|word| line.contains(word)))
+            .collect();
         check(
             &format!("alerts/{state}.txt"),
-            &lines.map(|line| format!("{line}\n")).collect::<String>(),
+            &lines.iter().map(|line| format!("{line}\n")).collect::<String>(),
         );
     }
 }
