@@ -111,11 +111,11 @@ pub(crate) fn zipkin(mut window: TimeRange) -> Plan {
     let has_parent = format!("{PARENT_SERVICE} != nil");
     let other_endpoint = ["address", "port"].map(|part| {
         let own = format!("span.network.local.{part}");
-        format!("{own} != parent.{own} || ({own} = nil) != (parent.{own} = nil)")
+        format!("{own} != parent.{own} || ({own} = nil && parent.{own} != nil) || ({own} != nil && parent.{own} = nil)")
     });
     // Zipkin puts a span whose endpoint is not that of its shared parent below the parent's client.
     let displaced = format!(
-        "(parent.span.zipkin.shared = true && ({}))",
+        "(parent.span.zipkin.shared = true && ({PARENT_SERVICE} != {SERVICE} || {}))",
         other_endpoint.join(" || ")
     );
     let displaced_calls = format!("{displaced} && ({leaf} || {kindless})");

@@ -221,7 +221,7 @@ pub struct MetricsPlan {
     pub(crate) bindings: Bindings,
     /// Set if spans are listed instead of measured.
     pub(crate) collection: Option<Collection>,
-    /// Whether running spans are counted too, for the dependency APIs: a one-way call never ends.
+    /// Whether spans without an end are counted too, for the dependency APIs: a one-way call never ends, and may lack a name.
     pub(crate) counts_running: bool,
     reads_parts: bool,
     is_in_former_syntax: bool,

@@ -358,7 +358,11 @@ fn every_truncation_is_refused() {
 fn an_invalid_span_costs_only_itself_in_protobuf_and_thrift() {
     let spans = |id, list| {
         let valid = || Struct(vec![(1, I64(1)), (id, I64(2))]);
-        List(vec![valid(), Struct(vec![(list, List(vec![I32(1)]))]), valid()])
+        List(vec![
+            valid(),
+            Struct(vec![(list, List(vec![Struct(vec![]); ITEMS_MAX + 1]))]),
+            valid(),
+        ])
     };
     let valid = message(&[(1, &[1; 16])]);
     let three = message(&[(1, &valid), (1, b"\x0a\x7f"), (1, &valid)]);

@@ -119,15 +119,8 @@ fn measure_chunk(
     chunk.expect(&expected_first(&ctx, plan, traces))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
     match &plan.collection {
-        None => {
-            let mut parts = RowSet::empty(ctx.rows);
-            let uncounted = ctx
-                .unfinished()?
-                .into_iter()
-                .filter(|(_, is_running)| !(*is_running && plan.counts_running));
-            uncounted.for_each(|(row, _)| parts.insert(row));
-            in_time.remove_all(&parts);
-        }
+        None if plan.counts_running => {}
+        None => in_time.remove_all(&ctx.unfinished_rows()?),
         Some(collection) if let Some(spans) = collection.only_spans() => in_time = ctx.rows_among(spans, &in_time)?,
         Some(_) => {}
     }

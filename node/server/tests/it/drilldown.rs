@@ -80,7 +80,7 @@ async fn a_long_scan_beyond_its_budget_is_refused_with_the_hint() {
     let response = get(
         &node,
         "api/metrics/query_range?since=30d",
-        "{} | rate() by (span.http.route)",
+        "{ kind = server } | rate() by (span.http.route)",
     )
     .await;
     assert_eq!(response.status(), 422);

@@ -80,7 +80,8 @@ async fn zipkins_links_include_brokers_and_callers_without_spans() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), SETTINGS).await;
     let micros = now_unix_nanos() / 1_000 - 5_000_000;
-    // Id, parent, kind, service, peer, and whether the span failed. Span 12 has another endpoint than its shared parent.
+    // Id, parent, kind, service, peer, and whether the span failed. Span 12 has another endpoint than its shared parent,
+    // and call 7 has neither name nor end.
     let spans = [
         (1, 0, "SERVER", "api", "legacy", false),
         (2, 1, "PRODUCER", "api", "kafka", false),
@@ -96,7 +97,7 @@ async fn zipkins_links_include_brokers_and_callers_without_spans() {
         (12, 7, "CLIENT", "shared", "", false),
     ];
     let spans = spans.map(|(id, parent, kind, service, peer, has_failed)| {
-        json!({"traceId": "1", "id": id, "parentId": parent, "kind": kind, "timestamp": micros + id, "duration": 1,
+        json!({"traceId": "1", "id": id, "parentId": parent, "kind": kind, "timestamp": micros + id, "duration": (id != 7).then_some(1),
             "shared": id == 7 && kind == "SERVER",
             "localEndpoint": {"serviceName": service, "port": if id == 12 { 0 } else { 80 }},
             "remoteEndpoint": {"serviceName": peer},
