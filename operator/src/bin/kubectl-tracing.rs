@@ -320,24 +320,34 @@ impl Session {
 
     /// Serves the web UI until the process ends. A user who may not read the token still gets the page.
     async fn open(&self, name: &str, wants_browser: bool) -> anyhow::Result<String> {
-        let token =
-            async |(target, access): &(_, _)| plugin::trial::read_token(self.client.clone(), target, access).await;
-        let (namespace, cluster, scheme, token) = match (self.clusters.get_opt(name).await, self.target(name).await) {
-            (Ok(Some(cluster)), found) => {
-                let refuses_plaintext = cluster.spec.client_tls.plaintext == ClientPlaintext::Refuse;
-                let token = match found {
-                    Ok(found) if found.0.cluster == name && found.0.namespace == self.namespace => token(&found).await,
-                    Err(error) if cluster.spec.auth.access_mode() != AccessMode::Open => Err(error),
-                    _ => Ok(None),
-                };
-                let scheme = if refuses_plaintext { "https" } else { "http" };
-                (self.namespace.clone(), name.to_owned(), scheme, token)
+        let (namespace, cluster, token) = match self.target(name).await {
+            Ok((target, access)) => {
+                let token = plugin::trial::read_token(self.client.clone(), &target, &access).await;
+                (target.namespace, target.cluster, token)
             }
-            (_, found) => {
-                let found = found?;
-                let (token, scheme) = (token(&found).await, found.0.scheme());
-                (found.0.namespace, found.0.cluster, scheme, token)
-            }
+            // A cluster with several tenants has no read token of its own.
+            Err(error) => match self.clusters.get_opt(name).await? {
+                Some(cluster) => {
+                    let is_open = cluster.spec.auth.access_mode() == AccessMode::Open;
+                    (
+                        self.namespace.clone(),
+                        name.to_owned(),
+                        if is_open { Ok(None) } else { Err(error) },
+                    )
+                }
+                None => return Err(error),
+            },
+        };
+        // A team may be unable to read its tenant's cluster.
+        let clusters = Api::<TracingCluster>::namespaced(self.client.clone(), &namespace);
+        let plaintext = clusters
+            .get(&cluster)
+            .await
+            .map(|cluster| cluster.spec.client_tls.plaintext);
+        let scheme = if matches!(plaintext, Ok(ClientPlaintext::Refuse)) {
+            "https"
+        } else {
+            "http"
         };
         let token = token.inspect_err(|error| eprintln!("the browser is not signed in: {error:#}"));
         plugin::open::open(
