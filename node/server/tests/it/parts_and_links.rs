@@ -96,7 +96,8 @@ async fn a_zipkin_span_runs_until_its_duration_arrives_and_takes_late_tags() {
 
     assert_eq!(found(&send(search(&node, "{ span:running = true }")).await), 1);
     assert_eq!(node.json("/zipkin/api/v2/trace/7").await[0].get("duration"), None);
-    let jaeger = &node.json("/jaeger/api/traces/7").await["data"][0]["spans"][0];
+    let jaeger = get(node.http, "/jaeger/api/traces/7").send().await.unwrap();
+    let jaeger = &jaeger.json::<Value>().await.unwrap()["data"][0]["spans"][0];
     assert_eq!(
         (&jaeger["duration"], &jaeger["warnings"]),
         (&json!(0), &json!(["the span has not ended"]))

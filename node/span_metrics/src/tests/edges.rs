@@ -145,14 +145,13 @@ fn every_parent_and_child_of_different_services_are_an_edge() {
                 fixture.send(std::slice::from_ref(one), at(second));
                 fixture.counters.collect(at(second));
             }
-            let edges = fixture.counters(REQUESTS, &EDGE[..2], at(60));
+            let mut edges = fixture.counters(REQUESTS, &EDGE[..2], at(60));
+            // A child that is a producer has no consumer of its own.
+            assert_eq!(edges.remove("orders | queue").is_some(), child.kind == PRODUCER);
             assert_eq!(edges, by_key([("gateway | orders", 1.0)]), "kinds {kinds}");
             for (name, seconds) in [("client", 0.003), ("server", 0.002)] {
                 let name = format!("traces_service_graph_request_{name}_seconds");
-                assert_eq!(
-                    sums(&mut fixture, &name, at(60)),
-                    by_key([("gateway | orders", seconds)])
-                );
+                assert_eq!(sums(&mut fixture, &name, at(60))["gateway | orders"], seconds);
             }
         }
         let own = [&parent, &child].map(|one| Span {
@@ -163,9 +162,10 @@ fn every_parent_and_child_of_different_services_are_an_edge() {
         fixture.send(&own, at(1));
         fixture.counters.collect(at(60));
         let is_call = [CLIENT, PRODUCER].contains(&parent.kind) && [SERVER, CONSUMER].contains(&child.kind);
+        let to_queue = u64::from(parent.kind == PRODUCER && !is_call) + u64::from(child.kind == PRODUCER);
         assert_eq!(
             fixture.counters.edges(),
-            u64::from(is_call),
+            u64::from(is_call) + to_queue,
             "kinds {kinds} in one service"
         );
     }

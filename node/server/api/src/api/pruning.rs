@@ -126,7 +126,7 @@ impl Pruning {
         let mut group_of: Vec<Option<usize>> = vec![None; spans.len()];
         let mut groups: Vec<Group> = Vec::new();
         // A running span has no duration to sum up.
-        let has_end = |at: usize| spans[at].end_time_unix_nano != 0;
+        let has_end = |at: usize| spans[at].end_time_unix_nano != 0 || spans[at].start_time_unix_nano == 0;
         let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty() && has_end(*at));
         let leaves = group_by_key(leaves, |at| {
             let parent = tree.parent[at].map(|parent| spans[parent].name.as_str());
