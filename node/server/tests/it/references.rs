@@ -248,7 +248,11 @@ async fn the_metrics_page_lists_a_nodes_metrics() {
     )
     .await;
     node.load(1).await;
-    let scraped = node.wait_for_text("/metrics", "vivace_cluster_bucket_bytes").await;
+    for of_stored_spans in ["oldest_span_timestamp_seconds", "plateau_bytes", "budget_holds_seconds"] {
+        node.wait_for_text("/metrics", &format!("vivace_cluster_{of_stored_spans}"))
+            .await;
+    }
+    let scraped = node.page("/metrics").await;
     node.stop().await;
     // A scrape leaves out a family that has no sample yet.
     let mut families: BTreeMap<String, (String, String)> = BTreeMap::new();
