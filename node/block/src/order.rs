@@ -14,6 +14,7 @@ use model::TraceId;
 use model::tree::{Linker, Node};
 
 use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
+use crate::parts::COPIES_MAX;
 use crate::rows::RowsView;
 
 /// The sentinel for "no row".
@@ -250,7 +251,7 @@ fn gather(sources: &[RowsView<'_>], bases: &[u32], rows: &[u32], nodes: &mut Vec
     nodes.sort_unstable_by_key(Node::order);
 }
 
-/// Drops every span that is identical to an earlier one. Only spans with the same id and start are compared.
+/// Drops every span that is identical to an earlier one, or a copy without its parts. Only spans with the same id and start are compared.
 fn drop_equal(sources: &[RowsView<'_>], bases: &[u32], nodes: &mut Vec<Node>) {
     if nodes.windows(2).all(|w| (w[0].start, w[0].id) != (w[1].start, w[1].id)) {
         return;
@@ -275,7 +276,15 @@ fn drop_equal(sources: &[RowsView<'_>], bases: &[u32], nodes: &mut Vec<Node>) {
             kept.push(node);
         }
     }
-    *nodes = kept;
+    for same in kept.chunk_by(|a, b| (a.start, a.id) == (b.start, b.id)) {
+        let is_earlier_copy = |node: &Node| {
+            let (s, at) = locate(bases, node.row);
+            let mut others = same.iter().map(|other| locate(bases, other.row));
+            others.any(|(other, other_at)| sources[s].is_earlier_copy(at, &sources[other], other_at))
+        };
+        let is_compared = (2..=COPIES_MAX).contains(&same.len());
+        nodes.extend(same.iter().filter(|node| !is_compared || !is_earlier_copy(node)));
+    }
 }
 
 /// Orders one trace's spans and appends them to the layout.

@@ -11,6 +11,9 @@ use crate::error::Result;
 use crate::rows::RowsView;
 use crate::section::service_name;
 
+/// Rows with one id and start are compared pairwise only up to this many.
+pub(crate) const COPIES_MAX: usize = 8;
+
 /// The text at a position; `None` for a column of another type.
 pub(crate) fn text_at(values: Values<'_>, at: usize) -> Option<&[u8]> {
     match values {
@@ -54,6 +57,18 @@ impl RowsView<'_> {
             }
         };
         texts.next().or_else(in_tail).unwrap_or_default()
+    }
+
+    /// Whether `row` is an earlier state of a row of `other`, which has the same ids.
+    pub(crate) fn is_earlier_copy(&self, row: usize, other: &RowsView<'_>, other_row: usize) -> bool {
+        let owners = |rows: &RowsView<'_>, row: usize| {
+            let resource = rows.resources.get(rows.resource[row] as usize);
+            [resource, rows.scopes.get(rows.scope[row] as usize)].map(<[u8]>::to_vec)
+        };
+        let (mut span, mut folded) = (Vec::new(), Vec::new());
+        self.write_span(row as u32, &mut span);
+        other.write_span(other_row as u32, &mut folded);
+        owners(self, row) == owners(other, other_row) && parts::is_earlier_copy(&span, &folded).unwrap_or(false)
     }
 
     /// Appends `span` with the resource and scope of `row`.
@@ -134,14 +149,23 @@ impl Folded {
 ///
 /// Errors: `Corrupt` if a row is malformed.
 pub fn fold_table(table: &SpanTable) -> Result<Option<SpanTable>> {
-    if table.unfinished_rows().is_empty() {
-        return Ok(None);
-    }
     let rows = RowsView::of_table(table);
     let Folded {
         table: mut whole,
-        replaced,
+        mut replaced,
     } = Folded::of(std::slice::from_ref(&rows))?;
+    let (mut by_ids, key) = (Vec::from_iter(0..table.len()), |row: &usize| {
+        (rows.span_key(*row), rows.start[*row])
+    });
+    by_ids.sort_unstable_by_key(key);
+    for same in by_ids
+        .chunk_by(|a, b| key(a) == key(b))
+        .filter(|same| (2..=COPIES_MAX).contains(&same.len()))
+    {
+        let is_copy = |row: &&usize| same.iter().any(|other| rows.is_earlier_copy(**row, &rows, *other));
+        replaced.extend(same.iter().filter(is_copy).map(|row| *row as u32));
+    }
+    replaced.sort_unstable();
     if replaced.is_empty() {
         return Ok(None);
     }

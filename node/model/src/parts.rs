@@ -10,7 +10,8 @@
 //! - the finished version is the *main* row; without one it is the running version, and else the earliest addition;
 //! - the other parts add the attributes, events and links that it lacks, and an error. They also supply a missing name,
 //!   kind or parent;
-//! - two finished spans are never folded, nor are rows of different kinds, services or hosts.
+//! - two finished spans are never folded, nor are rows of different kinds, services or hosts. A finished span that is sent
+//!   again after it was folded is a duplicate ([`is_earlier_copy`]).
 
 use std::cmp::Reverse;
 
@@ -188,6 +189,29 @@ impl<'a> Decoded<'a> {
         decoded.is_error = otlp::read_status(view.status.unwrap_or_default())?.code == ERROR;
         Ok(Self { view, ..decoded })
     }
+}
+
+/// Whether `span` is an earlier state of `folded`: a copy that was sent again, and lacks only what parts have added.
+pub fn is_earlier_copy(span: &[u8], folded: &[u8]) -> Result<bool, Malformed> {
+    let (own, other) = (Decoded::read(span)?, Decoded::read(folded)?);
+    let identity = |row: &Decoded<'_>| {
+        let view = &row.view;
+        let numbers = (view.kind, view.start_unix_nanos, view.end_unix_nanos, view.flags);
+        (
+            numbers,
+            [view.name, view.parent_span_id, view.trace_state].map(<[u8]>::to_vec),
+        )
+    };
+    let attributes: HashSet<_> = other.attributes.iter().collect();
+    let has_more = own.attributes.len() < other.attributes.len()
+        || own.events.len() + own.links.len() < other.events.len() + other.links.len()
+        || own.is_error < other.is_error;
+    Ok(has_more
+        && identity(&own) == identity(&other)
+        && (own.view.status == other.view.status || own.is_error < other.is_error)
+        && own.attributes.iter().all(|attribute| attributes.contains(attribute))
+        && other.events.starts_with(&own.events)
+        && other.links.starts_with(&own.links))
 }
 
 /// Writes the one `Span` message of a main row and its parts, which are given in the order of [`Group::parts`].

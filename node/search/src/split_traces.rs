@@ -281,10 +281,10 @@ impl Groups {
                 return Ok(());
             }
             let ids = number_traces(&mut sources, traces);
-            let mut chunk = JoinedChunk::new(sources, ids, budget);
+            let chunk = JoinedChunk::new(sources, ids, budget);
             let stats = chunk
-                .remove_duplicates()
-                .and_then(|()| with_folded(&chunk, budget, &mut *visit));
+                .copies()
+                .and_then(|copies| with_folded(&chunk, &copies, budget, &mut *visit));
             let unreadable = chunk.unreadable().and_then(|source| places[source]);
             match (stats, unreadable) {
                 (Err(error), Some(group)) if is_unreadable(&error) => {

@@ -3,6 +3,7 @@
 //! Only the columns that a query reads are folded, so a trace with parts costs no more reads than one without. The result equals
 //! that of `block::parts`, which folds whole rows.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -82,14 +83,15 @@ pub(super) fn unfinished_column(rows: impl Iterator<Item = (u32, Completion)>) -
     Vec::from_iter(Some(column).filter(|column| !column.view().values.is_empty()))
 }
 
-/// The spans of `chunk` that have several rows.
-pub(super) fn groups(chunk: &dyn Chunk) -> query::Result<Vec<Group>> {
+/// The spans of `chunk` that have several rows. `copies` of finished spans count as additions, because one copy may have been
+/// folded and the other not.
+pub(super) fn groups(chunk: &dyn Chunk, copies: &BTreeSet<u32>) -> query::Result<Vec<Group>> {
     let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
     let part_rows = unfinished.iter().flat_map(|column| match column.view().rows {
         Rows::All => (0..chunk.row_count() as u32).collect(),
         Rows::Sparse(rows) => rows.to_vec(),
     });
-    let part_rows: Vec<u32> = part_rows.collect();
+    let part_rows: Vec<u32> = part_rows.chain(copies.iter().copied()).collect();
     if part_rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -118,13 +120,18 @@ pub(super) fn groups(chunk: &dyn Chunk) -> query::Result<Vec<Group>> {
         trace: key(row).0.into(),
         id: key(row).1,
         completion: match Cell::at(&unfinished, row) {
+            _ if copies.contains(&row) => Completion::Addition,
             Cell::Int(1) => Completion::Running,
             Cell::Int(_) => Completion::Addition,
             _ => Completion::Finished,
         },
         kind: Cell::at(&kinds, row).int() as u8,
         start_unix_nanos: Cell::at(&starts, row).int().cast_unsigned(),
-        service: Cell::at(&services, row).bytes(),
+        service: if copies.contains(&row) {
+            &[]
+        } else {
+            Cell::at(&services, row).bytes()
+        },
         address: Cell::at(&addresses, row).bytes(),
     });
     Ok(parts::groups(members.collect()))
@@ -133,10 +140,11 @@ pub(super) fn groups(chunk: &dyn Chunk) -> query::Result<Vec<Group>> {
 /// Calls `visit` with `chunk`, folded. `chunk` must not be in preorder.
 pub(crate) fn with_folded<T>(
     chunk: &dyn Chunk,
+    copies: &BTreeSet<u32>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
-    let groups = groups(chunk)?;
+    let groups = groups(chunk, copies)?;
     if groups.is_empty() {
         return visit(chunk);
     }

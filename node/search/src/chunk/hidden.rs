@@ -1,6 +1,8 @@
 //! Hides traces from a chunk: those that are being erased, and those that another node evaluates. Every scan reads its
 //! chunks through [`without`].
 
+use std::collections::BTreeSet;
+
 use model::TraceId;
 use query::budget::Budget;
 use query::source::Chunk;
@@ -21,10 +23,13 @@ pub(crate) fn without<T>(
     // Rows in preorder cannot be folded in place; they are joined first.
     let (is_table, is_unfolded_group) = match input {
         InputChunk::Table(_) => (true, false),
-        InputChunk::Group(group) => (false, folds && !group.is_folded() && !folded::groups(group)?.is_empty()),
+        InputChunk::Group(group) => (
+            false,
+            folds && !group.is_folded() && !folded::groups(group, &BTreeSet::new())?.is_empty(),
+        ),
     };
     let visit = |chunk: &dyn Chunk| match (is_table && folds) || is_unfolded_group {
-        true => with_folded(chunk, budget, visit),
+        true => with_folded(chunk, &BTreeSet::new(), budget, visit),
         false => visit(chunk),
     };
     if hidden.is_empty() && only.is_none() && !is_unfolded_group {

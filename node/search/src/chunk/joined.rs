@@ -6,7 +6,7 @@
 //! live table  bc                ┘
 //! ```
 //! Columns are read lazily. Invariants: rows are ordered by source and keep their order within it, so the rows of every
-//! gathered column ascend; a span that two sources hold appears once.
+//! gathered column ascend. A span that two sources hold appears twice, until [`super::folded`] has folded its copies.
 //!
 //! Out of scope: choosing the traces and locating their rows ([`crate::split_traces`]).
 
@@ -98,7 +98,7 @@ impl Drop for JoinedChunk<'_> {
 type SpanIdentity = (u32, [u8; 8]);
 
 impl<'a> JoinedChunk<'a> {
-    /// The runs of `sources` index into `ids`. Call [`JoinedChunk::remove_duplicates`] before reading.
+    /// The runs of `sources` index into `ids`.
     pub(crate) fn new(sources: Vec<Source<'a>>, ids: Vec<TraceId>, budget: &'a Budget) -> Self {
         let mut joined = Self {
             sources,
@@ -135,9 +135,9 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    /// Drops spans that an earlier source also has: they were resent after their first copy was written. Spans with
-    /// equal ids within one source are kept, because its writer found them to be distinct.
-    pub(crate) fn remove_duplicates(&mut self) -> query::Result<()> {
+    /// The rows whose span an earlier source also has: they were resent after their first copy was written. Spans with
+    /// equal ids within one source are no copies, because its writer found them to be distinct.
+    pub(crate) fn copies(&self) -> query::Result<BTreeSet<u32>> {
         let mut source_by_trace: Vec<Option<usize>> = vec![None; self.ids.len()];
         let mut is_split = vec![false; self.ids.len()];
         for (number, source) in self.sources.iter().enumerate() {
@@ -151,29 +151,7 @@ impl<'a> JoinedChunk<'a> {
         let split_rows: Vec<u32> = split_rows
             .filter_map(|(row, ordinal)| is_split[*ordinal as usize].then_some(row))
             .collect();
-        let duplicates = self.duplicates(&self.repeated_ids(&split_rows)?)?;
-        if duplicates.is_empty() {
-            return Ok(());
-        }
-        let mut row = 0;
-        for source in &mut self.sources {
-            let all = std::mem::take(&mut source.runs);
-            for Run { trace, rows } in all {
-                let mut from = rows.start;
-                for at in rows.clone() {
-                    if duplicates.contains(&row) {
-                        source.runs.push(Run { trace, rows: from..at });
-                        from = at + 1;
-                    }
-                    row += 1;
-                }
-                let rows = from..rows.end;
-                source.runs.push(Run { trace, rows });
-            }
-            source.runs.retain(|run| !run.rows.is_empty());
-        }
-        self.number_rows();
-        Ok(())
+        self.duplicates(&self.repeated_ids(&split_rows)?)
     }
 
     /// The subset of `rows` whose trace id and span id also occur in another source; usually empty.

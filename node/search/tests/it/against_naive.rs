@@ -53,6 +53,7 @@ pub(crate) struct Case {
     pub(crate) requests: Vec<(Index, Step)>,
     /// Spans that are resent in another request at the end.
     pub(crate) resent: Vec<Index>,
+    pub(crate) resent_spans: Vec<Span>,
     /// One bit per block, oldest first: set if the block has no list of its split traces.
     pub(crate) unlisted: u8,
     pub(crate) searches: Vec<Query>,
@@ -88,6 +89,7 @@ pub(crate) fn any_case() -> impl Strategy<Value = Case> {
             spans,
             requests,
             resent,
+            resent_spans: Vec::new(),
             unlisted,
             searches,
             metrics,
@@ -210,8 +212,13 @@ pub(crate) async fn ingest(case: &Case) -> Fixture {
     if from < case.spans.len() {
         fixture.send_body(&body(&case.spans[from..]));
     }
-    for resent in &case.resent {
-        fixture.send_body(&body([resent.get(&case.spans)]));
+    for resent in case
+        .resent
+        .iter()
+        .map(|at| at.get(&case.spans))
+        .chain(&case.resent_spans)
+    {
+        fixture.send_body(&body([resent]));
     }
     let records: Vec<_> = fixture
         .catalog
@@ -297,7 +304,7 @@ pub(crate) fn run_cases<S: Strategy>(cases: S, check: impl AsyncFn(S::Value) -> 
     let config = ProptestConfig {
         cases: env_number("RANDOM_CASES", CASES),
         failure_persistence: None,
-        max_shrink_iters: 4_000,
+        max_shrink_iters: env_number("RANDOM_SHRINKS", 4_000),
         ..ProptestConfig::default()
     };
     let mut runner = TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed));

@@ -128,6 +128,13 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
             (search.text, search.window) = (text, TimeRange::ALWAYS);
         }
         case.metrics.extend(metrics.into_iter().map(|text| (text, 2)));
+        // A finished span that is sent again has a test of its own.
+        let parts = Vec::from_iter(case.spans.iter().filter(|span| span.is_running()).cloned());
+        let resent = std::mem::take(&mut case.resent)
+            .into_iter()
+            .filter(|_| !parts.is_empty());
+        let resent = Vec::from_iter(resent.map(|at| at.get(&parts).clone()));
+        case.resent_spans = resent;
         let shuffled = Just(case.spans.clone()).prop_shuffle();
         shuffled.prop_map(move |spans| (Case { spans, ..case.clone() }, whole.clone()))
     })
@@ -226,6 +233,31 @@ fn spans_in_parts_and_links_match_the_naive_evaluator_before_and_after_merges() 
         while fixture.merge().await {}
         check(&fixture, &case, &whole).await
     });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_span_that_is_sent_again_after_folding_stays_one_and_keeps_its_late_error() {
+    let whole = Span {
+        status: 2,
+        start: NOW,
+        ..Span::default()
+    };
+    let (mut fixture, parts) = (Fixture::new(), parts_of(&whole, 1));
+    fixture.send_body(&body(&parts));
+    fixture.flush().await;
+    fixture.send_body(&body(parts.last()));
+    for step in ["live", "flushed", "merged"] {
+        let failed = fixture.find("{ status = error } | count() = 1").await;
+        let (unset, rows) = (
+            fixture.find("{ status = unset }").await,
+            fixture.trace_of(crate::spans::trace_id(1)).await,
+        );
+        assert_eq!((failed.len(), unset.len(), rows.len()), (1, 0, 1), "{step}");
+        match step {
+            "live" => fixture.flush().await,
+            _ => assert_eq!(fixture.merge().await, step == "flushed"),
+        }
+    }
 }
 
 fn consumer(trace: u8, start: u64, producers: impl IntoIterator<Item = u8>) -> Span {
