@@ -203,12 +203,13 @@ pub fn is_earlier_copy(span: &[u8], folded: &[u8]) -> Result<bool, Malformed> {
         )
     };
     let attributes: HashSet<_> = other.attributes.iter().collect();
+    let has_late_error = other.is_error && !own.is_error;
     let has_more = own.attributes.len() < other.attributes.len()
         || own.events.len() + own.links.len() < other.events.len() + other.links.len()
-        || own.is_error < other.is_error;
+        || has_late_error;
     Ok(has_more
         && identity(&own) == identity(&other)
-        && (own.view.status == other.view.status || own.is_error < other.is_error)
+        && (own.view.status == other.view.status || has_late_error)
         && own.attributes.iter().all(|attribute| attributes.contains(attribute))
         && other.events.starts_with(&own.events)
         && other.links.starts_with(&own.links))
