@@ -148,15 +148,16 @@ export async function loadCalls(filter, { params }) {
     const calls = [];
     for (const consumer of busiest(await seriesOf(`${unnamed} | count_over_time() by (${SERVICE})`))) {
       const to = consumer.labels[SERVICE];
-      const [own, by] = [withFilter(unnamed, equals(SERVICE, to)), [SERVICE, ...QUEUES]];
+      const [own, by] = [withFilter(unnamed, equals(SERVICE, to)), [SERVICE, 'kind', ...QUEUES]];
       for (const { labels } of busiest(await seriesOf(`${own} ->> { } | count_over_time() by (${by})`))) {
-        const [service, ...queues] = textsOf(labels, by);
+        const [service, kind, ...queues] = textsOf(labels, by);
         const source = `{ ${by.map((name) => equals(name, labels[name])).join(' && ')} }`;
         const [q, failed] = [own, withFilter(own, FAILED)].map((spans) => `${source} <<- ${spans}`);
         const stages = ['count_over_time() by (status)', 'quantile_over_time(duration, .95)', WAIT];
         const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
         const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
-        const from = queues.some(Boolean) ? `${queues.find(Boolean)}\tqueue` : service;
+        // A linked consumer names the queue that it read, not one that it wrote to.
+        const from = kind !== 'consumer' && queues.some(Boolean) ? `${queues.find(Boolean)}\tqueue` : service;
         if (total(counts) > 0 && from !== to)
           calls.push({ from, to, q, failed, calls: total(counts), errors: total(failedOf(counts)) / total(counts), p95, wait });
       }
