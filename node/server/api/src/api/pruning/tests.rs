@@ -115,6 +115,14 @@ fn pruned(pruning: &Pruning, spans: Vec<Span>) -> String {
 }
 
 #[test]
+fn a_running_span_is_never_folded() {
+    let mut spans = vec![span(1, 0, "root", 9)];
+    spans.extend((2..6).map(|id| span(id, 1, "step", 1)));
+    spans[1].end_time_unix_nano = 0;
+    assert_eq!(pruned(&pruning("", 2, 0), spans), "root(step, step x3)");
+}
+
+#[test]
 fn similar_leaves_become_a_summary_with_count_and_durations() {
     let mut trace = trace(vec![
         span(1, 0, "root", 400),
