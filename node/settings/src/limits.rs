@@ -101,7 +101,7 @@ limits! {
         trim_trace_ids: bool = false,
         /// Longest range (`end` - `start`) of a search. By default any: beyond a week, a search stops at its budget.
         search_range_max: Period = ANY_RANGE => #[serde(skip_serializing_if = "is_any_range")],
-        /// Longest range of a metrics query that scans spans. Queries that summaries answer may have any.
+        /// Beyond this range, summaries answer a metrics query if they can. Any value but the default also refuses longer scans.
         metrics_range_max: Period = Period::hours(24),
         /// Largest `limit` of a search, in traces.
         search_limit_max: u32 = 262_144,
