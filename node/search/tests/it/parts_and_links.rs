@@ -19,6 +19,8 @@ use crate::random::{any_query, any_term};
 use crate::spans::{Link, Span};
 use crate::{naive, series};
 
+/// Soon after the random spans, because the reference averages in floating point.
+const SEARCHED_AT: u64 = 1_010;
 const HOUR: u64 = 3_600_000_000_000;
 
 /// Removes the last item if no other equals it.
@@ -171,7 +173,8 @@ async fn found(
         .unwrap()
         .with_links(links);
     let plan = query::codec::decode(&query::codec::encode(&plan)).unwrap();
-    let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+    let (snapshot, mut context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+    context.scheduler = search::fair_scheduler::FairScheduler::new(2, Arc::new(model::ManualClock::at(SEARCHED_AT)));
     let answer = search::search::search(&snapshot, &plan, &context, None).await.unwrap();
     assert_eq!(answer.stats.missing, [""; 0]);
     (answer.traces, notes)
@@ -192,7 +195,7 @@ async fn check(fixture: &Fixture, case: &Case, whole: &[Span]) -> Result<(), Tes
             continue;
         };
         let request = request(search.window, search.limit);
-        let mut expected = naive::search_at(NOW, &query, &request, whole);
+        let mut expected = naive::search_at(SEARCHED_AT, &query, &request, whole);
         let (mut traces, _) = found(fixture, &search.text, request, Bounds::default()).await;
         // The reference does not list the attributes that `*` has matched.
         let sets = traces
@@ -239,7 +242,6 @@ fn spans_in_parts_and_links_match_the_naive_evaluator_before_and_after_merges() 
 async fn a_span_that_is_sent_again_after_folding_stays_one_and_keeps_its_late_error() {
     let whole = Span {
         status: 2,
-        start: NOW,
         ..Span::default()
     };
     let (mut fixture, parts) = (Fixture::new(), parts_of(&whole, 1));
