@@ -495,6 +495,7 @@ fn target_info_and_host_info_have_the_expected_labels() {
         trace_id: [1; 16],
         span_id: [1; 8],
         start_unix_nanos: START,
+        duration_nanos: 1,
         ..SpanParts::default()
     };
     let mut bytes = Vec::new();
