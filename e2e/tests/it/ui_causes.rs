@@ -402,7 +402,7 @@ async fn panels_that_cannot_cover_thirty_days_state_their_range() {
             ".neighbours table",
             "All but the charts: only the newest 1 d",
         ),
-        ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 7 d"),
+        ("q&panel=breakdown", "table.breakdown", "Traces: only the newest 14 d"),
         ("map", ".calls", "Calls: only the newest 1 d"),
     ] {
         visit(&node, &browser, &format!("{query}&since=30d")).await;
