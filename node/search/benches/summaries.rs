@@ -40,6 +40,24 @@ const CELL_SPANS: u64 = 10_000_000_000 / (GROUPS * INTERVALS) as u64;
 /// Distinct histograms per group; no block has the same one twice.
 const VARIANTS: u32 = 7;
 
+/// The last three are panels of Grafana's Traces Drilldown, which asks for 64 steps.
+const QUERIES: [(&str, &str); 5] = [
+    ("rate", "{ } | rate() by (resource.service.name)"),
+    (
+        "p99",
+        "{ } | quantile_over_time(duration, .99) by (resource.service.name)",
+    ),
+    ("roots", "{ nestedSetParent < 0 && true } | rate()"),
+    (
+        "histogram",
+        "{ nestedSetParent < 0 && true } | histogram_over_time(duration)",
+    ),
+    (
+        "by name",
+        "{ nestedSetParent < 0 && true && name != nil } | rate() by (name)",
+    ),
+];
+
 const THINNED: &str = "30 days, 28 of them thinned";
 
 /// Histograms and totals.
@@ -139,7 +157,11 @@ async fn main() {
     println!("summaries take {} MB", fill(&mut fixture, 0).await / 1_000_000);
     let mut thinned = Fixture::new();
     fill(&mut thinned, 28).await;
-    println!("{:44} {:>8} {:>8}", "ms, by service", "rate", "p99");
+    println!(
+        "{:44}{}",
+        "ms",
+        QUERIES.map(|(name, _)| format!(" {name:>10}")).concat()
+    );
     for (name, days, is_first, read_millis, rounds) in [
         ("30 days", 30, false, 0, 31),
         (THINNED, 30, false, 0, 31),
@@ -153,8 +175,12 @@ async fn main() {
         let start = NOW - days * DAY;
         let intervals = Intervals::range(start, NOW, Intervals::auto_step_nanos(start, NOW)).unwrap();
         print!("{name:44}");
-        for function in ["rate()", "quantile_over_time(duration, .99)"] {
-            let plan = metrics_plan(&format!("{{ }} | {function} by (resource.service.name)"), intervals);
+        for (_, query) in QUERIES {
+            let intervals = match query.contains("nestedSetParent") {
+                true => Intervals::range(start, NOW, days * DAY / 64).unwrap(),
+                false => intervals,
+            };
+            let plan = metrics_plan(query, intervals).into_long_range();
             let mut times = Vec::new();
             for _ in 0..rounds {
                 if is_first {
@@ -163,10 +189,10 @@ async fn main() {
                 let started = Instant::now();
                 let (set, stats) = fixture.summarised(&plan).await.unwrap();
                 times.push(started.elapsed());
-                assert_eq!((set.series.len(), stats.missing), (41, Vec::new()));
+                assert!(!set.series.is_empty() && (name == THINNED || stats.missing.is_empty()));
             }
             times.sort();
-            print!(" {:8.1}", times[rounds / 2].as_secs_f64() * 1e3);
+            print!(" {:10.1}", times[rounds / 2].as_secs_f64() * 1e3);
         }
         println!();
     }

@@ -8,7 +8,6 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use query::ast::{Body, Query, SpansetExpr, Stage};
-use query::value::Static;
 
 use crate::naive;
 use crate::random::{any_scalar_filter, any_spans, any_spanset_op, any_term};
@@ -112,7 +111,7 @@ fn implied(query: &Query, typed: &str, spans: &[Span]) -> Result<(), TestCaseErr
     };
     for trace in naive::traces(spans) {
         for at in trace.run(pipeline).into_iter().flat_map(|set| set.spans) {
-            let kept = trace.value(&filter, at).0.contains(&Static::Bool(true));
+            let kept = trace.is_true(&filter, at);
             prop_assert!(
                 kept,
                 "{typed}\nis read as {filter}\nand loses {:?}\nof {query}",

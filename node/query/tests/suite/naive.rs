@@ -354,7 +354,7 @@ impl Trace {
         }
     }
 
-    fn is_true(&self, expr: &Expr, at: usize) -> bool {
+    pub(crate) fn is_true(&self, expr: &Expr, at: usize) -> bool {
         self.value(expr, at).0.iter().any(|v| spelled(v) == Static::Bool(true))
     }
 
