@@ -1,4 +1,4 @@
-# The images, for those who build with Docker or Buildah. `packaging/release` makes them without either.
+# The images, for those who build with Docker or Buildah. `operator/image/release` makes them without either.
 #
 #   docker build -t vivace:VERSION .
 #   docker build -t vivace-operator:VERSION --target operator .
@@ -17,7 +17,7 @@ ARG TARGETARCH
 ARG VIVACE_REVISION=unknown
 RUN --mount=type=cache,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,target=/source/target,sharing=locked \
-    DIST=/dist packaging/release programs "$TARGETARCH"
+    DIST=/dist operator/image/release programs "$TARGETARCH"
 
 FROM scratch AS programs
 ARG TARGETARCH

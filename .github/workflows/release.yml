@@ -1,4 +1,4 @@
-# A tag vX.Y.Z publishes a release. The steps are in packaging/release, which also runs locally.
+# A tag vX.Y.Z publishes a release. The steps are in operator/image/release, which also runs locally.
 name: release
 on:
   push: {tags: ["v[0-9]+.*"]}
@@ -22,10 +22,10 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - if: matrix.platform != 'macos'
         run: |
-          packaging/release programs ${{ matrix.platform }}
-          packaging/release smoke ${{ matrix.platform }}
+          operator/image/release programs ${{ matrix.platform }}
+          operator/image/release smoke ${{ matrix.platform }}
       - if: matrix.platform == 'macos'
-        run: packaging/release macos
+        run: operator/image/release macos
       - uses: actions/upload-artifact@v4
         with:
           name: programs-${{ matrix.platform }}
@@ -49,11 +49,11 @@ jobs:
           micromamba create -y -p "$RUNNER_TEMP/tools" -c conda-forge cosign=3.0.4 syft=1.44.0 kubernetes-helm=4.2.0
           echo "$RUNNER_TEMP/tools/bin" >>"$GITHUB_PATH"
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_ENV"
-      - run: packaging/release package
-      - run: packaging/release sign
+      - run: operator/image/release package
+      - run: operator/image/release sign
       # skopeo, cosign and Helm read Docker's credentials.
       - env:
           GH_TOKEN: ${{ github.token }}
         run: |
           echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
-          packaging/release upload
+          operator/image/release upload

@@ -53,7 +53,7 @@ async fn run_with_containers(scratch: &Scratch, node: &Path, operator: &Path) ->
     serve(machine).await
 }
 
-/// Prints the environment for kubectl and for `packaging/load`, and runs until a signal.
+/// Prints the environment for kubectl and for `operator/image/load`, and runs until a signal.
 async fn serve(machine: Machine) -> anyhow::Result<()> {
     println!("export CONTAINERD_ADDRESS={}", machine.socket().display());
     println!(

@@ -1,7 +1,7 @@
 //! Container images without Docker or a Dockerfile: a program and a CA bundle, as an OCI layout in a tar with Docker's
 //! `manifest.json`, which `ctr image import`, `docker load`, `podman load` and `skopeo` accept.
 //!
-//! A static program, as `packaging/` builds it, brings nothing of the host. A dynamically linked one, as the tests use,
+//! A static program, as the script `release` builds it, brings nothing of the host. A dynamically linked one, as the tests use,
 //! brings the host's shared libraries.
 //!
 //! **Always holds:** an image holds only the files that the program needs, and they belong to root; the same files give
