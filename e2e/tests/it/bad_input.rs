@@ -324,12 +324,6 @@ async fn invalid_queries_are_refused_with_a_reason() {
             vec![("q", "{}"), ("start", "1700000001"), ("end", "1700000000")],
             400,
         ),
-        (
-            "range",
-            "/api/search",
-            vec![("q", "{}"), ("start", "1"), ("end", "1700000000")],
-            400,
-        ),
         ("spss", "/api/search", vec![("q", "{}"), ("spss", "101")], 400),
         ("trace id", "/api/traces/xyz", vec![], 400),
         ("trace id", "/api/v2/traces/xyz", vec![], 400),

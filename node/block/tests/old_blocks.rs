@@ -13,8 +13,11 @@ use std::sync::Arc;
 use block::summary::{Detail, Grain, StoredSummary};
 use block::{Block, Columns, MemoryReader, MergeOptions, RangeReader, SectionLocation};
 use bytes::Bytes;
+use model::parts::Completion;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
+use prost::Message;
 use support::*;
 
 fn testdata() -> PathBuf {
@@ -78,8 +81,22 @@ fn check(path: &Path) {
         assert_eq!(counted, path.ends_with("summarised.block").then_some(spans.len()));
         let (merged, block) = wait(block::merge(&[opened], Vec::new(), MergeOptions::default())).unwrap();
         let counted = summarised_spans(merged.into(), block.sections[0].index.start, &owner);
-        assert_eq!(counted, Some(spans.len()), "a merge gives every block a summary");
+        let finished = spans.iter().filter(|span| is_finished(span)).count();
+        assert_eq!(counted, Some(finished), "a merge gives every block a summary");
     }
+}
+
+/// Summaries count no parts of spans.
+fn is_finished(normal: &[u8]) -> bool {
+    let mut span = Span::default();
+    // Decoding stops with an error at the resource, which follows the span.
+    span.merge(normal).unwrap_err();
+    let (start, end) = (span.start_time_unix_nano, span.end_time_unix_nano);
+    let kind = u8::try_from(span.kind).ok().filter(|&kind| kind < 6).unwrap_or(0);
+    !Completion::of(start, end.wrapping_sub(start).cast_signed(), kind, || {
+        span.name.is_empty()
+    })
+    .is_part()
 }
 
 fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<usize> {

@@ -88,7 +88,7 @@ async fn read_all(reader: Arc<dyn RangeReader>, block: &BlockSummary) -> Result<
     Ok(results)
 }
 
-const REQUESTS: usize = 7;
+const REQUESTS: usize = 8;
 
 #[test]
 fn a_bit_that_flips_on_the_wire_costs_one_request() {

@@ -82,7 +82,7 @@ fn time() -> impl Strategy<Value = u64> {
 prop_compose! {
     pub fn arbitrary_span()(
         trace in 0u8..5,
-        span_id in span_id(),
+        ids in (span_id(), any::<[u8; 8]>().no_shrink()),
         parent in prop_oneof![Just(vec![]), Just(vec![0u8; 8]), span_id(), span_id(), any::<[u8; 8]>().prop_map(|id| id.to_vec())],
         trace_state in "[a-z=]{0,2}",
         name in "[a-z]{0,2}",
@@ -95,9 +95,11 @@ prop_compose! {
         events in proptest::collection::vec((any::<u64>(), "[a-z]{0,3}", attributes()), 0..3),
         links in proptest::collection::vec((any::<[u8; 16]>(), any::<u32>(), attributes()), 0..2),
     ) -> Span {
+        // A part gets an id of its own, so that it is folded into no other span.
+        let may_be_part = times.1 == 0 || (times.0 == times.1 && name.is_empty());
         Span {
             trace_id: vec![trace + 1; 16],
-            span_id,
+            span_id: if may_be_part { ids.1.to_vec() } else { ids.0 },
             trace_state,
             parent_span_id: parent,
             flags,

@@ -303,7 +303,6 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
         ("--tenant shop {rootName=~\".*search\"}", 0, "SAME"),
         ("--tenant shop --since 1h", 3, "no traces of the time before"),
         ("--tenant bank", 3, "no traces start in this time"),
-        ("--tenant shop --start soon", 2, ""),
     ] {
         let words = format!("vivace changes --url http://{} {words}", node.http);
         let Command::Changes(args) = Cli::parse_from(words.split(' ')).command else {
@@ -314,6 +313,8 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
         let out = String::from_utf8(out).unwrap();
         assert!(got == status && out.contains(text), "{words}: {got} {out}");
     }
+    let refused = Cli::try_parse_from(["vivace", "changes", "--start", "soon"]).err();
+    assert_eq!(refused.map(|error| error.exit_code()), Some(2));
     let client = reqwest::Client::new();
     let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "what-changed"}});
     let asked = client.post(format!("http://{}/api/mcp", node.http)).json(&call);
