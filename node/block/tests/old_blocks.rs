@@ -77,16 +77,16 @@ fn check(path: &Path) {
         let wanted: Vec<&str> = parts.next().unwrap().lines().skip(1).collect();
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
-        let counted = summarised_spans(bytes.clone(), location.index.start, &owner);
-        assert_eq!(counted, path.ends_with("summarised.block").then_some(spans.len()));
+        let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
+        assert_eq!(stored, path.ends_with("summarised.block").then_some(spans.len()));
         let (merged, block) = wait(block::merge(&[opened], Vec::new(), MergeOptions::default())).unwrap();
         let counted = summarised_spans(merged.into(), block.sections[0].index.start, &owner);
         let finished = spans.iter().filter(|span| is_finished(span)).count();
-        assert_eq!(counted, Some(finished), "a merge gives every block a summary");
+        assert_eq!(counted, stored.or(Some(finished)), "a merge keeps or makes the summary");
     }
 }
 
-/// Summaries count no parts of spans.
+/// New summaries count no parts of spans.
 fn is_finished(normal: &[u8]) -> bool {
     let mut span = Span::default();
     // Decoding stops with an error at the resource, which follows the span.

@@ -239,7 +239,9 @@ pub fn fold<'a>(main: &'a [u8], parts: impl IntoIterator<Item = &'a [u8]>, out: 
         }
     }
     let mut parents = all().map(|row| row.view.parent_span_id);
-    if let Some(parent) = parents.find(|id| id.iter().any(|byte| *byte != 0)) {
+    let parent = parents.find(|id| id.iter().any(|byte| *byte != 0));
+    let parent = parent.unwrap_or(own.view.parent_span_id);
+    if !parent.is_empty() {
         proto::write_bytes(out, PARENT_SPAN_ID, parent);
     }
     if let Some(name) = all().map(|row| row.view.name).find(|name| !name.is_empty()) {
