@@ -1,7 +1,7 @@
 //! Blocks: immutable Parquet objects of spans, written once, read by range.
 //!
 //! [`BlockWriter`] turns live tables into one object; [`Block`] reads a trace, column or row group from any store that
-//! implements [`RangeReader`]; [`merge()`] combines many small blocks into a large one. [`format`] shows the byte
+//! implements [`RangeReader`]; [`merge()`] combines many small blocks into a large one. [`mod@format`] shows the byte
 //! layout.
 //!
 //! Invariants:

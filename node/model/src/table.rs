@@ -333,7 +333,7 @@ impl SpanTable {
         self.max_end
     }
 
-    /// The times at which the table's spans match a query window ([`SpanTimes`]).
+    /// The times at which the table's spans match a query window ([`crate::times::SpanTimes`]).
     pub fn times(&self) -> TimeCoverage {
         let mut times = self.joined_times.clone();
         times.add_all(&self.long_times);

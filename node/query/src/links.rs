@@ -109,7 +109,7 @@ fn is_link_operator(expr: &SpansetExpr) -> bool {
 }
 
 impl Query {
-    /// Whether the query has a link operator or `link:wait`, so that it needs [`resolve`].
+    /// Whether the query has a link operator or `link:wait`, so that it needs [`resolve()`].
     pub fn follows_links(&self) -> bool {
         self.fields().iter().any(is_wait) || self.spansets().into_iter().any(is_link_operator)
     }

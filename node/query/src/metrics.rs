@@ -337,7 +337,7 @@ impl MetricsPlan {
         self.is_in_former_syntax
     }
 
-    /// The query as text, from which [`crate::parse`] gives the same query.
+    /// The query as text, from which [`crate::parse()`] gives the same query.
     pub fn text(&self) -> &str {
         &self.text
     }

@@ -408,7 +408,7 @@ impl SearchPlan {
         plan
     }
 
-    /// The query as text, from which [`crate::parse`] gives the same query.
+    /// The query as text, from which [`crate::parse()`] gives the same query.
     pub fn text(&self) -> &str {
         &self.text
     }

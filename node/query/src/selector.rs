@@ -23,7 +23,7 @@ impl Codec for TraceSelector {
 }
 
 impl TraceSelector {
-    /// Errors: as [`crate::parse`], and [`Error::Invalid`] for a metrics query, followed links or an empty text.
+    /// Errors: as [`crate::parse()`], and [`Error::Invalid`] for a metrics query, followed links or an empty text.
     pub fn parse(text: &str) -> Result<TraceSelector> {
         if text.trim().is_empty() {
             return Err(Error::invalid("a TraceQL search is expected"));

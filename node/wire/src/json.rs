@@ -34,7 +34,7 @@ pub enum Dialect {
 /// Turns an OTLP/JSON export request into the protobuf bytes of `ExportTraceServiceRequest`.
 ///
 /// Only the structure is checked here; [`crate::ingest::scan`] validates the spans. For the warnings to the sender, see
-/// [`export`].
+/// [`export()`].
 pub fn export_request(text: &[u8]) -> Result<Vec<u8>, Error> {
     export(text).map(|request| request.message)
 }

@@ -4,7 +4,7 @@
 //! means absent, 64-bit integers may be strings or numbers, enumerations numbers or names, doubles also `"NaN"`,
 //! `"Infinity"` and `"-Infinity"`. The same field twice is an error: keeping either would lose the other.
 //!
-//! [`Reader`] also has a tolerant mode ([`super::export`]).
+//! [`Reader`] also has a tolerant mode ([`mod@super::export`]).
 
 use std::borrow::Cow;
 

@@ -19,7 +19,7 @@ pub fn write(message: &'static Message, bytes: &[u8], dialect: Dialect, out: &mu
     write_as(&[], message, bytes, dialect, out)
 }
 
-/// As [`write`], but each pair in `tables` replaces its first table by its second. This hides newer fields from older
+/// As [`write()`], but each pair in `tables` replaces its first table by its second. This hides newer fields from older
 /// clients.
 pub fn write_as(
     tables: &[(&'static Message, &'static Message)],
