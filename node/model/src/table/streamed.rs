@@ -12,7 +12,7 @@ use super::SpanTable;
 
 /// A resource whose only attribute is this one, with the value `true`, stands for the resource of the span's parent.
 pub const STREAMED_KEY: &str = "aws.xray.streamed";
-/// That `Resource` message.
+/// The encoded `Resource` message with only [`STREAMED_KEY`].
 pub(super) const STREAMED_RESOURCE: &[u8] = b"\x0a\x17\x0a\x11aws.xray.streamed\x12\x02\x10\x01";
 
 /// The index of a trace, and a span id.
