@@ -281,6 +281,11 @@ impl<M: Machine> Group<M> {
         self.leadership().current().is_leader
     }
 
+    /// The log that this group shares with the node's others.
+    pub fn wal(&self) -> &wal::Wal {
+        &self.core.wal
+    }
+
     /// A watch on leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
         LeadershipWatch::new(self.core.node, self.core.raft.server_metrics())

@@ -112,7 +112,9 @@ impl Log {
         self.update_gauges(state);
         if urgent {
             state.wake = true;
-            self.work.notify_one();
+            if !state.is_gathering {
+                self.work.notify_one();
+            }
         }
         if self.options.writer_mode == WriterMode::Threads && self.wants_spare(state) && !state.pool.disk_full {
             self.pool_work.notify_one();

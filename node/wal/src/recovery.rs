@@ -289,6 +289,8 @@ fn new_state(segments: BTreeMap<u64, Segment>, tail: Position, pool: Pool) -> St
         poisoned: None,
         closing: false,
         wake: false,
+        gatherings: VecDeque::new(),
+        is_gathering: false,
         moving: None,
         writer: None,
         marked: tail,

@@ -7,9 +7,11 @@
 //! shrink only when the record that made them obsolete is durable, so a segment without live bytes is safe to reuse.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::ThreadId;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -117,6 +119,10 @@ pub(crate) struct State {
     pub(crate) closing: bool,
     /// A caller waits for an item in the queue.
     pub(crate) wake: bool,
+    /// The periods of [`crate::Wal::gather`] that have not ended, by the stopwatch: the next two.
+    pub(crate) gatherings: VecDeque<Range<Duration>>,
+    /// The writer waits for the end of such a period, and new records do not wake it.
+    pub(crate) is_gathering: bool,
     /// The oldest segment, while its live records are being copied to the tail.
     pub(crate) moving: Option<u64>,
     pub(crate) writer: Option<ThreadId>,

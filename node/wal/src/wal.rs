@@ -227,6 +227,18 @@ impl Wal {
         })
     }
 
+    /// Announces a period, counted from now, in which several groups will append. The first of their records waits for
+    /// its end, so that all share one sync (group commit). A period that overlaps an announced one is ignored, and so is
+    /// a third. Has no effect under [`WriterMode::Manual`].
+    pub fn gather(&self, period: Range<Duration>) {
+        let now = (self.log.options.stopwatch)();
+        let gatherings = &mut self.log.state.lock().gatherings;
+        gatherings.retain(|known| known.end > now);
+        if gatherings.len() < 2 && gatherings.back().is_none_or(|last| last.end <= now + period.start) {
+            gatherings.push_back(now + period.start..now + period.end);
+        }
+    }
+
     /// Admission control: whether data of this size should be accepted now. Call it before proposing data, and on a
     /// follower before taking a batch. Votes and other small records need no admission.
     ///

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use seeded_bugs::SeededBug;
 
 use crate::WalError;
@@ -361,6 +362,19 @@ impl Log {
         placed
     }
 
+    /// Waits for the end of the current period of [`crate::Wal::gather`], if any. A full queue and closing end it early.
+    fn wait_for_company(&self, state: &mut MutexGuard<'_, State>) {
+        let now = (self.options.stopwatch)();
+        let current = state.gatherings.iter().find(|period| period.contains(&now));
+        if let Some(left) = current.map(|period| period.end - now)
+            && !state.closing
+        {
+            state.is_gathering = true;
+            self.work.wait_for(state, left);
+            state.is_gathering = false;
+        }
+    }
+
     /// The writer thread. Runs until the log is closed and drained, or poisoned.
     pub(crate) fn run_writer(&self) {
         self.state.lock().writer = Some(thread::current().id());
@@ -371,6 +385,7 @@ impl Log {
                     while !(state.closing || state.poisoned.is_some() || (state.wake && !state.queue.is_empty())) {
                         self.work.wait(&mut state);
                     }
+                    self.wait_for_company(&mut state);
                     if state.poisoned.is_some() {
                         return;
                     }

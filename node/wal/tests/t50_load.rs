@@ -6,6 +6,7 @@ mod support;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
 
 use support::*;
 use vivace_wal::sim_vfs::Crash;
@@ -46,7 +47,7 @@ fn run_client(wal: &Wal, group: u64, client: &Client, stop: &AtomicBool, index_m
             Ok(()) => index = last,
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Full, "{error}");
-                std::thread::sleep(std::time::Duration::from_millis(1));
+                std::thread::sleep(Duration::from_millis(1));
             }
         }
         if index % 7 == 0 || wal.admit(1).is_err() {
@@ -77,7 +78,7 @@ fn acknowledged_entries_survive_any_crash() {
         let _stop_on_panic = StopOnDrop(&stop);
         let mut checked = 0;
         for seed in 0..120 {
-            std::thread::sleep(std::time::Duration::from_millis(seed % 5));
+            std::thread::sleep(Duration::from_millis(seed % 5));
             let acknowledged: Vec<u64> = clients.iter().map(|client| client.acknowledged.load(SeqCst)).collect();
             let copy = vfs.crashed_copy(
                 seed,
@@ -169,4 +170,26 @@ fn queue_is_bounded() {
         }
     }
     wal.close();
+}
+
+#[test]
+fn records_of_an_announced_period_wait_for_its_end() {
+    let hour = Duration::from_secs(3_600);
+    let (wal, _) = open_ok(&SimVfs::new(1), threaded());
+    let (done, completed) = std::sync::mpsc::channel();
+    let append = |group| {
+        let done = done.clone();
+        let completion = Box::new(move |result: Result<(), _>| done.send(result.is_ok()).unwrap());
+        let entries = vec![entry(group, 1, 1, 100)];
+        wal.append(GroupKey(group), entries, completion).unwrap();
+    };
+    append(1);
+    assert!(completed.recv().unwrap());
+    wal.gather(Duration::ZERO..hour);
+    for group in 2..=4 {
+        append(group);
+        assert!(completed.recv_timeout(Duration::from_millis(20)).is_err());
+    }
+    wal.close();
+    assert_eq!(completed.try_iter().collect::<Vec<_>>(), [true; 3]);
 }

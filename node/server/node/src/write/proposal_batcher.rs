@@ -8,6 +8,8 @@
 //! | an entry is in flight | `replication.linger` has passed, or another sub-batch finds none in flight |
 //! | the shard is busy with small sub-batches ([`Pacer`]) | the next tick, or the entry is worth its cost |
 //!
+//! The other leaders propose at the same tick, so the log then waits a tenth of a tick for their entries, and syncs once.
+//!
 //! Invariants: entries are compressed and submitted one after the other, because the small ones of a replicated shard
 //! continue a stream ([`EntryStream`]); any failure ends that stream.
 
@@ -76,7 +78,10 @@ pub(crate) struct ProposalBatcher {
     in_flight: Arc<Semaphore>,
     pacer: Mutex<Pacer>,
     clock: Arc<dyn Clock>,
+    group: Group<ShardMachine>,
     linger: Duration,
+    /// How long after a tick the log waits for other entries.
+    sync_wait: Duration,
     worth_bytes: usize,
 }
 
@@ -111,7 +116,7 @@ impl ProposalBatcher {
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let task = Task {
             queue: Arc::clone(&queue),
-            group,
+            group: group.clone(),
             ring,
             is_replicated: members > 1,
             clock: Arc::clone(&context.clock),
@@ -126,7 +131,12 @@ impl ProposalBatcher {
             in_flight,
             pacer: Mutex::new(Pacer::of_leader(settings.tick.duration())),
             clock: Arc::clone(&context.clock),
+            group,
             linger: settings.linger.duration(),
+            sync_wait: match members {
+                ..=1 => Duration::ZERO,
+                _ => settings.tick.duration() / 10,
+            },
             worth_bytes: members * WORTH_PROPOSING_BYTES,
         }
     }
@@ -141,6 +151,10 @@ impl ProposalBatcher {
             let linger = if is_idle { Duration::ZERO } else { self.linger };
             let hold = self.pacer.lock().hold(self.clock.unix_nanos());
             let is_held = queued_bytes < self.worth_bytes && !hold.is_zero();
+            if is_held && queued_bytes == bytes && !self.sync_wait.is_zero() {
+                let from = hold.saturating_sub(self.sync_wait / 4);
+                self.group.wal().gather(from..hold + self.sync_wait);
+            }
             Instant::now() + if is_held { hold } else { linger }
         });
         queued.map_err(|_| stopping())?.await.map_err(|_| stopping())?
