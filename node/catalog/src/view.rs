@@ -166,6 +166,11 @@ impl CatalogView {
         self.pending.values()
     }
 
+    /// The object, if it is listed for deletion.
+    pub fn pending_object(&self, id: ObjectId) -> Option<&PendingObject> {
+        self.pending.get(&id)
+    }
+
     pub fn pending_count(&self) -> usize {
         self.pending.size()
     }

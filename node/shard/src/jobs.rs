@@ -1,4 +1,5 @@
-//! Background jobs on all nodes: merges, trace-id indexes, thinning and erasure, leased out by the ring's leader.
+//! Background jobs on all nodes: merges, trace-id indexes, thinning, erasure and deletion, leased out by the ring's
+//! leader.
 //!
 //! ```text
 //! leader   plan ─► Scheduler: a free slot ─► Grant ─► Renew … Renew ─► check rules and safeguards ─► catalog
@@ -64,6 +65,8 @@ pub enum JobSpec {
     /// Find which of these traces, which ascend, each block holds. The job carries the records, because the blocks may
     /// leave the catalog meanwhile.
     Probe { blocks: Catalog, traces: Arc<[TraceId]> },
+    /// Delete those of these objects from the store that the catalog lists for deletion.
+    Delete { objects: Vec<ObjectId> },
 }
 
 /// The result of a job that did not fail.

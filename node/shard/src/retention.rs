@@ -18,6 +18,7 @@
 //! (`server` passes it in).
 
 pub mod budget;
+pub mod deletion;
 mod expiry;
 pub mod large_deletions;
 mod safeguards;
@@ -26,24 +27,20 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use catalog::{Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, ObjectRecord, PendingObject, RingTime};
-use futures::StreamExt;
-use futures::stream;
+use catalog::{Command, DELETE_GRACE_NANOS, DeleteReason, ObjectId, PendingObject, RingTime};
 use model::TenantId;
 use settings::RetentionSettings;
 
+pub use self::deletion::DELETES_IN_FLIGHT;
 pub use self::expiry::{Expired, expired};
 use self::large_deletions::{LARGE_PART, LargeDrop, large_drops};
 pub use self::safeguards::{Safeguard, Safeguards};
 use crate::catalog_client::CatalogClient;
 use crate::error::Result;
 use crate::housekeeping::{HousekeepingMetrics, count, set_gauge};
+use crate::jobs::Scheduler;
 use crate::store::Store;
 
-/// Concurrent deletions. At 25 ms each they remove 1,280 objects a second; five million spans a second leave 25.
-pub const DELETES_IN_FLIGHT: usize = 32;
-/// Objects that are deleted between two checks of the safeguards, and forgotten by one command.
-const OBJECTS_PER_COMMAND: usize = 256;
 /// Blocks that one command drops: 64 KiB of ids, and some milliseconds in every node's state machine.
 const BLOCKS_PER_COMMAND: usize = 4_096;
 
@@ -72,6 +69,8 @@ pub struct Retention {
     /// Whether the catalog checkpoint lists an object as unneeded too
     /// ([`crate::catalog_checkpoint::LatestCheckpoint::has_dropped`]).
     pub is_dropped: Arc<dyn Fn(ObjectId) -> bool + Send + Sync>,
+    /// Leases deletions to other nodes; `None` without any.
+    pub scheduler: Option<Arc<Scheduler>>,
     pub metrics: Arc<HousekeepingMetrics>,
 }
 
@@ -138,47 +137,9 @@ impl Retention {
         let view = self.catalog.view();
         let is_due =
             |pending: &&PendingObject| self.is_past_grace_period(pending, now) && (self.is_dropped)(pending.object.id);
-        let due: Vec<_> = view
-            .pending()
-            .filter(is_due)
-            .map(|due| Arc::clone(&due.object))
-            .collect();
-        let mut batches = due.chunks(OBJECTS_PER_COMMAND);
-        loop {
-            // A clock may jump during a long run.
-            run.held = self.safeguards.check_store(self.catalog.now()).err();
-            let (None, Some(batch)) = (run.held, batches.next()) else {
-                return Ok(run);
-            };
-            self.delete_objects(batch).await?;
-            run.objects_deleted += batch.len();
-        }
-    }
-
-    /// Deletes objects from the store and then from the catalog. The first error ends the run, because a store that
-    /// refuses one deletion refuses them all.
-    async fn delete_objects(&self, objects: &[Arc<ObjectRecord>]) -> Result<()> {
-        let mut deletions = stream::iter(objects.to_vec())
-            .map(|object| async move { self.store.delete(&object.path).await.map(|()| object.id) })
-            .buffer_unordered(DELETES_IN_FLIGHT);
-        let (mut deleted, mut outcome) = (Vec::new(), Ok(()));
-        while outcome.is_ok()
-            && let Some(deletion) = deletions.next().await
-        {
-            outcome = deletion.map(|object| deleted.push(object));
-        }
-        count(&self.metrics.objects_deleted, deleted.len() as u64);
-        if self.catalog.is_scaled_out() && !deleted.is_empty() {
-            self.catalog.change(Command::ForgetObjects { objects: deleted }).await?;
-        } else {
-            let mut forgetting = stream::iter(deleted)
-                .map(|object| self.catalog.change(Command::ForgetObject { object }))
-                .buffer_unordered(DELETES_IN_FLIGHT);
-            while let Some(forgotten) = forgetting.next().await {
-                forgotten?;
-            }
-        }
-        outcome
+        let due: Vec<_> = view.pending().filter(is_due).map(|due| due.object.id).collect();
+        (run.objects_deleted, run.held) = self.delete_all(&due).await?;
+        Ok(run)
     }
 
     /// Whether the object's grace period is over, so that no query can still read it. The catalog enforces

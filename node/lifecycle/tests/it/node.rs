@@ -204,6 +204,7 @@ impl Node {
             store: host.fixture.flusher.store.clone(),
             catalog: Arc::clone(&host.fixture.catalog) as _,
             safeguards: Arc::clone(&self.safeguards),
+            scheduler: None,
             is_dropped: Arc::new(|_| true),
             metrics: Arc::default(),
         };

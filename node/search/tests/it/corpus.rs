@@ -75,6 +75,9 @@ fn job_lease() {
                 traces: traces.clone().into(),
                 erase: Vec::new(),
             },
+            JobSpec::Delete {
+                objects: vec![catalog::ObjectId(block)],
+            },
             JobSpec::Probe {
                 blocks: fixture.catalog.edit(|catalog| catalog.clone()),
                 traces: traces.clone().into(),

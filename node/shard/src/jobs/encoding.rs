@@ -62,6 +62,9 @@ impl LeaseRequest {
                 blocks: Catalog::decode(message.bytes(4)?)?,
                 traces: traces(message.bytes(5)?)?.into(),
             },
+            7 => JobSpec::Delete {
+                objects: message.ids(4)?.into_iter().map(ObjectId).collect(),
+            },
             _ => return Err(DecodeError::OutOfRange("kind")),
         };
         let revision = message.varint(3)?;
@@ -102,6 +105,10 @@ fn put_job(out: &mut Vec<u8>, job: &JobSpec) -> u64 {
             write_bytes(out, 4, &blocks.encode());
             put_traces(out, 5, traces);
             6
+        }
+        JobSpec::Delete { objects } => {
+            put_ids(out, 4, objects.iter().map(|object| &object.0));
+            7
         }
     }
 }

@@ -8,6 +8,7 @@ use catalog::{BlockExtent, BlockRecord, ByteRange, Catalog, ObjectId, ObjectReco
 use model::{BlockId, Clock, LogIndex, ManualClock};
 use proptest::prelude::*;
 
+use super::deletion::OBJECTS_PER_COMMAND;
 use super::*;
 use crate::blocks::Blocks;
 use crate::disk_cache::{DiskCache, FreeBytes};
@@ -17,7 +18,7 @@ use crate::range_cache::Objects;
 
 const YEAR: u64 = 365 * DAY;
 
-fn days(n: u64) -> impl Fn(&TenantId) -> Duration + Sync {
+pub(super) fn days(n: u64) -> impl Fn(&TenantId) -> Duration + Sync {
     move |_| Duration::from_nanos(n * DAY)
 }
 
@@ -514,7 +515,7 @@ async fn cached_ranges_of_deleted_blocks_are_evicted() {
 }
 
 /// A catalog of `count` blocks that have just expired after a day, among four times as many that have not.
-fn many_expired(count: usize) -> (Fixture, Retention) {
+pub(super) fn many_expired(count: usize) -> (Fixture, Retention) {
     let ends = (0..5 * count).map(|n| ("a", START + if n < count { 0 } else { HOUR }));
     let base = Fixture::new();
     base.advance(DAY + SECOND);

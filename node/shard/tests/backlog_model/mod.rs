@@ -202,6 +202,7 @@ impl Model {
                 catalog: catalog.clone(),
                 safeguards: Arc::clone(&safeguards),
                 // A node writes a checkpoint before each run.
+                scheduler: None,
                 is_dropped: Arc::new(|_| true),
                 metrics: Arc::default(),
             },

@@ -3,7 +3,7 @@
 //! | task | interval | ends |
 //! |---|---|---|
 //! | planning and leasing of merges, trace-id indexes and rewrites ([`super::jobs`]) | `compaction.interval`, and at once when a plan is done | stop token |
-//! | the jobs themselves, on every node | when leased | their lease; stop token |
+//! | the jobs themselves and deletions of many objects, on every node | when leased | their lease; stop token |
 //! | retention, by age and by size | `retention.interval` | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
 //! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
@@ -139,6 +139,7 @@ pub(super) fn start(
     let new_id = Arc::clone(&storage.new_block_id);
     let scheduler = Scheduler::new(workers, Arc::clone(&catalog), new_id, jobs_max);
     background.spawn(|stop| stop.run_until_cancelled_owned(rewrites.keep_planning(scheduler.runner(None))));
+    let deleting = membership.transport().map(|_| Arc::clone(&scheduler));
     let dispatcher = Arc::new(Dispatcher {
         jobs,
         scheduler,
@@ -164,6 +165,7 @@ pub(super) fn start(
         store: stored.store.clone(),
         catalog: Arc::clone(&catalog),
         safeguards: Arc::clone(&storage.safeguards),
+        scheduler: deleting,
         is_dropped: Arc::new(move |object| copy.has_dropped(object)),
         metrics: Arc::clone(&metrics),
     };

@@ -14,6 +14,7 @@ use shard::compaction::{Compactor, Merger, Outcome};
 use shard::jobs::{
     JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot, Worker, Workers,
 };
+use shard::retention::deletion;
 use shard::trace_index::{self, Indexer};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -56,6 +57,10 @@ impl JobRunner for LocalJobs {
             JobSpec::Merge { inputs } => Box::pin(async move { merger.merge(&inputs).await }),
             JobSpec::Index { tenant, old, blocks } => {
                 Box::pin(async move { self.indexer.build(&tenant, old, &blocks).await })
+            }
+            JobSpec::Delete { objects } => {
+                let Indexer { store, catalog, .. } = &self.indexer;
+                Box::pin(async move { deletion::work(store, &catalog.view(), &objects).await })
             }
             JobSpec::Thin { .. } | JobSpec::Erase { .. } | JobSpec::Probe { .. } => self.rewrites.work(merger, job),
         }
