@@ -6,9 +6,11 @@ pub mod cpu;
 pub mod memory;
 
 use std::path::Path;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use admin_protocol::Volume;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The pause of a periodic task. Returns false as soon as `stop` is cancelled.
@@ -17,6 +19,14 @@ pub async fn sleep_unless_stopped(pause: Duration, stop: &CancellationToken) -> 
         () = stop.cancelled() => false,
         () = tokio::time::sleep(pause) => true,
     }
+}
+
+/// As [`sleep_unless_stopped`], until the next multiple of `period` (timer coalescing): tasks whose periods are
+/// multiples of each other wake a thread once.
+pub async fn tick_unless_stopped(period: Duration, stop: &CancellationToken) -> bool {
+    static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let begun = EPOCH.elapsed().as_nanos() % period.as_nanos();
+    sleep_unless_stopped(period - Duration::from_nanos(begun as u64), stop).await
 }
 
 /// The number of cores that this process may use.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::process::sleep_unless_stopped;
+use crate::process::tick_unless_stopped;
 use query::budget::SharedMemory;
 use settings::ByteSize;
 use tokio_util::sync::CancellationToken;
@@ -155,7 +155,7 @@ pub async fn keep_queries_within(
             }
         }
         let is_idle = queries.held() == 0 && taken.saturating_add(budget.bytes()) < available.bytes() / 2;
-        if !sleep_unless_stopped(if is_idle { IDLE_POLL } else { POLL }, &stop).await {
+        if !tick_unless_stopped(if is_idle { IDLE_POLL } else { POLL }, &stop).await {
             return;
         }
     }

@@ -20,7 +20,7 @@ use wal::Wal;
 use super::members::{self, CAUGHT_UP_ENTRIES};
 use super::ring::RingClient;
 use crate::node::storage::shards::Shards;
-use crate::process::sleep_unless_stopped;
+use crate::process::tick_unless_stopped;
 
 const POLL: Duration = Duration::from_millis(500);
 /// Well above the latency of a disk that is merely slow: the p99 of shared virtual disks is 10 to 60 ms, and other
@@ -42,7 +42,7 @@ pub(crate) fn stalled_nodes(view: &RingView) -> BTreeSet<NodeId> {
 /// Watches the log's disk for stalls.
 pub(crate) async fn run(ring: Arc<RingClient>, shards: Arc<Shards>, wal: Wal, stop: CancellationToken) {
     let mut renewed = None::<Instant>;
-    while sleep_unless_stopped(POLL, &stop).await {
+    while tick_unless_stopped(POLL, &stop).await {
         let stalled = wal.writing_for();
         if stalled < STALL_MAX {
             continue;

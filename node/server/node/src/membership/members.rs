@@ -25,7 +25,7 @@ use crate::node::SCALE_OUT_LEVEL;
 use crate::node::storage::shards::Shards;
 use crate::peer::PeerTransport;
 use crate::peer::request::{PeerRequest, PeerResponse};
-use crate::process::sleep_unless_stopped;
+use crate::process::{sleep_unless_stopped, tick_unless_stopped};
 
 const POLL: Duration = Duration::from_millis(500);
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(5);
@@ -241,9 +241,8 @@ pub(crate) async fn run(ring: Arc<RingClient>, peers: PeerTransport, wanted: Des
     let mut active = ActiveNodes { ids, since };
     loop {
         tokio::select! {
-            () = stop.cancelled() => return,
+            is_running = tick_unless_stopped(POLL, &stop) => if !is_running { return },
             changed = views.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(POLL) => {}
         }
         let view = ring.ring_view();
         active.observe(&view);

@@ -24,7 +24,7 @@ use super::scrub::DamagedLog;
 use crate::context::NodeContext;
 use crate::node::membership::ring::RingClient;
 use crate::node::write::state_machine::ShardMachine;
-use crate::process::sleep_unless_stopped;
+use crate::process::{sleep_unless_stopped, tick_unless_stopped};
 use crate::telemetry::notice::{Notices, shard_part};
 
 /// Polling interval. A tail grows by some megabytes in that time.
@@ -62,14 +62,13 @@ pub(crate) struct FlushContext {
 /// Runs until stopped.
 pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
     let mut backoff = BACKOFF;
-    let mut pause = POLL;
     let mut purged = LogIndex(0);
     let group = flush.flusher.shard.group();
     let notices = FlushNotices {
         notices: Arc::clone(&flush.context.notices),
         part: shard_part(group),
     };
-    while sleep_unless_stopped(pause, &stop).await {
+    while tick_unless_stopped(POLL, &stop).await {
         let outcome = tokio::select! {
             // Dropping a round leaves the log as it was; at worst it leaves an orphan object.
             () = stop.cancelled() => return,
@@ -77,7 +76,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
         };
         match outcome {
             Ok(()) => {
-                (pause, backoff) = (POLL, BACKOFF);
+                backoff = BACKOFF;
                 notices.clear();
             }
             Err(error) => {
@@ -85,7 +84,7 @@ pub(crate) async fn run(flush: FlushContext, stop: CancellationToken) {
                 tracing::warn!(error = text, shard = %flush.flusher.shard.group(), "flush failed; retrying");
                 flush.context.metrics.failed_flushes.inc();
                 notices.failed(&error, &text);
-                pause = backoff.next_pause();
+                sleep_unless_stopped(backoff.next_pause(), &stop).await;
             }
         }
     }
