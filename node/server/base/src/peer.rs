@@ -2,17 +2,17 @@
 //! spans.
 //!
 //! Owns [`PeerTransport`], which implements `consensus`' [`PeerNetwork`], and [`accept::PeerListener`], the server
-//! side. Each pair of nodes has two connections per direction, so that no large message delays a heartbeat:
+//! side. Each purpose has connections of its own, so that no large message delays a heartbeat:
 //!
 //! ```text
-//! TCP ─► TLS 1.3, mutual authentication ([`tls`]) ─► hello: cluster, from, to ([`hello`]) ─► HTTP/2
-//!   control:  Calls    votes, heartbeats, transfers of all groups, on one stream ([`multiplex`])
-//!   data:     Call     snapshots
-//!             Append   entries, a stream each way per group
-//!             Forward  writes for all shards, on one compressed stream ([`multiplex`])
-//!             Ask      all other requests ([`request`])
+//! TCP ─► TLS 1.3, mutual authentication ([`tls`]) ─► hello: kind, cluster, from, to ([`hello`]) ─┬► frames
+//!   calls     votes, heartbeats, transfers of all groups ([`multiplex`])                         │
+//!   forwards  writes for all shards, compressed ([`multiplex`]); large ones on a second          │
+//!   appends   entries, a connection for each group                                               │
+//!   data      Call: snapshots; Ask: all other requests ([`request`])                             └► gRPC
 //! ```
-//! Below [`MULTIPLEX_LEVEL`] each control message is a `Call`, and each write an `Ask`.
+//! Below [`MULTIPLEX_LEVEL`] all is gRPC: each control message is a `Call` on the connection `control`, each write an
+//! `Ask`, and a group's entries are a stream `Append`.
 //!
 //! Invariants:
 //! - a message reaches the intended node or fails; a node that restarts with an empty disk is a different node;
@@ -25,6 +25,7 @@
 pub mod accept;
 pub mod address;
 mod codec;
+mod frames;
 pub mod hello;
 pub mod multiplex;
 pub mod request;
@@ -42,7 +43,7 @@ use bytes::Bytes;
 use consensus::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use http::Uri;
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
@@ -61,17 +62,16 @@ use self::multiplex::{Mode, Multiplexer};
 use self::stream_network::StreamNetwork;
 use self::tls::PeerTls;
 use crate::net::certificates::TlsError;
+use crate::telemetry::error_chain;
 
 const CALL: &str = "/vivace.peer.v1.Peer/Call";
 const APPEND: &str = "/vivace.peer.v1.Peer/Append";
 const ASK: &str = "/vivace.peer.v1.Peer/Ask";
-const CALLS: &str = "/vivace.peer.v1.Peer/Calls";
-const FORWARD: &str = "/vivace.peer.v1.Peer/Forward";
 
-/// The feature level from which every node serves [`CALLS`] and [`FORWARD`].
+/// The feature level from which every node serves framed streams.
 pub const MULTIPLEX_LEVEL: u32 = 2;
 
-/// Maximum size of an [`APPEND`] message: the log reader caps a run of entries at 2 MiB or one entry.
+/// Maximum size of a message of entries: the log reader caps a run of entries at 2 MiB or one entry.
 const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
 /// Maximum size of a [`CALL`] message on the data connection; a snapshot of the ring takes 430 bytes a block.
 const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
@@ -83,7 +83,7 @@ pub const ASK_BYTES_MAX: usize = wire::frame::ENTRY_BODY_BYTES_MAX + (1 << 20);
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 32 << 20;
 const FRAME_BYTES_MAX: u32 = 1 << 20;
-/// HTTP/2 keep-alive: a connection whose peer does not acknowledge a ping is closed, even if it is idle.
+/// Keep-alive: a connection whose peer does not acknowledge a ping is closed, even if it is idle.
 const PING_AFTER: Duration = Duration::from_secs(5);
 /// The callee pings only to free the connections of vanished callers.
 const CALLEE_PING_AFTER: Duration = Duration::from_secs(30);
@@ -141,12 +141,14 @@ impl std::fmt::Debug for Inner {
     }
 }
 
-/// The two connections to one node, each opened on first use.
+/// The connections to one node that all groups share, each opened on first use.
 struct Link {
     control: Channel,
     data: Channel,
     calls: Multiplexer,
     writes: Multiplexer,
+    /// Small writes do not wait behind these, and keep their compression history.
+    large_writes: Multiplexer,
 }
 
 /// Why a connection could not be opened.
@@ -241,8 +243,9 @@ impl PeerTransport {
         let link = links.entry(node).or_insert_with(|| {
             let [control, data] = [ConnectionKind::Control, ConnectionKind::Data].map(|kind| self.channel(node, kind));
             Arc::new(Link {
-                calls: Multiplexer::new(control.clone(), Mode::Control),
-                writes: Multiplexer::new(data.clone(), Mode::Forward),
+                calls: Multiplexer::new(self.clone(), node, Mode::Control),
+                writes: Multiplexer::new(self.clone(), node, Mode::Forward),
+                large_writes: Multiplexer::new(self.clone(), node, Mode::Forward),
                 control,
                 data,
             })
@@ -260,14 +263,28 @@ impl PeerTransport {
         let this = self.clone();
         let connector = tower::service_fn(move |_: Uri| {
             let this = this.clone();
-            async move {
-                let address = this.inner.address_book.address_of(node);
-                let address = address.ok_or(ConnectError::NoAddress(node))?;
-                let (stream, _) = this.dial(&address, node, kind).await?;
-                Ok::<_, ConnectError>(TokioIo::new(stream))
-            }
+            async move { this.connect(node, kind).await.map(TokioIo::new) }
         });
         endpoint().connect_with_connector_lazy(connector)
+    }
+
+    async fn connect(&self, node: NodeId, kind: ConnectionKind) -> Result<Box<dyn Duplex>, ConnectError> {
+        let address = self.inner.address_book.address_of(node);
+        let address = address.ok_or(ConnectError::NoAddress(node))?;
+        Ok(self.dial(&address, node, kind).await?.0)
+    }
+
+    /// Opens a framed stream that sends `requests`, and returns its responses.
+    async fn exchange(
+        &self,
+        node: NodeId,
+        kind: ConnectionKind,
+        requests: BoxStream<'static, Bytes>,
+        bytes_max: usize,
+    ) -> Result<frames::Messages, Status> {
+        let connection = self.connect(node, kind).await;
+        let connection = connection.map_err(|error| Status::unavailable(error_chain(&error)))?;
+        Ok(frames::exchange(connection, requests, bytes_max))
     }
 
     /// Connects to `address`, requiring the node there to be `to` unless `to` is 0.
@@ -349,8 +366,10 @@ impl PeerTransport {
         if !self.may_multiplex() {
             return self.ask(to, request, timeout).await;
         }
-        let calling = self.link(to).writes.call(request, due);
-        with_timeout(calling, timeout).await
+        let link = self.link(to);
+        let is_large = request.len() > multiplex::BATCH_BYTES_MAX;
+        let stream = if is_large { &link.large_writes } else { &link.writes };
+        with_timeout(stream.call(request, due), timeout).await
     }
 }
 
@@ -446,11 +465,20 @@ impl PeerNetwork for PeerTransport {
         to: Peer,
         requests: BoxStream<'static, PeerMessage>,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<PeerMessage, PeerError>>, PeerError>> {
-        let channel = self.link(to.node).data.clone();
         let envelopes = requests.map(move |message| Envelope {
             group: to.group,
             message,
         });
+        if self.may_multiplex() {
+            let (this, requests) = (self.clone(), envelopes.map(|envelope| envelope.to_bytes()).boxed());
+            let decode = |response: Result<Bytes, Status>| Ok(Envelope::decode(response?, PartLimit::Entries)?.message);
+            return Box::pin(async move {
+                let responses = this.exchange(to.node, ConnectionKind::Appends, requests, APPEND_BYTES_MAX);
+                let responses = responses.await.map_err(peer_error)?;
+                Ok(responses.map(decode).map_err(peer_error).boxed())
+            });
+        }
+        let channel = self.link(to.node).data.clone();
         async move {
             let mut client = client(channel, APPEND_BYTES_MAX).await.map_err(peer_error)?;
             let path = PathAndQuery::from_static(APPEND);

@@ -17,7 +17,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("object_store_client", &[]),
     ("net", &[]),
     ("access", &["net"]),
-    ("peer", &["net"]),
+    ("peer", &["net", "telemetry"]),
     ("span_metrics", &[]),
     ("context", &["access", "span_metrics"]),
     // The counters are part of the context; the task that exports them runs in it.

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use consensus::{Groups, PeerError, PeerMessage};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use http::Response;
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
@@ -32,17 +32,18 @@ use tonic::server::Grpc;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::codec::{Envelope, EnvelopeCodec, PartLimit, Raw};
+use super::frames;
 use super::hello::{self, ConnectionKind, Hello, HelloError};
 use super::multiplex::{self, Mode};
 use super::stream_network::StreamListener;
 use super::{
-    APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CALLS, CONNECTION_WINDOW, CONTROL_BYTES_MAX,
-    Duplex, FORWARD, FRAME_BYTES_MAX, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
+    APPEND, APPEND_BYTES_MAX, ASK, ASK_BYTES_MAX, CALL, CALLEE_PING_AFTER, CONNECTION_WINDOW, CONTROL_BYTES_MAX,
+    Duplex, FRAME_BYTES_MAX, PING_TIMEOUT, PeerTransport, SNAPSHOT_BYTES_MAX, STREAM_WINDOW, Security,
 };
 use crate::net::certificates::TlsError;
 
-/// Two connections from each of a thousand nodes, doubled to allow for reconnects.
-const CONNECTIONS_MAX: usize = 4_000;
+/// Four connections from each of a thousand nodes and one for each of a thousand groups, doubled to allow for reconnects.
+const CONNECTIONS_MAX: usize = 10_000;
 /// Concurrent calls per connection: every group of a node may have a stream open, in addition to other requests.
 const STREAMS_MAX: u32 = 4_096;
 /// Limit on calls that their callers cancelled before this node accepted them. A node that stalls for just under the
@@ -53,6 +54,9 @@ const PENDING_RESETS_MAX: usize = 65_536;
 /// Header limit per call. Peers send only a path and gRPC's required headers.
 const HEADERS_BYTES_MAX: u32 = 4 << 10;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// How long a connection outlives a stop, for the calls in flight, and its last frame: closing it with unread requests
+/// resets it, which can discard that frame.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// Handles all peer requests other than Raft messages.
 pub trait RequestHandler: Send + Sync + 'static {
@@ -139,6 +143,50 @@ impl PeerListener {
         };
         self.transport.address_book().observe(caller.from, &caller.address);
         let caller = Arc::new(caller);
+        if matches!(caller.kind, ConnectionKind::Control | ConnectionKind::Data) {
+            return self.serve_grpc(caller, stream, stop).await;
+        }
+        let stopped = async {
+            stop.cancelled().await;
+            tokio::time::sleep(LINGER).await;
+        };
+        tokio::select! {
+            () = self.serve_frames(caller, stream) => {}
+            () = stopped => {}
+        }
+    }
+
+    async fn serve_frames(self, caller: Arc<Hello>, stream: Box<dyn Duplex>) {
+        let (reader, mut writer) = tokio::io::split(stream);
+        let Self { groups, handler, .. } = self;
+        let responses = match caller.kind {
+            ConnectionKind::Calls => {
+                let handle = move |envelope| {
+                    let groups = groups.clone();
+                    let envelope = Envelope::decode(envelope, PartLimit::Whole);
+                    async move { Ok(call(&groups, envelope?).await?.to_bytes()) }.boxed()
+                };
+                let requests = frames::read_all(reader, Mode::Control.message_bytes_max());
+                multiplex::serve(Mode::Control, requests, handle)
+            }
+            ConnectionKind::Forwards => {
+                let handle = move |request| handler.answer(Arc::clone(&caller), request);
+                let requests = frames::read_all(reader, Mode::Forward.message_bytes_max());
+                multiplex::serve(Mode::Forward, requests, handle)
+            }
+            _ => {
+                let decode = |request: Result<Bytes, Status>| Ok(Envelope::decode(request?, PartLimit::Entries)?);
+                let responses = append(groups, frames::read_all(reader, APPEND_BYTES_MAX).map(decode));
+                let responses = responses.try_flatten_stream();
+                responses.map_ok(|envelope| envelope.to_bytes()).boxed()
+            }
+        };
+        if frames::write_all(&mut writer, responses).await.is_ok() {
+            tokio::time::sleep(LINGER).await;
+        }
+    }
+
+    async fn serve_grpc(self, caller: Arc<Hello>, stream: Box<dyn Duplex>, stop: CancellationToken) {
         let service = service_fn(move |request| {
             let (this, caller) = (self.clone(), Arc::clone(&caller));
             async move { Ok::<_, Infallible>(this.route(caller, request).await) }
@@ -163,7 +211,7 @@ impl PeerListener {
         }
         // Append streams never end by themselves, so in-flight appends may get no response, as in a crash.
         served.as_mut().graceful_shutdown();
-        let _ = tokio::time::timeout(Duration::from_secs(1), served).await;
+        let _ = tokio::time::timeout(LINGER, served).await;
     }
 
     async fn handshake(&self, socket: Box<dyn Duplex>) -> Result<(Box<dyn Duplex>, Hello), HandshakeError> {
@@ -179,8 +227,8 @@ impl PeerListener {
         match (request.uri().path(), caller.kind) {
             (CALL, kind) => {
                 let bytes_max = match kind {
-                    ConnectionKind::Control => CONTROL_BYTES_MAX,
                     ConnectionKind::Data => SNAPSHOT_BYTES_MAX,
+                    _ => CONTROL_BYTES_MAX,
                 };
                 let groups = self.groups;
                 let service = tower::service_fn(move |request: Request<Envelope>| {
@@ -217,20 +265,6 @@ impl PeerListener {
                     .max_encoding_message_size(ASK_BYTES_MAX);
                 grpc.unary(ask, request).await
             }
-            (CALLS, ConnectionKind::Control) => {
-                let groups = self.groups;
-                let handle = move |envelope| {
-                    let groups = groups.clone();
-                    let envelope = Envelope::decode(envelope, PartLimit::Whole);
-                    async move { Ok(call(&groups, envelope?).await?.to_bytes()) }.boxed()
-                };
-                multiplexed(Mode::Control, handle, request).await
-            }
-            (FORWARD, ConnectionKind::Data) => {
-                let handler = self.handler;
-                let handle = move |request| handler.answer(Arc::clone(&caller), request);
-                multiplexed(Mode::Forward, handle, request).await
-            }
             _ => Status::unimplemented("no such call between nodes").into_http(),
         }
     }
@@ -242,28 +276,13 @@ async fn call(groups: &Groups, Envelope { group, message }: Envelope) -> Result<
     Ok(Envelope { group, message })
 }
 
-async fn multiplexed(
-    mode: Mode,
-    handle: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Status>> + Clone + Send + 'static,
-    request: http::Request<Incoming>,
-) -> Response<Body> {
-    let service = tower::service_fn(move |request: Request<Streaming<Bytes>>| {
-        let responses = multiplex::serve(mode, request.into_inner(), handle.clone());
-        std::future::ready(Ok::<_, Status>(tonic::Response::new(responses)))
-    });
-    let mut grpc = Grpc::new(Raw)
-        .max_decoding_message_size(mode.message_bytes_max())
-        .max_encoding_message_size(mode.message_bytes_max());
-    grpc.streaming(service, request).await
-}
-
 /// Serves a stream of appends to one group. An undecodable message ends the stream, with the error as its last
 /// response.
 async fn append(
     groups: Groups,
-    mut envelopes: Streaming<Envelope>,
+    mut envelopes: impl Stream<Item = Result<Envelope, Status>> + Send + Unpin + 'static,
 ) -> Result<BoxStream<'static, Result<Envelope, Status>>, Status> {
-    let Some(Envelope { group, message }) = envelopes.message().await? else {
+    let Some(Envelope { group, message }) = envelopes.try_next().await? else {
         return Ok(stream::empty().boxed());
     };
     let failure = Arc::new(Mutex::new(None));

@@ -4,7 +4,8 @@
 //! caller    "VIVP" version:u8 kind:u8 cluster:u128 from:u64 to:u64 feature_level:u32 address: length u16, text
 //! callee    "VIVP" version:u8 verdict:u8 cluster:u128 node:u64 feature_level:u32
 //! ```
-//! All numbers are little-endian. HTTP/2 begins after a verdict of 0; after any other verdict the connection is closed.
+//! All numbers are little-endian. After a verdict of 0, HTTP/2 or a framed stream begins, by the connection's kind; after
+//! any other verdict the connection is closed.
 //!
 //! Invariants: nothing beyond the hello is read from a caller that belongs to another cluster, that addresses another
 //! node id (as after a restart with an empty disk at the same address), or that is too old for the cluster's feature
@@ -35,6 +36,12 @@ pub enum ConnectionKind {
     Control,
     /// Everything else.
     Data,
+    /// One group's entries, as a framed stream.
+    Appends,
+    /// Multiplexed control calls, as a framed stream.
+    Calls,
+    /// Multiplexed writes, as a framed stream.
+    Forwards,
 }
 
 /// The caller's handshake message.
@@ -112,6 +119,9 @@ impl Hello {
         out.put_u8(match self.kind {
             ConnectionKind::Control => 1,
             ConnectionKind::Data => 2,
+            ConnectionKind::Appends => 3,
+            ConnectionKind::Calls => 4,
+            ConnectionKind::Forwards => 5,
         });
         out.put_u128_le(self.cluster);
         out.put_u64_le(self.from.0);
@@ -135,6 +145,9 @@ impl Hello {
         let kind = match rest.get_u8() {
             1 => ConnectionKind::Control,
             2 => ConnectionKind::Data,
+            3 => ConnectionKind::Appends,
+            4 => ConnectionKind::Calls,
+            5 => ConnectionKind::Forwards,
             _ => return Err(HelloRefusal::NotUnderstood.into()),
         };
         let cluster = rest.get_u128_le();

@@ -1,6 +1,6 @@
-//! Multiplexed calls: many small calls to one peer share one gRPC stream, and those that wait together one message.
+//! Multiplexed calls: many small calls to one peer share one framed stream, and those that wait together one message.
 //!
-//! A unary call costs several frames, wake-ups and system calls on both sides. Heartbeats and forwarded writes are too
+//! A unary gRPC call costs several frames, wake-ups and system calls on both sides. Heartbeats and forwarded writes are too
 //! many and too small for that.
 //!
 //! ```text
@@ -13,7 +13,7 @@
 //! - every call gets its own result, in any order: a slow or refused call delays and answers no other;
 //! - a message is refused before it inflates beyond [`Mode::bytes_max`]; that ends its stream and fails its calls, and
 //!   the next call opens a new one;
-//! - a large call gets a stream of its own, so that small ones do not wait behind it.
+//! - a stream whose calls get no response ends, so a vanished peer holds nothing.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,30 +23,28 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt as _, stream};
-use http::uri::PathAndQuery;
-use model::ByteReader;
 use model::proto::{write_sized, write_varint};
+use model::{ByteReader, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 use wire::zstd_stream::{StreamCompressor, StreamDecompressor};
 
-use super::codec::Raw;
-use super::{ASK_BYTES_MAX, CALLS, CONTROL_BYTES_MAX, FORWARD, client};
+use super::hello::ConnectionKind;
+use super::{ASK_BYTES_MAX, CONTROL_BYTES_MAX, PING_TIMEOUT, PeerTransport};
 use crate::process::batch_queue::BatchQueue;
 
 const FORMAT: u8 = 1;
-/// Calls of one message. A larger call gets its own stream.
-const BATCH_BYTES_MAX: usize = 512 << 10;
+/// Calls of one message. A larger call is sent alone.
+pub(super) const BATCH_BYTES_MAX: usize = 512 << 10;
 /// A call's length prefix, at most.
 const PREFIX_BYTES: usize = 5;
 /// Waiting calls are sent early from this size on: the cost of a message no longer matters.
 const WORTH_SENDING_BYTES: usize = 128 << 10;
 /// Half a millisecond of zstd. More is done on a blocking thread.
 const INLINE_BYTES_MAX: usize = BATCH_BYTES_MAX;
-/// An unused stream ends, which frees its history on both sides.
+/// An unused compressed stream ends, which frees its history on both sides.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a result waits for the other results of its message.
 const RESULT_WAIT: Duration = Duration::from_millis(2);
@@ -86,16 +84,21 @@ impl Mode {
 /// The calling side. Dropping it ends the stream once the pending calls have their results.
 #[derive(Debug)]
 pub(super) struct Multiplexer {
-    channel: Channel,
+    transport: PeerTransport,
+    node: NodeId,
     mode: Mode,
     /// The queue of the current stream; closed if that has ended.
     calls: Mutex<Option<Arc<Calls>>>,
 }
 
 impl Multiplexer {
-    pub(super) fn new(channel: Channel, mode: Mode) -> Self {
-        let calls = Mutex::default();
-        Self { channel, mode, calls }
+    pub(super) fn new(transport: PeerTransport, node: NodeId, mode: Mode) -> Self {
+        Self {
+            transport,
+            node,
+            mode,
+            calls: Mutex::default(),
+        }
     }
 
     /// Queues a call, to be sent by `due` at the latest.
@@ -110,22 +113,24 @@ impl Multiplexer {
                 Instant::now()
             }
         };
-        let is_large = bytes > BATCH_BYTES_MAX;
-        let (mut shared, mut own) = (self.calls.lock(), None);
-        let slot = if is_large { &mut own } else { &mut *shared };
+        let mut slot = self.calls.lock();
         let result = loop {
             match slot.get_or_insert_with(|| self.open()).push(request, bytes, due) {
                 Ok(result) => break result,
                 Err(refused) => (request, *slot) = (refused, None),
             }
         };
-        own.inspect(|own| own.close());
         async { result.await.unwrap_or_else(|_| Err(ended())) }
     }
 
     fn open(&self) -> Arc<Calls> {
         let calls = Arc::new(Calls::new(BATCH_BYTES_MAX));
-        tokio::spawn(run_stream(self.channel.clone(), self.mode, Arc::clone(&calls)));
+        tokio::spawn(run_stream(
+            self.transport.clone(),
+            self.node,
+            self.mode,
+            Arc::clone(&calls),
+        ));
         calls
     }
 }
@@ -141,14 +146,17 @@ fn ended() -> Status {
 }
 
 /// Drives one stream until it is idle or breaks; then fails the calls that are left.
-async fn run_stream(channel: Channel, mode: Mode, calls: Arc<Calls>) {
+async fn run_stream(transport: PeerTransport, node: NodeId, mode: Mode, calls: Arc<Calls>) {
     let pending = Pending::default();
     let exchange = async {
-        let path = PathAndQuery::from_static(if mode == Mode::Control { CALLS } else { FORWARD });
-        let requests = Request::new(requests(mode, Arc::clone(&calls), Arc::clone(&pending)));
-        let mut client = client(channel, mode.message_bytes_max()).await?;
-        let mut responses = client.streaming(requests, path, Raw).await?.into_inner();
-        while let Some(message) = responses.message().await? {
+        let kind = match mode {
+            Mode::Control => ConnectionKind::Calls,
+            Mode::Forward => ConnectionKind::Forwards,
+        };
+        let requests = requests(mode, Arc::clone(&calls), Arc::clone(&pending));
+        let responses = transport.exchange(node, kind, requests, mode.message_bytes_max());
+        let mut responses = responses.await?;
+        while let Some(message) = next_response(&mut responses, &pending).await? {
             let results = decode_results(&message).ok_or_else(malformed)?;
             let mut pending = pending.lock();
             for (number, result) in results {
@@ -167,6 +175,18 @@ async fn run_stream(channel: Channel, mode: Mode, calls: Arc<Calls>) {
     left.into_iter().for_each(|done| drop(done.send(Err(status.clone()))));
 }
 
+/// The next response message. Errors: calls were pending for a whole [`PING_TIMEOUT`], and none was answered.
+async fn next_response(responses: &mut super::frames::Messages, pending: &Pending) -> Result<Option<Bytes>, Status> {
+    let mut was_pending = false;
+    loop {
+        match tokio::time::timeout(PING_TIMEOUT, responses.next()).await {
+            Ok(response) => return response.transpose(),
+            Err(_) if was_pending => return Err(Status::unavailable("the node does not answer")),
+            Err(_) => was_pending = !pending.lock().is_empty(),
+        }
+    }
+}
+
 /// The request messages of a stream.
 fn requests(mode: Mode, calls: Arc<Calls>, pending: Pending) -> BoxStream<'static, Bytes> {
     let compressor = (mode == Mode::Forward).then(StreamCompressor::default);
@@ -180,7 +200,8 @@ fn requests(mode: Mode, calls: Arc<Calls>, pending: Pending) -> BoxStream<'stati
                         batch => break batch,
                     },
                     Ok(false) => return None,
-                    Err(_) => calls.close(),
+                    Err(_) if compressor.is_some() => calls.close(),
+                    Err(_) => {}
                 }
             };
             pending.lock().extend((number..).zip(results));
@@ -318,9 +339,11 @@ fn decode_results(message: &Bytes) -> Option<Vec<(u64, CallResult)>> {
     Some(results)
 }
 
-/// The fuzz target: decodes `bytes` as a message of either direction. Decoded messages encode to the same calls again.
+/// The fuzz target: decodes `bytes` as frames, and as a message of either direction. Decoded messages encode to the same
+/// calls again.
 #[doc(hidden)]
 pub fn fuzz(bytes: &[u8]) {
+    super::frames::fuzz(bytes);
     let message = Bytes::copy_from_slice(bytes);
     if let Some(results) = decode_results(&message) {
         let again = decode_results(&encode_results(results.iter()));
@@ -336,7 +359,7 @@ pub fn fuzz(bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    //! Tests the called side without a network.
+    //! Tests both sides without a network.
 
     use futures::FutureExt as _;
     use proptest::collection::vec;
@@ -370,6 +393,16 @@ mod tests {
         let second = outcomes(&responses.next().await.unwrap().unwrap());
         assert_eq!(second, [(0, Err(Code::DeadlineExceeded))]);
         assert!(responses.next().await.is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_stream_ends_only_if_calls_are_pending() {
+        let (mut silent, pending) = (stream::pending().boxed(), Pending::default());
+        let idle = tokio::time::timeout(IDLE_MAX, next_response(&mut silent, &pending));
+        assert!(idle.await.is_err());
+        pending.lock().insert(0, oneshot::channel().0);
+        let waiting = tokio::time::timeout(IDLE_MAX, next_response(&mut silent, &pending));
+        assert_eq!(waiting.await.unwrap().unwrap_err().code(), Code::Unavailable);
     }
 
     #[tokio::test]

@@ -1,6 +1,6 @@
 //! The byte streams under peer connections: TCP, or a simulated network.
 //!
-//! The layers above (TLS, hello, HTTP/2) are the same for both.
+//! The layers above (TLS, hello, frames or HTTP/2) are the same for both.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::Duplex;
+use super::{Duplex, PING_TIMEOUT};
 
 /// Opens byte streams to other nodes and accepts streams from them.
 pub trait StreamNetwork: Send + Sync + 'static {
@@ -38,7 +39,7 @@ pub struct Tcp;
 
 impl StreamNetwork for Tcp {
     fn connect(&self, address: Arc<str>) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>> {
-        async move { Ok(with_nodelay(TcpStream::connect(&*address).await?)) }.boxed()
+        async move { Ok(configured(TcpStream::connect(&*address).await?)) }.boxed()
     }
 
     fn listen(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn StreamListener>>> {
@@ -54,14 +55,17 @@ impl StreamListener for TcpListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<IncomingStream>> {
         async move {
             let (socket, from) = TcpListener::accept(self).await?;
-            Ok((with_nodelay(socket), Some(from)))
+            Ok((configured(socket), Some(from)))
         }
         .boxed()
     }
 }
 
-fn with_nodelay(socket: TcpStream) -> Box<dyn Duplex> {
+fn configured(socket: TcpStream) -> Box<dyn Duplex> {
     // Votes and acks are small and latency-sensitive.
     let _ = socket.set_nodelay(true);
+    // A framed stream has no pings, so the kernel closes an idle one whose peer has vanished.
+    let probes = TcpKeepalive::new().with_time(PING_TIMEOUT);
+    let _ = SockRef::from(&socket).set_tcp_keepalive(&probes.with_interval(PING_TIMEOUT / 5));
     Box::new(socket)
 }

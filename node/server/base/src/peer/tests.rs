@@ -347,11 +347,10 @@ async fn calls_of_many_groups_share_a_packet_and_are_refused_one_by_one() {
         tokio::task::yield_now().await;
     }
     for (shard, call) in calls.into_iter().enumerate() {
-        let error = crate::telemetry::error_chain(&call.await.unwrap().unwrap_err());
+        let error = error_chain(&call.await.unwrap().unwrap_err());
         assert!(error.contains(&format!("shard-{shard}-1")), "{error}");
     }
-    // HTTP/2's own frames may add some.
-    assert!(nodes[0].sent.take().1 <= 4);
+    assert_eq!(nodes[0].sent.take().1, 1);
 }
 
 #[tokio::test]
@@ -377,7 +376,7 @@ async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes
         .transport
         .ask(to.id(), Bytes::from_static(text.as_bytes()), TIMEOUT)
         .await;
-    result.map_err(|error| crate::telemetry::error_chain(&error))
+    result.map_err(|error| error_chain(&error))
 }
 
 #[tokio::test]
@@ -425,7 +424,7 @@ async fn a_message_for_a_former_node_does_not_reach_its_successor_at_the_address
     // Node 9 had the address that node 2 has now.
     nodes[0].transport.address_book().record(NodeId(9), &nodes[1].address());
     let result = nodes[0].transport.ask(NodeId(9), Bytes::new(), TIMEOUT).await;
-    let error = crate::telemetry::error_chain(&result.unwrap_err());
+    let error = error_chain(&result.unwrap_err());
     let refusal = HelloRefusal::OtherNode { node: NodeId(2) };
     assert!(error.contains(&refusal.to_string()), "{error}");
 }
@@ -537,7 +536,11 @@ async fn a_message_for_an_unknown_group_is_refused() {
 
 #[tokio::test]
 async fn an_entry_that_is_too_large_ends_the_stream_with_a_reason() {
-    let nodes = three_nodes(|_| Security::Plaintext).await;
+    refuses_a_large_entry(three_nodes(|_| Security::Plaintext).await).await;
+    refuses_a_large_entry(multiplexing_nodes().await).await;
+}
+
+async fn refuses_a_large_entry(nodes: Vec<TestNode>) {
     let _ring = open_ring(&nodes).await;
     let to = Peer {
         node: NodeId(2),
