@@ -93,7 +93,7 @@ tenancy:
 #       # token_header: x-id-token # a header to use instead of Authorization, as from Grafana with "Forward OAuth Identity"
 #       sign_in: # people sign in to the web UI with this issuer; the redirect URI is the UI's address
 #         client_id: vivace # one of the audiences
-#         scopes: [openid, profile, email, groups] # absent: the first three
+#         scopes: [openid, profile, email, groups] # absent: the first three; Keycloak has no scope groups
 #         # client_secret_file: /sso/client-secret # absent: a public client
 #         # token_url: https://tokens.example.com/token # if the token endpoint is on another host than the issuer
 #     kubernetes:

@@ -5,6 +5,7 @@ info:
   description: >-
     The query port (3200) has Grafana Tempo's API and Vivace's own endpoints; the OTLP/HTTP port (4318) takes spans. Errors of the
     query port are plain text that names the parameter or the limit. In JSON, 64-bit integers of Tempo's and OTLP's messages are strings.
+    A response's header `X-Vivace-Ignored` names the known parameters of its request that had no effect.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 security: [{bearer: []}, {basic: []}, {}]
 paths:
