@@ -15,8 +15,7 @@ use model::Value;
 use query::SearchRequest;
 use query::answer::{Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use query::ast::{
-    Aggregate, ArithOp, Body, Expr, Flavour, LogicOp, Pipeline, Query, Relation, ScalarExpr, SpansetExpr, SpansetOp,
-    Stage,
+    ArithOp, Body, Expr, Flavour, LogicOp, Pipeline, Query, Relation, ScalarExpr, SpansetExpr, SpansetOp, Stage,
 };
 use query::field::{Field, Intrinsic, Name, PRECEDENCE};
 use query::value::{CompareOp, SpanKind, Static, Status};

@@ -1,6 +1,6 @@
 //! The part of the reference evaluator that chooses the fields of a result.
 
-use query::ast::{Aggregate, Expr, Pipeline, ScalarExpr, SpansetExpr, Stage};
+use query::ast::{Expr, Pipeline, ScalarExpr, SpansetExpr, Stage};
 use query::field::{Field, Intrinsic, Name};
 
 /// The fields that a query mentions, except those that every result includes anyway.
