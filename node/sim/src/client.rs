@@ -4,7 +4,8 @@
 //! - every span of a batch that was acknowledged before the query began is there (I1), and so is every span that an earlier
 //!   complete answer had (I4);
 //! - none is there twice (I2), none is altered (I3), none was never sent, or is of another trace or tenant (I4, I5);
-//! - counts lie between the spans acknowledged before and those sent so far (I1, I2).
+//! - counts lie between the spans acknowledged before and those sent so far (I1, I2), unless they name an
+//!   unreadable block.
 //!
 //! A partial answer is not checked for missing spans. A write without a response in ten seconds has an unknown outcome and is
 //! retried, mostly at another node, until it is acknowledged. Some acknowledged batches are sent again too.
@@ -504,7 +505,9 @@ impl Clients {
             "client",
             &format!("{counted} spans of {tenant}, lacking {:?}", answer.stats.missing),
         );
-        if counted > sent && (self.deduplicates_retries || !pending.from_summaries) {
+        // A leader that cannot read a block's filter misses the copies of its live spans there.
+        let lacks_block = answer.stats.missing.iter().any(|reason| reason.starts_with("block "));
+        if counted > sent && !lacks_block && (self.deduplicates_retries || !pending.from_summaries) {
             self.world.record_violation(format!(
                 "I2 tenant {tenant}: {counted} spans counted, {sent} were ever sent"
             ));
