@@ -179,17 +179,19 @@ impl Ledger {
 
     /// Every trace that any request of this tenant's clients touched, in a stable order.
     pub fn traces_of(&self, tenant: &str) -> Vec<[u8; 16]> {
-        let state = self.state();
-        let requests = state
-            .requests
-            .iter()
-            .filter(|r| self.tenants.get(&r.client).is_some_and(|t| t == tenant));
-        let mut ids: Vec<[u8; 16]> = requests
-            .flat_map(|r| self.workload.trace_ids(r.client, r.first, r.count))
-            .collect();
+        let mut ids = self.newest_traces_of(tenant, usize::MAX);
         ids.sort_unstable();
         ids.dedup();
         ids
+    }
+
+    /// The traces of the tenant's newest `requests`. Their spans are still live, or are just becoming a block.
+    pub fn newest_traces_of(&self, tenant: &str, requests: usize) -> Vec<[u8; 16]> {
+        let state = self.state();
+        let is_own = |request: &&Request| self.tenants.get(&request.client).is_some_and(|own| own == tenant);
+        let newest = state.requests.iter().rev().filter(is_own).take(requests);
+        let traces = newest.flat_map(|r| self.workload.trace_ids(r.client, r.first, r.count));
+        traces.collect()
     }
 
     /// Verifies the result of one read.

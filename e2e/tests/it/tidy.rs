@@ -326,7 +326,7 @@ fn no_crate_is_published_by_accident() {
         if is_ours {
             let manifest = std::fs::read_to_string(&path).unwrap();
             assert!(
-                manifest.contains("\npublish = false\n"),
+                manifest.contains("\npublish = false\n") || !manifest.contains("[package]"),
                 "{} lacks publish = false",
                 relative_path(&path)
             );
@@ -362,8 +362,8 @@ fn dependencies_are_declared_once() {
         .filter(|path| path.ends_with("Cargo.toml") && *path != workspace().join("Cargo.toml"))
     {
         let text = std::fs::read_to_string(&path).unwrap();
-        // A fuzzing crate is a workspace of its own, because it needs flags that nothing else may have.
-        if text.lines().any(|line| line.trim() == "[workspace]") {
+        // The fuzzing crates have a workspace of their own, because they need flags that nothing else may have.
+        if text.contains("\ncargo-fuzz = true\n") {
             continue;
         }
         let mut inside = false;

@@ -96,11 +96,13 @@ impl Cluster {
             .iter()
             .map(|member| format!("{}:{}", member.ip, member.peer))
             .collect();
+        // Clients go on asking a node that has stopped, and another test's node could take an ephemeral port.
+        let own_address = || format!("{ip}:{}", free_addr().unwrap().port());
         let mut settings = json!({
             "listen": {
-                "otlp_grpc": format!("{ip}:0"),
-                "otlp_http": format!("{ip}:0"),
-                "http": format!("{ip}:0"),
+                "otlp_grpc": own_address(),
+                "otlp_http": own_address(),
+                "http": own_address(),
                 "peer": format!("{ip}:{peer}"),
                 "admin": admin,
                 "shutdown_grace": "3s",

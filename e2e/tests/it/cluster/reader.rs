@@ -96,7 +96,8 @@ async fn read(
         };
         // Taken before the query: spans acknowledged by now must be in the response.
         let floor = ledger.floor();
-        let traces = ledger.traces_of(TENANT);
+        // Most reads are of live spans, which a flush or a change of the map moves.
+        let traces = ledger.newest_traces_of(TENANT, if iteration % 4 == 0 { usize::MAX } else { 20 });
         let id = traces[(mix(7, iteration as u64) % traces.len() as u64) as usize];
         let response = async {
             Tempo::new(url.as_ref().ok_or_else(|| anyhow::anyhow!("no node is running"))?, None)?
@@ -113,7 +114,8 @@ async fn read(
                     spans: flatten(response.resource_spans),
                 });
                 if !verdict.is_clean() {
-                    violations.push(format!("{}: {verdict}", url.unwrap_or_default()));
+                    let at = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+                    violations.push(format!("{} at {at:.3}: {verdict}", url.unwrap_or_default()));
                 }
             }
             _ => tokio::time::sleep(Duration::from_millis(100)).await,
