@@ -139,7 +139,7 @@ async fn a_volume_is_lost(context: &ScenarioContext<'_>, load: &Load) {
 /// Evicts pods as `kubectl drain` does. There is only one machine, so evicted pods return when it is uncordoned.
 async fn the_machine_is_drained(context: &ScenarioContext<'_>, load: &Load) {
     let kube = &context.kube;
-    let node = "/api/v1/nodes/here";
+    let (node, before) = ("/api/v1/nodes/here", uids(context).await);
     let evict = async |pod: &str| {
         let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
         kube.create(&format!("{PODS}/{pod}/eviction"), body).await
@@ -161,6 +161,11 @@ async fn the_machine_is_drained(context: &ScenarioContext<'_>, load: &Load) {
         .await
         .unwrap();
     }
+    // The cluster's status may still be that of the last pod's predecessor.
+    let replaced = kube.until(LONG_TIMEOUT, "all pods are replaced", async || {
+        Ok(uids(context).await.difference(&before).count() == before.len())
+    });
+    replaced.await.unwrap();
     context.ready().await;
     load.check("the machine is drained").await;
 }
