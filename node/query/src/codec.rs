@@ -448,8 +448,9 @@ impl Codec for Sketch {
         self.codes().collect::<Vec<_>>().write(out);
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
-        let mut sketch = Self::default();
+        let (mut sketch, mut total) = (Self::default(), 0_u64);
         for (code, count) in Vec::<(i32, u64)>::read(from)? {
+            total = total.checked_add(count).ok_or(Malformed)?;
             sketch.add_code(code, count);
         }
         Ok(sketch)

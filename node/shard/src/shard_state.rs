@@ -223,7 +223,7 @@ impl Shard {
                 let mut state = self.state.lock();
                 state.covered = state.covered.max(to);
                 state.flushed = state.flushed.max(state.streams.flush(to));
-                let above = (LogIndex(state.flushed.0 + 1), 0);
+                let above = (LogIndex(state.flushed.0.saturating_add(1)), 0);
                 let kept = state.repeats.split_off(&above);
                 state.repeats = kept;
                 let flushed = state.flushed;
