@@ -480,7 +480,8 @@ impl Codec for Timeline {
         }
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
-        Ok(Vec::<(u32, Bucket)>::read(from)?.into_iter().collect())
+        // A map, so that a repeated interval is not added up, which could overflow.
+        Ok(BTreeMap::<u32, Bucket>::read(from)?.into_iter().collect())
     }
 }
 
