@@ -1,6 +1,6 @@
 //! The transport interface between members of a group: opaque bytes in both directions.
 //!
-//! `server` implements [`PeerNetwork`] over HTTP/2, tests in memory and a single node not at all
+//! `server` implements [`PeerNetwork`] over TCP, tests in memory and a single node not at all
 //! ([`NoPeers`]). It carries [`PeerMessage`]s and knows nothing of Raft. [`client`] adapts it to openraft.
 //!
 //! Requirements on an implementation:

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! **Real**: the node from `Node::open_on` on, with everything in it: writer, router, proposal batchers, Raft (openraft
-//! over our log store, state machines and snapshots), the log and its recovery, peers' HTTP/2 and hello, members, shard
+//! over our log store, state machines and snapshots), the log and its recovery, peers' transport, members, shard
 //! map, generations, flushes, catalog, merges, mirrors of tails, queries by trace and counts. **Simulated**: time
 //! ([`host`], [`world`], [`clock`]), randomness ([`entropy`]), the network ([`net`]), the disk under log and snapshots
 //! (`wal::SimVfs`), the object store ([`bucket`]), and the fault schedule ([`scenario`]).

@@ -366,7 +366,7 @@ async fn forwarded_writes_are_compressed_with_their_history() {
     let noise = |bytes| Bytes::from_iter((0..bytes).map(|_| rand::random::<u8>()));
     let small = noise(10_000);
     assert!(forward(small.clone()).await > 10_000);
-    // A large write has a stream of its own, so it does not push the history out.
+    // Large writes have a stream of their own, so they do not push the history out.
     assert!(forward(noise(2 << 20)).await > 2 << 20);
     assert!(forward(small).await < 500);
 }
