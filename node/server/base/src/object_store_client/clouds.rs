@@ -14,7 +14,7 @@ use object_store::gcp::{GoogleCloudStorage, GoogleCloudStorageBuilder, GoogleCon
 use object_store::{ClientOptions, RetryConfig};
 use settings::storage::{AzureSettings, GcsSettings, S3Settings, StorageSettings};
 
-use super::keys::{self, Files, KeyFiles};
+use super::keys::{Files, KeyFiles};
 use super::read_secret;
 
 /// Idle connections kept open per host.
@@ -71,7 +71,7 @@ pub(super) fn s3(storage: &StorageSettings, s3: &S3Settings, environment: &Envir
         builder = builder.with_config(AmazonS3ConfigKey::S3Endpoint, endpoint);
     }
     if let Some(files) = key_files {
-        builder = builder.with_credentials(Arc::new(KeyFiles::open(files, keys::EVERY)?));
+        builder = builder.with_credentials(Arc::new(KeyFiles::open(files)?));
     }
     if let Some(key) = &s3.kms_key_id {
         builder = builder.with_sse_kms_encryption(key);

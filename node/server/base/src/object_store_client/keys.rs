@@ -1,12 +1,13 @@
-//! Rotation of S3 credentials: keys are read from files and reloaded while the node runs.
+//! Rotation of S3 credentials: keys are read from their files for each request.
 //!
-//! A mounted Secret changes while the node runs, and temporary keys expire, so reading them once would require
-//! restarts. Invariants: if a file cannot be read, the previous keys stay in effect; keys are never logged.
+//! A mounted Secret changes while the node runs, and temporary keys expire. Nothing is cached for a time, so all clients
+//! of a node change keys together. Invariants: if a file cannot be read, the previous keys stay in effect; keys are
+//! never logged.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use object_store::CredentialProvider;
@@ -14,9 +15,6 @@ use object_store::aws::AwsCredential;
 use parking_lot::Mutex;
 
 use super::read_secret;
-
-/// How long keys are used before the files are read again; a request refused in between is retried by its caller.
-pub(super) const EVERY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone)]
 pub(super) struct Files {
@@ -27,34 +25,36 @@ pub(super) struct Files {
 
 pub(super) struct KeyFiles {
     files: Files,
-    interval: Duration,
-    cached: Mutex<(Instant, Arc<AwsCredential>)>,
+    last_read: Mutex<Arc<AwsCredential>>,
+    is_unreadable: AtomicBool,
 }
 
 impl KeyFiles {
     /// Errors: a file that cannot be read.
-    pub(super) fn open(files: Files, interval: Duration) -> anyhow::Result<Self> {
-        let cached = Mutex::new((Instant::now(), Arc::new(read(&files)?)));
+    pub(super) fn open(files: Files) -> anyhow::Result<Self> {
         Ok(Self {
+            last_read: Mutex::new(Arc::new(read(&files)?)),
             files,
-            interval,
-            cached,
+            is_unreadable: AtomicBool::new(false),
         })
     }
 
     fn current(&self) -> Arc<AwsCredential> {
-        let mut cached = self.cached.lock();
-        let (read_at, keys) = &mut *cached;
-        if read_at.elapsed() >= self.interval {
-            *read_at = Instant::now();
-            match read(&self.files) {
-                Ok(read) => *keys = Arc::new(read),
-                Err(error) => {
-                    tracing::warn!("cannot reload the object store's keys; keeping the former ones: {error:#}")
+        let keys = read(&self.files);
+        let was_unreadable = self.is_unreadable.swap(keys.is_err(), Ordering::Relaxed);
+        match keys {
+            Ok(keys) => {
+                let keys = Arc::new(keys);
+                *self.last_read.lock() = Arc::clone(&keys);
+                keys
+            }
+            Err(error) => {
+                if !was_unreadable {
+                    tracing::warn!("cannot reload the object store's keys; keeping the former ones: {error:#}");
                 }
+                Arc::clone(&self.last_read.lock())
             }
         }
-        Arc::clone(keys)
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_reloaded_and_kept_when_their_files_vanish() {
+    fn keys_are_reloaded_at_once_and_kept_when_their_files_vanish() {
         let folder = tempfile::tempdir().unwrap();
         let [id, secret, token] = ["id", "secret", "token"].map(|name| folder.path().join(name));
         let write = |keys: [&str; 3]| {
@@ -107,18 +107,16 @@ mod tests {
             secret: secret.clone(),
             token: Some(token.clone()),
         };
-        let eager = KeyFiles::open(files.clone(), Duration::ZERO).unwrap();
-        let lazy = KeyFiles::open(files, Duration::from_secs(3600)).unwrap();
-        let keys_of = |keys: &KeyFiles| {
+        let keys = KeyFiles::open(files).unwrap();
+        let current = || {
             let keys = keys.current();
             format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
         };
-        assert_eq!(keys_of(&eager), r#"i1 s1 Some("t1")"#);
+        assert_eq!(current(), r#"i1 s1 Some("t1")"#);
         write(["i2", "s2", "t2"]);
-        assert_eq!(keys_of(&eager), r#"i2 s2 Some("t2")"#);
-        assert_eq!(keys_of(&lazy), r#"i1 s1 Some("t1")"#);
+        assert_eq!(current(), r#"i2 s2 Some("t2")"#);
         std::fs::remove_file(&token).unwrap();
-        assert_eq!(keys_of(&eager), r#"i2 s2 Some("t2")"#);
-        assert!(!format!("{eager:?}").contains("s2"), "{eager:?}");
+        assert_eq!(current(), r#"i2 s2 Some("t2")"#);
+        assert!(!format!("{keys:?}").contains("s2"), "{keys:?}");
     }
 }
