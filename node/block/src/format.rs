@@ -39,9 +39,13 @@
 /// The format version this code writes, and the newest it reads.
 pub const VERSION: u16 = 1;
 
-/// Maximum rows of a row group, unless a single trace is longer. 64k spans are about 3.5 MB, which a trace lookup reads
-/// in one request; 256k would read four times the bytes per lookup and save 0.4 bytes per span.
+/// Maximum rows of a row group in a flushed or rewritten block, unless a single trace is longer. 64k spans are about
+/// 3 MB, which a trace lookup reads in one request.
 pub const ROW_GROUP_ROWS: u32 = 65_536;
+
+/// The same in a merged block. A cold scan takes a request for each row group and a lookup reads a whole one, so this
+/// halves the requests of scans and doubles the bytes of lookups.
+pub const MERGED_ROW_GROUP_ROWS: u32 = 2 * ROW_GROUP_ROWS;
 
 /// Maximum uncompressed string bytes of a row group, unless a single trace has more. This is eight times the strings of
 /// 64k ordinary spans, so only huge values lead to smaller row groups.
@@ -150,7 +154,7 @@ pub(crate) const INDEX_HEAD_BYTES: usize = 8 + 4 * 16 + 4;
 /// The footer key under which the sections are listed.
 pub const FOOTER_KEY: &str = "vivace.block";
 
-const _: () = assert!(ROW_GROUP_ROWS.is_multiple_of(PAGE_ROWS) && TRACE_ROWS_MAX >= ROW_GROUP_ROWS);
+const _: () = assert!(ROW_GROUP_ROWS.is_multiple_of(PAGE_ROWS) && TRACE_ROWS_MAX >= MERGED_ROW_GROUP_ROWS);
 
 /// Start times in whole seconds, rounded up and clamped to 31 bits. The intervals of metrics queries end at a whole
 /// second and include it, so all spans with the same second are in the same interval.

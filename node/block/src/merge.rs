@@ -5,8 +5,8 @@
 //! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once, and
 //! parts of a span are folded. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
-//! Memory: the compressed bytes of one row group per input and three more (about 4 MB each), and one decoded batch
-//! ([`MergeOptions::batch_rows`], about 350 bytes per row), regardless of the size of the inputs. A merge is CPU-bound
+//! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
+//! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs. A merge is CPU-bound
 //! and may run for seconds without yielding, so run it on a blocking thread.
 
 use std::collections::VecDeque;
@@ -17,7 +17,7 @@ use model::TraceId;
 use seeded_bugs::SeededBug;
 
 use crate::error::{Error, Result, check_limit};
-use crate::format::ROW_GROUP_ROWS;
+use crate::format::MERGED_ROW_GROUP_ROWS;
 use crate::order::{self, Duplicates};
 use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
@@ -35,16 +35,15 @@ pub const MERGE_READS_IN_FLIGHT: usize = 16;
 /// Bounds the memory of a merge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MergeOptions {
-    /// Rows decoded at a time. The default is four row groups (about 90 MB), so that the last, partly filled row group,
-    /// which is deferred to the next batch, is a small share. A value below the size of a row group gives small row
-    /// groups.
+    /// Rows decoded at a time. The default is two row groups (about 90 MB). A value below the size of a row group gives
+    /// smaller row groups.
     pub batch_rows: u32,
 }
 
 impl Default for MergeOptions {
     fn default() -> Self {
         Self {
-            batch_rows: 4 * ROW_GROUP_ROWS,
+            batch_rows: 2 * MERGED_ROW_GROUP_ROWS,
         }
     }
 }
@@ -87,8 +86,8 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
         reading.try_collect::<()>().await?;
         let limit = inputs.iter().filter_map(Input::unread_from).min();
         let limit = read_ahead(&mut inputs, limit, target).await?;
-        let bound = choose_bound(&inputs, limit, target);
-        if inputs.iter().all(|input| input.rows_below(bound) == 0) {
+        let bound = choose_bound(&inputs, limit, batch_rows(&inputs, limit, target));
+        if rows_below(&inputs, bound) == 0 {
             // No trace is complete yet: the first one continues in the next row group of the inputs at the limit.
             let Some(limit) = limit else { break };
             for input in inputs.iter_mut().filter(|i| i.unread_from() == Some(limit)) {
@@ -109,30 +108,42 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
 /// An exclusive upper bound on trace ids; `None` is unbounded.
 type Bound = Option<TraceId>;
 
-/// Row groups that a batch fetches beyond one per input. The bound matters where values are huge and row groups short.
-const READ_AHEAD_MAX: usize = 3;
+/// Bytes that a batch may fetch for each of its rows, beyond one row group per input: twice those of an ordinary span.
+const READ_AHEAD_BYTES_PER_ROW: u64 = 100;
 
-/// Fetches further row groups until about two row groups of rows lie below the limit, and returns that limit.
+fn rows_below(inputs: &[Input<'_>], bound: Bound) -> u64 {
+    inputs.iter().map(|input| input.rows_below(bound)).sum()
+}
+
+/// Fetches further row groups until the rows below the limit fill a row group, and returns that limit.
 ///
 /// The inputs' row groups end at unrelated trace ids, so a batch up to the nearest end would often be short. Row groups
 /// would then be half full, and a scan of the block would take twice the requests.
 async fn read_ahead(inputs: &mut [Input<'_>], mut limit: Bound, target: u64) -> Result<Bound> {
-    let wanted = target.min(2 * u64::from(ROW_GROUP_ROWS));
-    for _ in 0..READ_AHEAD_MAX {
-        let rows: u64 = inputs.iter().map(|input| input.rows_below(limit)).sum();
-        let nearest = inputs.iter_mut().find(|input| input.unread_from() == limit);
-        let Some(nearest) = nearest.filter(|_| limit.is_some() && rows < wanted) else {
+    let (wanted, mut fetched) = (target.min(MERGED_ROW_GROUP_ROWS.into()), 0);
+    while limit.is_some() && fetched < target * READ_AHEAD_BYTES_PER_ROW && rows_below(inputs, limit) < wanted {
+        let Some(nearest) = inputs.iter_mut().find(|input| input.unread_from() == limit) else {
             break;
         };
-        nearest.open_next().await?;
+        fetched += nearest.open_next().await?;
         limit = inputs.iter().filter_map(Input::unread_from).min();
     }
     Ok(limit)
 }
 
+/// The most rows of the next batch: whole row groups, unless it is the last or has too few rows for one.
+fn batch_rows(inputs: &[Input<'_>], limit: Bound, target: u64) -> u64 {
+    let (available, group) = (rows_below(inputs, limit), u64::from(MERGED_ROW_GROUP_ROWS));
+    let is_last = limit.is_none() && available <= target;
+    match available.min(target) / group {
+        groups if groups > 0 && !is_last => groups * group,
+        _ => target,
+    }
+}
+
 /// The largest bound that keeps a batch within `target` rows and does not exceed `limit`. Includes at least one trace.
 fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
-    let rows = |bound: Bound| inputs.iter().map(|i| i.rows_below(bound)).sum::<u64>();
+    let rows = |bound: Bound| rows_below(inputs, bound);
     if rows(limit) <= target {
         return limit;
     }
@@ -185,7 +196,7 @@ fn write_batch<W: Write + Send>(
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let folded = Folded::of(&views)?;
     let views = folded.after(&views);
-    let mut layout = order::lay_out(&views, &folded.replaced, Duplicates::Drop);
+    let mut layout = order::lay_out(&views, &folded.replaced, Duplicates::Drop, MERGED_ROW_GROUP_ROWS);
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
     Ok(deferred.or(bound))
@@ -245,7 +256,8 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    async fn open_next(&mut self) -> Result<()> {
+    /// Returns the bytes that were fetched.
+    async fn open_next(&mut self) -> Result<u64> {
         let whole = |rows: &RowGroup| rows.verify().map(|()| rows.clone());
         let rows = self.block.read_row_group(self.next_group, Columns::All, whole).await?;
         self.next_group += 1;
@@ -254,13 +266,14 @@ impl<'a> Input<'a> {
             .map(|t| ordinals.partition_point(|o| *o < t) as u32)
             .collect();
         starts.push(ordinals.len() as u32);
+        let bytes = rows.bytes() as u64;
         self.open.push_back(OpenGroup {
             rows,
             ids,
             starts,
             next_row: 0,
         });
-        Ok(())
+        Ok(bytes)
     }
 
     fn consume(&mut self, bound: Bound) {

@@ -13,7 +13,7 @@ mod tests;
 use model::TraceId;
 use model::tree::{Linker, Node};
 
-use crate::format::{ROW_GROUP_ROWS, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
+use crate::format::{ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
 use crate::parts::COPIES_MAX;
 use crate::rows::RowsView;
 
@@ -83,13 +83,13 @@ impl Layout {
         &self.traces[group.first_trace as usize..group.end_trace as usize]
     }
 
-    /// Removes the last row group if it is at most half full and not the only one, and returns its first trace; its
+    /// Removes the last row group if it has at most half the rows of the one before it, and returns its first trace; its
     /// rows are written with the next batch. A piece of a split trace is never removed.
     pub(crate) fn defer_small_group(&mut self) -> Option<TraceId> {
         let [.., before, last] = self.groups.as_slice() else {
             return None;
         };
-        if last.rows() > ROW_GROUP_ROWS / 2 || before.end_trace > last.first_trace {
+        if last.rows() > before.rows() / 2 || before.end_trace > last.first_trace {
             return None;
         }
         let (start, first_trace) = (last.start, last.first_trace as usize);
@@ -125,8 +125,8 @@ struct Scratch {
     place: Vec<u32>,
 }
 
-/// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups.
-pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Duplicates) -> Layout {
+/// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups of `group_rows`.
+pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Duplicates, group_rows: u32) -> Layout {
     let total: usize = sources.iter().map(RowsView::len).sum();
     let (ids, ranks) = rank_traces(sources);
     let (buckets, bounds) = bucket_rows(sources, &ranks, ids.len(), total);
@@ -159,7 +159,7 @@ pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Du
         };
         place_trace(*id, &mut scratch, kind, &mut layout);
     }
-    fill_groups(sources, &mut layout);
+    fill_groups(sources, &mut layout, group_rows);
     layout
 }
 
@@ -466,15 +466,15 @@ fn link(scratch: &mut Scratch, kind: impl Fn(&Node) -> u8) {
 }
 
 /// Divides the ordered traces into row groups.
-fn fill_groups(sources: &[RowsView<'_>], layout: &mut Layout) {
-    let weights = text_weights(sources, layout);
+fn fill_groups(sources: &[RowsView<'_>], layout: &mut Layout, group_rows: u32) {
+    let weights = text_weights(sources, layout, group_rows);
     let weight = |from: u32, to: u32| weights.as_ref().map_or(0, |w| w[to as usize] - w[from as usize]);
     let mut open: Option<Group> = None;
     for t in 0..layout.traces.len() {
         let TraceSlot { start, end, .. } = layout.traces[t];
         let t = t as u32;
         if let Some(group) = open
-            && (end - group.start > ROW_GROUP_ROWS || weight(group.start, end) > ROW_GROUP_TEXT_BYTES)
+            && (end - group.start > group_rows || weight(group.start, end) > ROW_GROUP_TEXT_BYTES)
         {
             layout.groups.push(group);
             open = None;
@@ -521,12 +521,12 @@ fn cut(layout: &mut Layout, from: u32, to: u32) {
 }
 
 /// Prefix sums of string bytes by position; `None` if the strings are small enough that row counts alone decide.
-fn text_weights(sources: &[RowsView<'_>], layout: &Layout) -> Option<Vec<u64>> {
+fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> Option<Vec<u64>> {
     let total: usize = sources
         .iter()
         .map(|s| texts(s).map(|(_, text)| text.bytes.len()).sum::<usize>())
         .sum();
-    if (total as u64) * u64::from(ROW_GROUP_ROWS) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
+    if (total as u64) * u64::from(group_rows) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
         return None;
     }
     let mut sums = vec![0u64; layout.rows() + 1];

@@ -18,9 +18,9 @@ use object_store::{ObjectStore, ObjectStoreExt};
 
 use crate::error::{Error, Kind, Result};
 
-/// Two ranges closer than this are coalesced into one read. A request costs about as much as reading 256 KiB, at the
-/// first-byte latency and the 10-20 MB/s of a busy connection to S3; a smaller limit only causes more requests.
-pub const GAP_BYTES_MAX: u64 = 256 << 10;
+/// Two ranges closer than this are coalesced into one read. The wait for a first byte from S3 is worth one to two
+/// megabytes of a connection, and the columns that filters read lie within one megabyte of a merged row group.
+pub const GAP_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads byte ranges of objects.
 pub trait RangeReader: Debug + Send + Sync {

@@ -40,7 +40,7 @@ use crate::batch::{EncodedBatch, GroupStats, encode_batch};
 use crate::bloom;
 use crate::encode::{Chunker, EncodedChunk};
 use crate::error::{Error, Result, check_limit};
-use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
+use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks};
 use crate::order::{self, Duplicates, Group, Layout};
 use crate::page::{Compress, Encoding};
@@ -155,7 +155,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 limit: u32::MAX.into(),
             });
         }
-        let layout = order::lay_out(sources, left_out, Duplicates::Keep);
+        let layout = order::lay_out(sources, left_out, Duplicates::Keep, ROW_GROUP_ROWS);
         self.append_laid_out(sources, &layout)
     }
 

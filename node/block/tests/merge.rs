@@ -75,13 +75,13 @@ fn row_groups_are_full_although_those_of_the_inputs_end_at_different_traces() {
     let (bytes, block) = merged(&[0, 1, 2].map(input), MergeOptions::default().batch_rows);
     let opened = open(&bytes, &block, 0).unwrap();
     let sizes: Vec<u32> = opened.index().fences().iter().map(|fence| fence.rows).collect();
-    assert_eq!((sizes.len(), sizes.iter().sum::<u32>()), (4, 240_000), "{sizes:?}");
+    assert_eq!((sizes.len(), sizes.iter().sum::<u32>()), (2, 240_000), "{sizes:?}");
 }
 
 #[test]
 fn rows_deferred_to_the_next_batch_are_not_lost() {
     let tenant = tenant("t");
-    let rows = block::format::ROW_GROUP_ROWS;
+    let rows = block::format::MERGED_ROW_GROUP_ROWS;
     let spans = sample_spans(2 * rows as usize + 20_000);
     let tables: Vec<SpanTable> = spans.chunks(60_000).map(table).collect();
     let blocks: Vec<_> = tables.iter().map(|t| write(&[(&tenant, &[t])])).collect();

@@ -30,7 +30,7 @@ use crate::snapshot::Snapshot;
 /// The spans of a sample: a quarter of a second for a rate, and a few seconds for `compare()`.
 const SAMPLE_SPANS: u64 = 10_000_000;
 /// The spans that a block is assumed to add to a sample at least: one full row group.
-const ROW_GROUP_SPANS: f64 = 65_536.0;
+const ROW_GROUP_SPANS: f64 = block::format::MERGED_ROW_GROUP_ROWS as f64;
 
 /// The share of the stored spans that an estimate should read; `None` if the query is to be scanned in full.
 pub fn share(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan, limits: &Limits) -> Option<f64> {

@@ -18,8 +18,8 @@ use twox_hash::XxHash3_64;
 
 use crate::store::Store;
 
-/// Longer ranges are not cached: they are entire row groups, which merges and trace lookups read once.
-pub const CACHED_RANGE_MAX: u64 = 4 << 20;
+/// Longer ranges are not cached: they are unusually large row groups, which merges and trace lookups read once.
+pub const CACHED_RANGE_MAX: u64 = 8 << 20;
 /// The typical size of a range, used to estimate the number of cache entries.
 pub(crate) const TYPICAL_BYTES: u64 = 64 << 10;
 

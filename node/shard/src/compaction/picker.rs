@@ -37,7 +37,7 @@ use catalog::{BlockRecord, CatalogView};
 use crate::hash_cell::{HashCell, depth_for, depth_of_shards};
 
 /// Maximum number of spans per block. A trace lookup costs the same in a block of any size; with ten million spans a
-/// block is about 430 MB, is read by a hundred and fifty jobs, and an hour of 30,000 spans a second is a dozen blocks.
+/// block is about 430 MB, is read by eighty jobs, and an hour of 30,000 spans a second is a dozen blocks.
 pub const BLOCK_SPANS_MAX: u64 = 10_000_000;
 /// The number of blocks of one size class that triggers a merge. With 8, a span is written about twice before its
 /// window closes.

@@ -16,7 +16,6 @@ pub(crate) const FLUSH_SPANS: u64 = 260_000;
 pub(crate) const FLUSH_SECONDS: u64 = 120;
 pub(crate) const SPAN_BYTES: u64 = 46;
 pub(crate) const SPANS_PER_TRACE: u64 = 10;
-pub(crate) const ROW_GROUP_SPANS: u64 = 65_536;
 pub(crate) const FILTER_BYTES_PER_TRACE: u64 = 4;
 /// Bytes of a large trace-id index for each entry.
 pub(crate) const ENTRY_BYTES: u64 = 5;

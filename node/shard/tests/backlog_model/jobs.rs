@@ -216,7 +216,7 @@ impl Jobs {
         let (announce, object) = storage.upload(id, Store::merged_key(&job.tenant, id), job.bytes());
         let spans = job.inputs.iter().map(|input| input.spans).sum();
         let extent = BlockExtent::merged(job.inputs.iter().map(|input| &**input));
-        let record = storage.block(&job.tenant, id, spans, extent);
+        let record = storage.block(&job.tenant, id, spans, block::format::MERGED_ROW_GROUP_ROWS, extent);
         let replace = Command::Replace {
             old,
             objects: vec![object],

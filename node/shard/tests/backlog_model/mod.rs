@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use block::format::ROW_GROUP_ROWS;
 use catalog::{
     BlockExtent, BlockRecord, ByteRange, Catalog, Command, GroupKey, LogRange, ObjectId, ObjectRecord, RingTime,
     SplitTraces,
@@ -33,8 +34,7 @@ use vivace_shard::retention::{DELETES_IN_FLIGHT, Retention, Safeguards};
 use vivace_shard::store::Store;
 
 use self::costs::{
-    Cost, FILTER_BYTES_PER_TRACE, FLUSH_SECONDS, FLUSH_SPANS, REQUEST_SECONDS, ROW_GROUP_SPANS, Requests, SPAN_BYTES,
-    SPANS_PER_TRACE,
+    Cost, FILTER_BYTES_PER_TRACE, FLUSH_SECONDS, FLUSH_SPANS, REQUEST_SECONDS, Requests, SPAN_BYTES, SPANS_PER_TRACE,
 };
 use self::jobs::Jobs;
 
@@ -127,14 +127,21 @@ impl Storage {
         (Command::Announce { object: id }, record)
     }
 
-    /// The record of a block whose spans cover `extent`.
-    fn block(&mut self, tenant: &TenantId, object: ObjectId, spans: u64, extent: BlockExtent) -> BlockRecord {
+    /// The record of a block whose spans cover `extent`, in row groups of so many `rows`.
+    fn block(
+        &mut self,
+        tenant: &TenantId,
+        object: ObjectId,
+        spans: u64,
+        rows: u32,
+        extent: BlockExtent,
+    ) -> BlockRecord {
         let times = extent.times.intervals();
         BlockRecord {
             id: self.new_id(),
             tenant: tenant.clone(),
             object,
-            row_groups: 0..u32::try_from(spans.div_ceil(ROW_GROUP_SPANS)).unwrap(),
+            row_groups: 0..u32::try_from(spans.div_ceil(rows.into())).unwrap(),
             bloom: ByteRange::default(),
             index: ByteRange::default(),
             bytes: spans * SPAN_BYTES,
@@ -282,7 +289,7 @@ impl Model {
             };
             let (tenants, spans) = (self.tenants.iter(), spans / self.cluster.tenants);
             let records: Vec<_> = tenants
-                .map(|tenant| self.storage.block(tenant, id, spans, extent.clone()))
+                .map(|tenant| self.storage.block(tenant, id, spans, ROW_GROUP_ROWS, extent.clone()))
                 .collect();
             records.iter().for_each(|record| self.jobs.note_added(record));
             let object = Some(object);
