@@ -64,7 +64,6 @@ impl<'a> TableChunk<'a> {
                 let codes = table.status().iter().map(|status| i64::from(status.saturating_sub(1)));
                 ints(codes.collect())
             }
-            ColumnRef::Start => ints(starts.iter().map(|start| start.cast_signed()).collect()),
             ColumnRef::Events
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
@@ -87,6 +86,7 @@ impl<'a> TableChunk<'a> {
                 key: key.as_bytes(),
             })?,
             ColumnRef::Name
+            | ColumnRef::Start
             | ColumnRef::StatusMessage
             | ColumnRef::Duration
             | ColumnRef::TraceState
@@ -111,6 +111,7 @@ impl<'a> TableChunk<'a> {
                 ids: table.name(),
                 dict: table.names().view(),
             }),
+            ColumnRef::Start => all(Values::Int(zerocopy::transmute_ref!(table.start_unix_nanos()))),
             ColumnRef::Duration => all(Values::Int(table.duration_nanos())),
             ColumnRef::SpanId => all(Values::Fixed8(table.span_id())),
             ColumnRef::ParentSpanId => all(Values::Fixed8(table.parent_span_id())),

@@ -63,6 +63,8 @@ pub(crate) struct ScanPlanner<'a> {
     inside: Vec<Arc<BlockRecord>>,
     taken: usize,
     stages: usize,
+    /// Set by [`ScanPlanner::tails_first`]: the spooled blocks, opened.
+    scanned_spooled: Option<Vec<Arc<OpenBlock>>>,
     /// Whether every block within an hour is checked for parts of traces. Older records may not list the times of all
     /// blocks with which they share traces, and a deletion must not depend on that list.
     checks_all_neighbours: bool,
@@ -99,6 +101,7 @@ impl<'a> ScanPlanner<'a> {
             inside,
             taken: 0,
             stages: 0,
+            scanned_spooled: None,
             split_tails: HashSet::new(),
             scanned_outside: HashSet::new(),
             compared: Vec::new(),
@@ -121,16 +124,16 @@ impl<'a> ScanPlanner<'a> {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
         }
         let mut stage = Stage {
-            number: self.stages,
+            number: self.stages + usize::from(self.scanned_spooled.is_some()),
             later: self.inside.get(self.taken).map(|record| latest(record, self.window)),
             ..Stage::default()
         };
         let mut spooled = Vec::new();
         if is_first {
-            spooled = self.add_tails(&mut jobs, &mut missing).await;
-            if self.split_handling != SplitTraceHandling::Ignore {
-                self.split_tails = shared_by_parts(self.snapshot);
-            }
+            spooled = match self.scanned_spooled.clone() {
+                Some(spooled) => spooled,
+                None => self.add_tails(&mut jobs, &mut missing).await,
+            };
         }
         match self.split_handling {
             SplitTraceHandling::Ignore => {}
@@ -152,14 +155,40 @@ impl<'a> ScanPlanner<'a> {
                 stage.places = Arc::new(JoinedPlaces { records, spooled });
             }
         }
-        jobs.sort_by_cached_key(|job| Reverse(job.latest_start()));
-        // Blocks that could not be opened count as jobs too.
-        missing.sort();
-        missing.dedup();
-        stats.jobs += u32::try_from(missing.len()).unwrap_or(u32::MAX);
-        stats.missing.extend(missing);
+        report(missing, stats);
         self.stages += 1;
-        Some((jobs, stage))
+        Some((newest_jobs_first(jobs), stage))
+    }
+
+    /// A stage of the tails alone, before all others, so that a search with enough live matches opens no block. `None`
+    /// unless the tails' split traces are known already: at a leader, and where there are no tails.
+    pub(crate) async fn tails_first(&mut self, stats: &mut ScanStats) -> Option<(Vec<Job>, Stage)> {
+        let snapshot = self.snapshot;
+        let Some(shared) = &snapshot.only_in_blocks else {
+            let stage = Stage {
+                later: Some(latest(self.inside.first()?, self.window)),
+                ..Stage::default()
+            };
+            self.scanned_spooled = Some(snapshot.tails.is_empty().then(Vec::new)?);
+            return Some((Vec::new(), stage));
+        };
+        // The leader's blocks outside the window count too: they may hold the matching spans of its traces.
+        let later = snapshot.blocks().map(|record| record.max_unix_nanos).max()?;
+        let (mut jobs, mut missing) = (Vec::new(), Vec::new());
+        let spooled = self.add_tails(&mut jobs, &mut missing).await;
+        report(missing, stats);
+        self.scanned_spooled = Some(spooled.clone());
+        let records = snapshot.blocks().cloned().collect();
+        let stage = Stage {
+            number: 0,
+            split: SplitSet {
+                tail: self.split_tails.iter().chain(&**shared).copied().collect(),
+                ..SplitSet::default()
+            },
+            places: Arc::new(JoinedPlaces { records, spooled }),
+            later: Some(later),
+        };
+        Some((newest_jobs_first(jobs), stage))
     }
 
     /// Restricts the scan to these blocks; call it before the first stage. Other blocks are still read for parts of
@@ -173,6 +202,9 @@ impl<'a> ScanPlanner<'a> {
     /// Extrapolates the bytes read so far to all blocks in the window, and fails early if the query would far exceed
     /// its limit.
     pub(crate) fn check_projected_bytes(&self, budget: &Budget) -> query::Result<()> {
+        if self.taken == 0 {
+            return Ok(());
+        }
         let bytes = |records: &[Arc<BlockRecord>]| records.iter().map(|record| record.bytes).sum();
         budget.foresee_bytes(bytes(&self.inside[..self.taken]), bytes(&self.inside))
     }
@@ -185,7 +217,10 @@ impl<'a> ScanPlanner<'a> {
     }
 
     /// Adds jobs for the live tables and spooled blocks in or near the window. Returns the spooled blocks, opened.
-    async fn add_tails(&self, jobs: &mut Vec<Job>, missing: &mut Vec<String>) -> Vec<Arc<OpenBlock>> {
+    async fn add_tails(&mut self, jobs: &mut Vec<Job>, missing: &mut Vec<String>) -> Vec<Arc<OpenBlock>> {
+        if self.split_handling != SplitTraceHandling::Ignore {
+            self.split_tails = shared_by_parts(self.snapshot);
+        }
         let near = match self.split_handling {
             SplitTraceHandling::Join => JOINED_WITHIN_NANOS,
             SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => 0,
@@ -386,6 +421,19 @@ impl<'a> ScanPlanner<'a> {
         });
         readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
     }
+}
+
+fn newest_jobs_first(mut jobs: Vec<Job>) -> Vec<Job> {
+    jobs.sort_by_cached_key(|job| Reverse(job.latest_start()));
+    jobs
+}
+
+/// Reports blocks that could not be opened. They count as jobs too.
+fn report(mut missing: Vec<String>, stats: &mut ScanStats) {
+    missing.sort();
+    missing.dedup();
+    stats.jobs += u32::try_from(missing.len()).unwrap_or(u32::MAX);
+    stats.missing.extend(missing);
 }
 
 /// The blocks in `window`, in the order in which they are scanned.

@@ -132,7 +132,11 @@ async fn search_once(
     } else {
         let window = plan.window();
         let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
-        while let Some((jobs, stage)) = planner.next(&mut stats).await {
+        let mut tails = planner.tails_first(&mut stats).await;
+        while let Some((jobs, stage)) = match tails.take() {
+            None => planner.next(&mut stats).await,
+            tails => tails,
+        } {
             let later = stage.later;
             search.stages.enter(stage);
             executor::run(snapshot, context, &search, jobs, &mut stats).await?;

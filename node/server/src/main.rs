@@ -18,20 +18,8 @@ use server::context::NodeContext;
 use server::node::Node;
 use server::process::clock::SystemClock;
 
-// Tables of live spans grow by doubling and are freed all at once. jemalloc keeps the freed pages for the next table,
-// which saves the kernel from zeroing them again, and needs half as much memory for this as mimalloc.
 #[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// jemalloc's options: background threads return pages after half a second. By default it waits ten seconds and purges
-/// only during an allocation. A node under heavy queries then needs 390 MB instead of 510, at no cost in CPU.
-// SAFETY: jemalloc declares this symbol as a weak `const char *` for programs to replace, and only reads it. A reference
-// to an array is a thin pointer, and this array ends with NUL.
-#[cfg(feature = "jemalloc")]
-#[expect(unsafe_code, reason = "`cargo install` reads no variables from .cargo/config.toml")]
-#[unsafe(export_name = "_rjem_malloc_conf")]
-static ALLOCATOR_OPTIONS: &[u8; 59] = b"background_thread:true,dirty_decay_ms:500,muzzy_decay_ms:0\0";
+mod allocator;
 
 fn main() {
     server_base::set_revision(server::REVISION);
@@ -79,6 +67,8 @@ fn run(command: Command) -> anyhow::Result<()> {
                 }
                 return Ok(writeln!(out, "settings are valid")?);
             }
+            #[cfg(feature = "jemalloc")]
+            allocator::tune_for(server::process::memory::available());
             let (runtime, query_runtime) = (runtime()?, server::process::cpu::query_runtime()?);
             let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone(), out));
             // Threads of cancelled queries are not waited for.

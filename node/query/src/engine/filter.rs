@@ -433,6 +433,12 @@ impl<'v> BoundMatcher<'v> {
                 let absent = wanted(Verdict::Absent);
                 RowSet::from_values_within(ids, within, |id| table.get(id as usize).copied().unwrap_or(absent))
             }
+            Values::Int(values) if matches!(self.logical_type, LogicalType::Status | LogicalType::Kind) => {
+                let is_wanted = |code: i64| wanted(Verdict::of(self.accepts_int(code)));
+                let by_code = [0, 1, 2, 3, 4, 5].map(is_wanted);
+                let known = |code: i64| by_code.get(usize::try_from(code).ok()?).copied();
+                RowSet::from_values_within(values, within, |code| known(code).unwrap_or_else(|| is_wanted(code)))
+            }
             Values::Int(values) => {
                 let (yes, no) = (wanted(Verdict::Yes), wanted(Verdict::No));
                 let memo = RefCell::new(HashMap::new());

@@ -473,6 +473,25 @@ async fn parts_that_lie_hours_before_the_live_ones_are_joined_as_on_one_node() {
     }
 }
 
+/// Thirty matches begin in blocks and have the newest live spans; sixty later ones are live.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_with_enough_live_matches_opens_no_block() {
+    let mut cluster = Cluster::new(3);
+    cluster.send(&Vec::from_iter((0..30).map(|trace| span(trace, 0, 0, 1, 4))));
+    cluster.flush(u32::MAX).await;
+    cluster.send(&Vec::from_iter((0..30).map(|trace| span(trace, 1, 0, 9, 1))));
+    cluster.send(&Vec::from_iter((30..90).map(|trace| span(trace, 0, 0, 5, 4))));
+    for (limit, is_any_open) in [(5, false), (61, true)] {
+        let plan = search_plan("{ status = error }", TimeRange::ALWAYS, limit);
+        let [_, snapshot] = cluster.snapshots(Some(RemotePlan::Search(Arc::clone(&plan)))).await;
+        let answer = search::search::search(&snapshot, &plan, &cluster.context(), None).await;
+        let is_open = |record: &Arc<catalog::BlockRecord>| cluster.fixture.blocks.cached(record.id).is_some();
+        let found = (answer.unwrap().traces.len(), snapshot.blocks().any(is_open));
+        assert_eq!(found, (limit, is_any_open));
+    }
+    cluster.check_searches(TimeRange::ALWAYS, 5).await;
+}
+
 /// The bytes of the messages for a search and a metrics query, with `count` live spans in each of 200 traces.
 async fn bytes_between_nodes(count: u8) -> usize {
     let mut cluster = Cluster::new(3);
