@@ -37,6 +37,7 @@
 )]
 
 pub mod admin_api;
+mod background;
 mod membership;
 pub mod platform;
 mod read;
@@ -57,9 +58,6 @@ use object_store::ObjectStore;
 use settings::NodeSettings;
 use shard::catalog_client::CatalogClient as _;
 use shard::rebuild::Rebuilt;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use wal::Wal;
 
 // The modules import each other as `crate::node::…` and the shared ones as `crate::peer::…`.
@@ -74,6 +72,7 @@ use crate::process::memory;
 use crate::span_metrics::remote_write::RemoteWrite;
 use admin_api::Admin;
 use admin_api::observer::Observer;
+pub(crate) use background::Background;
 use membership::Membership;
 use membership::members::NodeInfo;
 use platform::Platform;
@@ -104,29 +103,6 @@ pub struct Node {
     admin_address: Option<SocketAddr>,
     remote_write: Arc<RemoteWrite>,
     background: Background,
-}
-
-/// Tasks that run until the node is closed.
-#[derive(Debug, Default)]
-pub(crate) struct Background {
-    pub(crate) stop: CancellationToken,
-    tasks: TaskTracker,
-}
-
-impl Background {
-    /// Spawns the task that `make` returns. The task must end soon after its token is cancelled.
-    pub(crate) fn spawn<F>(&self, make: impl FnOnce(CancellationToken) -> F) -> JoinHandle<F::Output>
-    where
-        F: Future<Output: Send + 'static> + Send + 'static,
-    {
-        self.tasks.spawn(make(self.stop.clone()))
-    }
-
-    async fn close(self) {
-        self.stop.cancel();
-        self.tasks.close();
-        self.tasks.wait().await;
-    }
 }
 
 impl std::fmt::Debug for Node {
