@@ -79,7 +79,7 @@ section! {
     }
 }
 
-const TICK: Period = Period::millis(100);
+const TICK: Period = Period::millis(150);
 
 fn is_default_tick(tick: &Period) -> bool {
     *tick == TICK
