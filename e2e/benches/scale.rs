@@ -4,15 +4,15 @@
 //!
 //! | kind | load | reports |
 //! |---|---|---|
-//! | `collector` | 10,000 spans/s in batches of 512, to all nodes in turn | CPU, traffic, syncs, requests, waits, idling, a first search |
+//! | `collector` | 10,000 spans/s in batches of 512, to all nodes in turn | CPU, traffic, syncs, requests, waits, merges, idling, a first search |
 //! | `sdk` | the same rate in batches of 6 to 18, over 240 connections | the same |
 //! | `erase` | as `collector`, with an `erase` rule | the same |
 //! | `level` | as `collector`, with 2,500 spans/s for each node | the same; the cost of a span should not grow |
-//! | `merge` | as `collector`, with blocks of five seconds | the same, and each node's share of merging |
+//! | `merge` | as `collector`, with blocks of five seconds | the same; merges should be spread evenly |
 //!
-//! Nodes are processes in three zones, with three copies, TLS and a counting S3 server. Every shard flushes at least
-//! once during a run, and that CPU is counted. `VIVACE_BIN` names the program, which also sends the spans;
-//! `VIVACE_BASELINE_BIN` names another to measure in turns with it. `VIVACE_BENCH_SECONDS` is the length of a run (120),
+//! Nodes are processes in three zones, with three copies, TLS and a counting S3 server. Flushes and merges are
+//! counted: five minutes are needed until clusters of every size have merged most of their blocks. `VIVACE_BIN` names the program, which also sends the spans;
+//! `VIVACE_BASELINE_BIN` names another to measure in turns with it. `VIVACE_BENCH_SECONDS` is the length of a run (300),
 //! and `VIVACE_BENCH_SETTINGS` holds further sections of settings, as JSON. Needs `ss` (iproute2). No result is asserted.
 
 #[path = "scale/meter.rs"]
@@ -34,14 +34,18 @@ use meter::Reading;
 use nodes::{Cluster, number};
 
 const RUNS: &str = "collector/1 collector/3 collector/6 collector/12 sdk/1 sdk/3 erase/3 level/3 level/12 merge/6";
-const IDLE: Duration = Duration::from_secs(15);
+const IDLE_MAX: Duration = Duration::from_secs(15);
+/// Until senders are connected and the pacers hold writes.
+const WARM_UP: Duration = Duration::from_secs(8);
+/// A log writes its spare segment once, after its first 4 MiB: this many spans for each node, in three copies.
+const FIRST_SPANS: usize = 25_000;
 const SEARCH: &str = "%7Bstatus%3Derror%7D";
 
 fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let bin = vivace_bin().map_err(|why| anyhow::anyhow!("{why}"))?;
     let baseline = std::env::var_os("VIVACE_BASELINE_BIN").map(PathBuf::from);
-    let seconds = std::env::var("VIVACE_BENCH_SECONDS").map_or(Ok(120), |text| text.parse());
+    let seconds = std::env::var("VIVACE_BENCH_SECONDS").map_or(Ok(300), |text| text.parse());
     let seconds = seconds.context("VIVACE_BENCH_SECONDS")?;
     let mut runs: Vec<String> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
     if runs.is_empty() {
@@ -110,7 +114,7 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     let read = || Reading::take(&cluster, &bucket);
 
     let before = read().await?;
-    tokio::time::sleep(IDLE).await;
+    tokio::time::sleep(IDLE_MAX.min(Duration::from_secs(seconds) / 8)).await;
     let idle = read().await?.since(&before);
     println!(
         "  idle: {:.1} millicores a node, {:.1} kB/s and {:.0} packets/s between all nodes",
@@ -120,13 +124,16 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     );
 
     let rate = if kind == "level" { 2_500 * nodes } else { 10_000 };
-    // A log writes its spare segment once, after its first 4 MiB.
-    let warm_up = Duration::from_secs((4 + 25_000 * nodes / rate).max(8) as u64);
     let endpoints = cluster.nodes.iter().flatten().map(|node| node.otlp_grpc.to_string());
+    let endpoints = endpoints.collect::<Vec<_>>().join(",");
+    let first = format!(
+        "--endpoint {endpoints} --spans {} --history 10s --seed 1000 --connections 48 --in-flight 1",
+        FIRST_SPANS * nodes
+    );
+    nodes::load(sender, &first.split(' ').collect::<Vec<_>>()).await?;
     let args = format!(
-        "--endpoint {} --rate {rate} --duration {}s --in-flight 1 --sender {}",
-        endpoints.collect::<Vec<_>>().join(","),
-        seconds + warm_up.as_secs(),
+        "--endpoint {endpoints} --rate {rate} --duration {}s --in-flight 1 --sender {}",
+        seconds + WARM_UP.as_secs(),
         match kind {
             "sdk" => "sdk --connections 240",
             _ => "collector --connections 48",
@@ -134,21 +141,19 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     );
     let args: Vec<&str> = args.split(' ').collect();
     let warmed_up = async {
-        tokio::time::sleep(warm_up).await;
+        tokio::time::sleep(WARM_UP).await;
         read().await
     };
     let (report, before) = tokio::try_join!(nodes::load(sender, &args), warmed_up)?;
     let load = read().await?.since(&before);
     let cpu = print_load(&load, &report);
-    if kind == "merge" {
-        let merged = load.metric("vivace_compaction_bytes_in_total");
-        let (all, most) = (merged.iter().sum::<f64>(), merged.iter().copied().fold(0.0, f64::max));
-        println!(
-            "  merged {:.0} MB; the busiest node's share: {:.2}",
-            all / 1e6,
-            most / all
-        );
-    }
+    let merged = load.metric("vivace_compaction_bytes_in_total");
+    let (all, most) = (merged.iter().sum::<f64>(), merged.iter().copied().fold(0.0, f64::max));
+    println!(
+        "  merged: {:.0} bytes per span; the busiest node's share: {:.2}",
+        all / load.spans(),
+        most / all.max(1.0)
+    );
 
     let node = cluster.nodes.last().and_then(Option::as_ref).context("no node")?;
     let search = async {
