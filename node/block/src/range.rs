@@ -19,7 +19,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use crate::error::{Error, Kind, Result};
 
 /// Two ranges closer than this are coalesced into one read. The wait for a first byte from S3 is worth one to two
-/// megabytes of a connection, and the columns that filters read lie within one megabyte of a merged row group.
+/// megabytes of a connection.
 pub const GAP_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads byte ranges of objects.
