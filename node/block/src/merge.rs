@@ -6,8 +6,8 @@
 //! parts of a span are folded. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
-//! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs. A merge is CPU-bound
-//! and may run for seconds without yielding, so run it on a blocking thread.
+//! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
+//! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
 use std::collections::VecDeque;
 use std::io::Write;
