@@ -4,12 +4,31 @@
 //! Only certain or very likely reads are announced: the columns of filters, groups and measured values. Reads that
 //! depend on the surviving rows are announced once those are known.
 
+use super::context::service_column;
 use super::read::intrinsic_column;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
 use crate::source::{ColumnRef, Expected};
 
 impl Expected {
+    /// The columns from which an intrinsic without a column of its own is computed.
+    pub(crate) fn computed(which: Intrinsic) -> Self {
+        let mut columns = vec![ColumnRef::ParentSpanId];
+        match which {
+            Intrinsic::TraceId => return Self::default(),
+            Intrinsic::TraceDuration => columns.extend([ColumnRef::Start, ColumnRef::Duration]),
+            Intrinsic::RootName => columns.extend([ColumnRef::Start, ColumnRef::Duration, ColumnRef::Name]),
+            Intrinsic::RootService => columns.extend([ColumnRef::Start, ColumnRef::Duration, service_column()]),
+            _ => {}
+        }
+        Self {
+            columns,
+            traces: true,
+            structure: true,
+            ..Self::default()
+        }
+    }
+
     /// Adds the columns that these fields read.
     pub(crate) fn fields<'f>(&mut self, fields: impl IntoIterator<Item = &'f Field>) {
         for field in fields {

@@ -9,7 +9,7 @@ use super::tree::{NONE, Tree};
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
-use crate::source::ColumnRef;
+use crate::source::{ColumnRef, Expected};
 use crate::value::Static;
 
 /// Where the values of one field come from.
@@ -106,7 +106,10 @@ impl<'c> Reader<'c> {
                         missing,
                     }
                 }
-                None => Reader::Computed(*which),
+                None => {
+                    ctx.chunk.expect(&Expected::computed(*which))?;
+                    Reader::Computed(*which)
+                }
             },
             Name::Any(_) => return Err(Error::invalid("any attribute can only be a condition of a filter")),
         })

@@ -263,6 +263,11 @@ async fn columns_of_a_row_group_are_fetched_in_one_request() {
     for (query, limit) in [
         ("{ span.flavour = \"nowhere\" && kind != client }", 3 * blocks),
         ("{ name = \"op-1\" && kind != client }", 4 * blocks),
+        // The trace ids are read first, to find the split traces.
+        ("{ traceDuration > 100h }", 4 * blocks),
+        ("{ rootName = \"nowhere\" }", 4 * blocks),
+        ("{ rootServiceName = \"nowhere\" }", 4 * blocks),
+        ("{ span:childCount > 1000 }", 4 * blocks),
     ] {
         fixture.close_blocks();
         store.take();
