@@ -1,12 +1,12 @@
 //! The Raft snapshot file of one group, the basis of log compaction. It holds the newest snapshot and is replaced
 //! atomically.
 //!
-//! A snapshot is small (a watermark and dedup headers, or the ring's state of at most 20 MB), so it is written in one
-//! write beside the log: to a temporary name, synced, renamed, directory synced. Only then may the log below it be
-//! purged.
+//! A snapshot (a watermark and dedup headers, or the ring's state) is written in one write beside the log: to a
+//! temporary name, synced, renamed, directory synced. Only then may the log below it be purged.
 //!
 //! Invariants:
 //! - The file under the group's name is complete. A power failure at any step leaves the old or the new snapshot.
+//! - Whatever was stored is loaded, however large: the log below it is gone.
 //! - The snapshot never regresses: one at or below the current index is not written. A slow builder that finishes after
 //!   a newer snapshot was installed from the leader therefore changes nothing.
 //! - A snapshot from the leader is on disk before it is passed to openraft, which stops the group if an install fails.
@@ -27,9 +27,6 @@ use crate::codec::{decode_snapshot, encode_snapshot};
 use crate::error::ConsensusError;
 use crate::payload::GroupId;
 use crate::raft::{SnapshotMeta, index_of};
-
-/// Maximum size of a snapshot file that is loaded: ten times the ring's maximum size.
-const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The newest snapshot of one group, on disk.
 pub(crate) struct SnapshotFile {
@@ -196,12 +193,6 @@ impl SnapshotFile {
     fn load(&self) -> io::Result<(SnapshotMeta, Bytes)> {
         let file = self.vfs.open(&self.path())?;
         let length = file.len()?;
-        if length > SNAPSHOT_BYTES_MAX {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "snapshot exceeds the maximum size",
-            ));
-        }
         let mut bytes = vec![0; usize::try_from(length).unwrap_or(usize::MAX)];
         if file.read_at(&mut bytes, 0)? != bytes.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());

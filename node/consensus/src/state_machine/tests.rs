@@ -173,3 +173,16 @@ fn a_damaged_snapshot_is_not_used() {
     let opened = SnapshotFile::open(Arc::new(vfs), Path::new(SNAPSHOT_DIR), GroupId::Ring);
     assert_eq!(opened.unwrap_err().kind(), crate::Kind::Corrupt);
 }
+
+/// The ring of a catalog with 650,000 blocks.
+#[test]
+fn a_large_snapshot_is_loaded_after_a_restart() {
+    const BYTES: usize = 650_000 * 430;
+    let vfs = SimVfs::new(1);
+    let meta = SnapshotMeta {
+        last_log_id: Some(log_id(1, 7)),
+        ..SnapshotMeta::default()
+    };
+    open_file(&vfs).store(&meta, &vec![0; BYTES]).unwrap();
+    assert_eq!(open_file(&vfs).current(), Some(meta));
+}
