@@ -11,9 +11,16 @@
 //! | `merge` | as `collector`, with blocks of five seconds | the same; merges should be spread evenly |
 //!
 //! Nodes are processes in three zones, with three copies, TLS and a counting S3 server. Flushes and merges are
-//! counted: five minutes are needed until clusters of every size have merged most of their blocks. `VIVACE_BIN` names the program, which also sends the spans;
-//! `VIVACE_BASELINE_BIN` names another to measure in turns with it. `VIVACE_BENCH_SECONDS` is the length of a run (300),
-//! and `VIVACE_BENCH_SETTINGS` holds further sections of settings, as JSON. Needs `ss` (iproute2). No result is asserted.
+//! counted: five minutes are needed until clusters of every size have merged most of their blocks. Needs `ss`
+//! (iproute2). No result is asserted.
+//!
+//! | variable | meaning |
+//! |---|---|
+//! | `VIVACE_BIN` | the program, which also sends the spans |
+//! | `VIVACE_BASELINE_BIN` | another program, measured in turns with it |
+//! | `VIVACE_BENCH_SECONDS` | the length of a run (300) |
+//! | `VIVACE_BENCH_RATE` | spans/s to all nodes together, instead of the kind's own |
+//! | `VIVACE_BENCH_SETTINGS` | further sections of settings, as JSON |
 
 #[path = "scale/meter.rs"]
 mod meter;
@@ -123,7 +130,11 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
         idle.peer_packets / idle.seconds
     );
 
-    let rate = if kind == "level" { 2_500 * nodes } else { 10_000 };
+    let rate = match std::env::var("VIVACE_BENCH_RATE") {
+        Ok(text) => text.parse().context("VIVACE_BENCH_RATE")?,
+        Err(_) if kind == "level" => 2_500 * nodes,
+        Err(_) => 10_000,
+    };
     let endpoints = cluster.nodes.iter().flatten().map(|node| node.otlp_grpc.to_string());
     let endpoints = endpoints.collect::<Vec<_>>().join(",");
     let first = format!(
