@@ -55,7 +55,8 @@ const RESULTS_MAX: usize = 64;
 
 type CallResult = Result<Bytes, Status>;
 type Calls = BatchQueue<Bytes, CallResult>;
-type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<CallResult>>>>;
+/// The calls without a result, by number, with the time of their sending.
+type Pending = Arc<Mutex<HashMap<u64, (oneshot::Sender<CallResult>, Instant)>>>;
 
 /// The purpose of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,14 +162,14 @@ async fn run_stream(transport: PeerTransport, node: NodeId, mode: Mode, calls: A
             let mut pending = pending.lock();
             for (number, result) in results {
                 // The caller may have stopped waiting.
-                let _ = pending.remove(&number).map(|done| done.send(result));
+                let _ = pending.remove(&number).map(|(done, _)| done.send(result));
             }
         }
         Ok(())
     };
     let status = exchange.await.err().unwrap_or_else(ended);
     calls.close();
-    let mut left: Vec<_> = pending.lock().drain().map(|(_, done)| done).collect();
+    let mut left: Vec<_> = pending.lock().drain().map(|(_, (done, _))| done).collect();
     while calls.wait().await {
         left.extend(calls.take().1);
     }
@@ -177,13 +178,16 @@ async fn run_stream(transport: PeerTransport, node: NodeId, mode: Mode, calls: A
 
 /// The next response message. Errors: calls were pending for a whole [`PING_TIMEOUT`], and none was answered.
 async fn next_response(responses: &mut super::frames::Messages, pending: &Pending) -> Result<Option<Bytes>, Status> {
-    let mut was_pending = false;
+    let mut since = Instant::now();
     loop {
-        match tokio::time::timeout(PING_TIMEOUT, responses.next()).await {
-            Ok(response) => return response.transpose(),
-            Err(_) if was_pending => return Err(Status::unavailable("the node does not answer")),
-            Err(_) => was_pending = !pending.lock().is_empty(),
+        if let Ok(response) = tokio::time::timeout_at(since + PING_TIMEOUT, responses.next()).await {
+            return response.transpose();
         }
+        let oldest = pending.lock().values().map(|(_, sent)| *sent).min();
+        if oldest.is_some_and(|sent| sent <= since) {
+            return Err(Status::unavailable("the node does not answer"));
+        }
+        since = oldest.unwrap_or_else(Instant::now);
     }
 }
 
@@ -204,7 +208,8 @@ fn requests(mode: Mode, calls: Arc<Calls>, pending: Pending) -> BoxStream<'stati
                     Err(_) => {}
                 }
             };
-            pending.lock().extend((number..).zip(results));
+            let sent = results.into_iter().zip(std::iter::repeat(Instant::now()));
+            pending.lock().extend((number..).zip(sent));
             let (number, bytes) = (number + requests.len() as u64, requests.iter().map(Bytes::len).sum());
             let encode = move || (encode_calls(&requests, compressor.as_mut()), compressor);
             let (message, compressor) = run_by_size(bytes, encode).await.ok()?;
@@ -396,13 +401,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_stream_ends_only_if_calls_are_pending() {
+    async fn a_silent_stream_ends_one_timeout_after_its_oldest_pending_call() {
         let (mut silent, pending) = (stream::pending().boxed(), Pending::default());
         let idle = tokio::time::timeout(IDLE_MAX, next_response(&mut silent, &pending));
         assert!(idle.await.is_err());
-        pending.lock().insert(0, oneshot::channel().0);
         let waiting = tokio::time::timeout(IDLE_MAX, next_response(&mut silent, &pending));
-        assert_eq!(waiting.await.unwrap().unwrap_err().code(), Code::Unavailable);
+        let sending = async {
+            tokio::time::sleep(PING_TIMEOUT / 5).await;
+            pending.lock().insert(0, (oneshot::channel().0, Instant::now()));
+            Instant::now()
+        };
+        let (ended, sent) = tokio::join!(waiting, sending);
+        assert_eq!(ended.unwrap().unwrap_err().code(), Code::Unavailable);
+        assert_eq!(sent.elapsed(), PING_TIMEOUT);
     }
 
     #[tokio::test]
