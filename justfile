@@ -25,7 +25,7 @@ crds:
 
 # the manual's other generated pages
 references:
-    UPDATE_EXPECT=1 cargo test -p vivace-server -p vivace-server-commands --lib --test it reference
+    UPDATE_EXPECT=1 cargo test -p vivace-server -p vivace-commands --lib --test it reference
 
 # the operator's single-file install, from the chart
 install-yaml:

@@ -188,7 +188,7 @@ fn quoted(text: &str) -> Option<&str> {
 
 #[test]
 fn every_node_notice_is_documented() {
-    let code = code_below("node/server");
+    let code = code_below("node/");
     let patterns = ["NOTICE: &str = ", "SUBJECT: &str = ", ".set_of(", "notices.set("];
     let subjects: BTreeSet<&str> = patterns
         .iter()
@@ -294,7 +294,7 @@ fn every_chart_value_is_documented() {
 
 #[test]
 fn metrics_in_the_manual_exist() {
-    let code = code_below("node/server") + &code_below("operator/src");
+    let code = code_below("node/") + &code_below("operator/src");
     let pages = pages()
         .into_iter()
         .filter(|path| relative_path(path).starts_with("docs/operate/"));

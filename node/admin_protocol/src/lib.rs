@@ -1,4 +1,4 @@
-//! The admin protocol: the JSON of a node's status and of its commands, as serde types. No I/O.
+//! The admin protocol: the JSON of a node's status, of its commands and of an import's receipt, as serde types. No I/O.
 //!
 //! The node, the operator and `vivace admin` all use these types, for a single node as for a cluster.
 //!
@@ -6,6 +6,7 @@
 //! an older operator reads a newer node; a command names its node by ring id, so a late command is harmless.
 
 mod command;
+pub mod receipt;
 mod ring;
 mod signals;
 mod span_metrics;

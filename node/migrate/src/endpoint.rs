@@ -12,7 +12,7 @@ use reqwest::{Client, RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::receipt::{self, Receipt};
+use admin_protocol::receipt::{self, Receipt};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 const RESPONSE_BYTES_MAX: usize = 1 << 30;

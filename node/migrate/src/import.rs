@@ -14,7 +14,7 @@ use wire::ingest::Rejection;
 
 use crate::checkpoint::Checkpoint;
 use crate::endpoint::Endpoint;
-use crate::receipt::Receipt;
+use admin_protocol::receipt::Receipt;
 
 /// A trace is never split over requests, and this is the default of `listen.request_bytes_max`.
 pub(crate) const TRACE_BYTES_MAX: usize = 64 << 20;

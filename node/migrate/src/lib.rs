@@ -9,7 +9,7 @@
 //! Invariants: sources are only read. Every command may be interrupted and repeated. All skipped data is reported, and
 //! fails the command at its end.
 //!
-//! Out of scope: command lines, credentials and clocks (`server::commands::import_export`); building blocks and
+//! Out of scope: command lines, credentials and clocks (`commands::import_export`); building blocks and
 //! deduplication (the node).
 
 pub mod checkpoint;
@@ -20,7 +20,6 @@ pub mod files;
 pub mod fuzzing;
 pub mod import;
 pub mod query_api;
-pub mod receipt;
 pub mod saved;
 mod shift;
 pub mod tempo;

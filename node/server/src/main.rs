@@ -8,21 +8,20 @@
 use std::io::{Stdout, Write as _};
 use std::sync::Arc;
 
+use access::exposure::Exposure;
 use clap::Parser as _;
-use server::access::exposure::Exposure;
-use server::app::{App, stop_on_signal};
-use server::commands;
-use server::commands::cli::{Cli, Command, StandaloneArgs};
-use server::commands::output::Output;
-use server::context::NodeContext;
-use server::node::Node;
-use server::process::clock::SystemClock;
+use commands::cli::{Cli, Command, StandaloneArgs};
+use commands::output::Output;
+use context::NodeContext;
+use datastore::Node;
+use ports::app::{App, stop_on_signal};
+use process::clock::SystemClock;
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
 
 fn main() {
-    server_base::set_revision(server::REVISION);
+    telemetry::set_revision(server::REVISION);
     let outcome = run(Cli::parse().command);
     if let Err(error) = outcome {
         // Print only the message: supervisors show a node's last line, which must not be an "Error:" prefix or a
@@ -35,7 +34,7 @@ fn main() {
 fn run(command: Command) -> anyhow::Result<()> {
     let out = &mut Output(std::io::stdout());
     match command {
-        Command::Version => Ok(writeln!(out, "vivace {} ({})", server::VERSION, server::REVISION)?),
+        Command::Version => Ok(writeln!(out, "vivace {} ({})", telemetry::VERSION, server::REVISION)?),
         Command::Completions { shell } => Ok(out.write_all(&Cli::completions(shell))?),
         Command::Token(args) => commands::token::command(args, out, &mut std::io::stderr()),
         Command::Admin(args) => runtime()?.block_on(commands::admin::command(args, out)),
@@ -68,8 +67,8 @@ fn run(command: Command) -> anyhow::Result<()> {
                 return Ok(writeln!(out, "settings are valid")?);
             }
             #[cfg(feature = "jemalloc")]
-            allocator::tune_for(server::process::memory::available());
-            let (runtime, query_runtime) = (runtime()?, server::process::cpu::query_runtime()?);
+            allocator::tune_for(process::memory::available());
+            let (runtime, query_runtime) = (runtime()?, process::cpu::query_runtime()?);
             let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone(), out));
             // Threads of cancelled queries are not waited for.
             query_runtime.shutdown_background();
@@ -85,21 +84,18 @@ async fn standalone(
     query_runtime: tokio::runtime::Handle,
     out: &mut Output<Stdout>,
 ) -> anyhow::Result<()> {
-    let repeats = server::telemetry::logging::install(&settings.log)?;
-    tracing::info!(version = server::VERSION, config = ?args.config, "starting");
-    server::context::reload::warn_without_effect(&settings.span_metrics);
+    let repeats = telemetry::logging::install(&settings.log)?;
+    tracing::info!(version = telemetry::VERSION, config = ?args.config, "starting");
+    context::reload::warn_without_effect(&settings.span_metrics);
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     context.query_runtime = Some(query_runtime);
-    let objects = server::object_store_client::open(&context.settings)?;
+    let objects = object_store_client::open(&context.settings)?;
     if context.settings.storage.probe {
-        let (objects, prefix) = (
-            Arc::clone(&objects),
-            server::object_store_client::prefix(&context.settings),
-        );
+        let (objects, prefix) = (Arc::clone(&objects), object_store_client::prefix(&context.settings));
         // A random name, not the process id: in containers every process has the id 1, and nodes start together.
         let name = format!("{:016x}", rand::random::<u64>());
-        let probe = async move { server::object_store_client::probe(&*objects, &prefix, &name).await };
+        let probe = async move { object_store_client::probe(&*objects, &prefix, &name).await };
         if Node::is_known(&context.settings) {
             // Start anyway: the log's data exists nowhere else, and spans can be acknowledged without the store.
             tokio::spawn(async move {
@@ -127,7 +123,7 @@ async fn standalone(
     if let Some(address) = node.peer_address() {
         writeln!(out, "listening peer {address}")?;
     }
-    tokio::spawn(server::object_store_client::watch::watch(
+    tokio::spawn(object_store_client::watch::watch(
         Arc::clone(&context.settings),
         Arc::clone(&context.notices),
         Arc::clone(&context.metrics),
@@ -135,7 +131,7 @@ async fn standalone(
     ));
     if let Some(path) = &args.config {
         // Ends with the stop token; a reload takes a millisecond, so the task is not awaited.
-        tokio::spawn(server::context::reload::watch(path.clone(), context, stop.clone()));
+        tokio::spawn(context::reload::watch(path.clone(), context, stop.clone()));
     }
     app.run(node.backend(), stop, out).await
 }

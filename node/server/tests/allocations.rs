@@ -8,15 +8,15 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
 
+use access::tenant::Tenancy;
+use access::{Access, AccessRequest};
 use futures::FutureExt as _;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use model::ManualClock;
-use server::access::tenant::Tenancy;
-use server::access::{Access, AccessRequest};
-use server::net::client_identity::Client;
-use server::telemetry::metrics::Metrics;
+use net::client_identity::Client;
 use settings::Role;
+use telemetry::metrics::Metrics;
 
 struct Counting;
 

@@ -10,7 +10,7 @@
 //!
 //! The source may merge blocks while they are copied, and delete the old ones hours later. An object deleted for that
 //! reason is not lost: the source's catalog is read again and names its replacement. Out of scope: ownership of the
-//! target (`server::node::storage::prefix_owner`); the caller owns it already.
+//! target (`datastore::storage::prefix_owner`); the caller owns it already.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

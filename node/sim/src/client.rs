@@ -13,13 +13,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use model::TenantId;
-use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
-use server_base::api_error::{ApiError, Kind};
-use server_base::backend::ingest::IngestOutcome;
-use server_base::backend::querier::{
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::IngestOutcome;
+use backend::querier::{
     Consistency, MetricsAnswer, MetricsQuery, TraceAnswer, TraceQuery, TraceSources, budget_limits,
 };
+use model::TenantId;
+use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 

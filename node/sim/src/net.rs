@@ -16,8 +16,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use server_base::peer::Duplex;
-use server_base::peer::stream_network::{IncomingStream, StreamListener, StreamNetwork};
+use peer::Duplex;
+use peer::stream_network::{IncomingStream, StreamListener, StreamNetwork};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 

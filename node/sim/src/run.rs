@@ -265,7 +265,7 @@ impl Run {
             };
             let view = observer.ring();
             let leads =
-                |replica: &server_node::admin_api::observer::ReplicaStatus| replica.group.leadership.leader.is_some();
+                |replica: &datastore::admin_api::observer::ReplicaStatus| replica.group.leadership.leader.is_some();
             view.state.nodes.len() == self.machines.len()
                 && observer.is_settled(copies)
                 && observer.replicas().iter().all(leads)
@@ -562,7 +562,7 @@ impl Run {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for replica in observers
             .iter()
-            .flat_map(server_node::admin_api::observer::Observer::replicas)
+            .flat_map(datastore::admin_api::observer::Observer::replicas)
         {
             groups.entry(replica.key).or_default().push(replica.group);
         }

@@ -1,6 +1,6 @@
 //! Generated traces of a web shop, as OTLP requests: the traffic of `vivace load`, of benchmarks and of tests.
 //!
-//! The traffic is a deterministic function of a seed. Sending is out of scope (`server::commands::load`).
+//! The traffic is a deterministic function of a seed. Sending is out of scope (`commands::load`).
 
 mod assortment;
 mod calls;

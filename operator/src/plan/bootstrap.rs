@@ -1,7 +1,7 @@
 //! Cluster bootstrap: adopts existing objects and records the id of the cluster that the nodes have formed.
 //!
 //! The nodes form the ring themselves. The settings name one as the founder ([`super::founder`]), which may found the
-//! ring only if it can create `owner.json` in the bucket (`server::node::storage::prefix_owner`). So the operator
+//! ring only if it can create `owner.json` in the bucket (`datastore::storage::prefix_owner`). So the operator
 //! cannot cause a split brain: an empty node that finds an owner asks to join. The operator only saves the cluster's id
 //! and reports missing parts.
 

@@ -1,7 +1,7 @@
 //! Commands sent to members outside any operation.
 //!
 //! The nodes manage membership and leadership themselves: an empty node asks to join, and the ring's leader adds it as
-//! a learner, promotes it once it has caught up, and assigns it shards (`server::node::membership::members`). The
+//! a learner, promotes it once it has caught up, and assigns it shards (`datastore::membership::members`). The
 //! operator only drains and undrains nodes.
 
 use super::{ClusterView, PlannedAction};

@@ -146,8 +146,16 @@ fn every_queried_metric_exists() {
     );
     // The nodes' registry prefixes every name with "vivace_", and adds a suffix to some.
     let mut node = String::new();
-    for part in ["base", "api", "node"] {
-        sources(&repository(&format!("node/server/{part}/src")), &mut node);
+    for part in [
+        "access",
+        "context",
+        "datastore",
+        "net",
+        "ports",
+        "remote_write",
+        "telemetry",
+    ] {
+        sources(&repository(&format!("node/{part}/src")), &mut node);
     }
     let endings = ["_total", "_bucket", "_seconds_bucket", "_seconds"];
     let of_nodes = names(&queries, "vivace_");

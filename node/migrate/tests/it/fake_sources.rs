@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use admin_protocol::receipt::Receipt;
 use migrate::checkpoint::Checkpoint;
 use migrate::endpoint::Endpoint;
 use migrate::import::Import;
 use migrate::query_api::{Protocol, Source};
-use migrate::receipt::Receipt;
 use migrate::window::Window;
 use model::otlp;
 use serde_json::json;

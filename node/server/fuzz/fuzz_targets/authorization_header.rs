@@ -1,5 +1,5 @@
-//! Fuzzes `server::fuzzing::authorization_header`; the corpus is replayed by an ordinary test.
+//! Fuzzes `ports::fuzzing::authorization_header`; the corpus is replayed by an ordinary test.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| server::fuzzing::authorization_header(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ports::fuzzing::authorization_header(bytes));

@@ -1,5 +1,5 @@
-//! Fuzzes `server::fuzzing::grpc_framing`; the corpus is replayed by an ordinary test.
+//! Fuzzes `ports::fuzzing::grpc_framing`; the corpus is replayed by an ordinary test.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| server::fuzzing::grpc_framing(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ports::fuzzing::grpc_framing(bytes));

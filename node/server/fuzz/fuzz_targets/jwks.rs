@@ -1,5 +1,5 @@
-//! Fuzzes `server::fuzzing::jwks`; the corpus is replayed by an ordinary test.
+//! Fuzzes `ports::fuzzing::jwks`; the corpus is replayed by an ordinary test.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| server::fuzzing::jwks(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ports::fuzzing::jwks(bytes));

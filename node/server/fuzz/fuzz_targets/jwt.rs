@@ -1,5 +1,5 @@
-//! Fuzzes `server::fuzzing::jwt`; the corpus is replayed by an ordinary test.
+//! Fuzzes `ports::fuzzing::jwt`; the corpus is replayed by an ordinary test.
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| server::fuzzing::jwt(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| ports::fuzzing::jwt(bytes));

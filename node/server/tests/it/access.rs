@@ -4,7 +4,10 @@
 use std::process::Command;
 use std::sync::Arc;
 
+use backend::api_error::{ApiError, Kind};
 use bytes::Bytes;
+use context::NodeContext;
+use context::reload::{Reload, reload};
 use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::{TokioExecutor, TokioIo};
@@ -12,9 +15,6 @@ use model::ManualClock;
 use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::json;
-use server::api_error::{ApiError, Kind};
-use server::context::NodeContext;
-use server::context::reload::{Reload, reload};
 use tokio::net::TcpStream;
 use wire::tempopb;
 
@@ -190,7 +190,7 @@ async fn queries_need_the_read_role() {
         get("/status/version", &[("authorization", &read)])
             .await
             .1
-            .contains(server::VERSION)
+            .contains(telemetry::VERSION)
     );
     assert_eq!(get("/metrics", &[("authorization", &read)]).await.0, 403);
 }

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use admin_protocol::{Command, Member, NodeStatus};
+use backend::Backend;
+use commands::admin::{Action, AdminArgs, Mode};
+use commands::load::template::Templates;
+use context::NodeContext;
+use datastore::Node;
 use model::{Clock as _, TenantId};
+use process::clock::SystemClock;
 use serde_json::{Value, json};
-use server::backend::Backend;
-use server::commands::admin::{Action, AdminArgs, Mode};
-use server::commands::load::template::Templates;
-use server::context::NodeContext;
-use server::node::Node;
-use server::process::clock::SystemClock;
 use tempfile::TempDir;
 
 use crate::{cluster, strict};
@@ -32,7 +32,7 @@ impl AdminNode {
         .unwrap();
         settings.node.data_dir = folder.path().to_owned();
         let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::object_store_client::open(&context.settings).unwrap();
+        let objects = object_store_client::open(&context.settings).unwrap();
         let node = Node::open(context, objects).await.unwrap();
         Self {
             address: node.admin_address().unwrap(),
@@ -66,7 +66,7 @@ impl AdminNode {
             action,
         };
         let mut out = Vec::new();
-        let done = server::commands::admin::command(args, &mut out).await;
+        let done = commands::admin::command(args, &mut out).await;
         done.map_err(|error| format!("{error:#}"))?;
         Ok(String::from_utf8(out).unwrap())
     }
@@ -131,7 +131,7 @@ async fn the_query_port_takes_only_the_finalize_of_a_node_without_an_admin_port(
         let mut settings = settings::parse(text).unwrap();
         settings.node.data_dir = folder.path().to_owned();
         let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::object_store_client::open(&context.settings).unwrap();
+        let objects = object_store_client::open(&context.settings).unwrap();
         let backend = Node::open(context, objects).await.unwrap().backend();
         let finalized = backend.admin.command(Command::Finalize { format: 2 }).await;
         assert_eq!(finalized.is_ok(), takes_finalize, "{finalized:?}");

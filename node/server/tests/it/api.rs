@@ -10,11 +10,11 @@ mod traces;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use backend::querier::{ScanStats, SearchAnswer};
 use model::{SpanId, TraceId};
 use query::Inspected;
 use query::answer::{Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
 use query::value::{Static, Status};
-use server::backend::querier::{ScanStats, SearchAnswer};
 
 const SECOND: u64 = 1_000_000_000;
 const PROTOBUF: &[(&str, &str)] = &[("accept", "application/protobuf")];

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use commands::admin::Action;
 use model::Clock;
-use server::commands::admin::Action;
-use server::process::clock::SystemClock;
+use process::clock::SystemClock;
 
 use crate::cluster::{LIVE, Member, Shape, start_with_clock, until};
 use crate::damaged_log::send_one;

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use catalog::GroupKey;
 use clap::Parser as _;
+use commands::admin::{Action, AdminArgs, Mode};
+use commands::cli::{Cli, Command};
+use commands::load::report::Tally;
+use commands::load::template::Templates;
+use commands::load::{LoadEnd, Plan, Protocol, run};
+use context::NodeContext;
+use datastore::Node;
+use datastore::admin_api::observer::Observer;
 use model::{Clock, TenantId, TraceId};
-use server::app::App;
-use server::commands::admin::{Action, AdminArgs, Mode};
-use server::commands::cli::{Cli, Command};
-use server::commands::load::report::Tally;
-use server::commands::load::template::Templates;
-use server::commands::load::{LoadEnd, Plan, Protocol, run};
-use server::context::NodeContext;
-use server::node::Node;
-use server::node::admin_api::observer::Observer;
-use server::process::clock::SystemClock;
+use ports::app::App;
+use process::clock::SystemClock;
 use settings::storage::FilesystemSettings;
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -122,7 +122,7 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
         path: Some(bucket.to_owned()),
     });
     let context = NodeContext::new(settings, clock);
-    let objects = server::object_store_client::open(&context.settings).unwrap();
+    let objects = object_store_client::open(&context.settings).unwrap();
     let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
     let node = tokio::time::timeout(TIMEOUT, Node::open(context, objects))
@@ -177,7 +177,7 @@ impl Member {
             action,
         };
         let mut out = Vec::new();
-        let result = server::commands::admin::command(args, &mut out).await;
+        let result = commands::admin::command(args, &mut out).await;
         result.map_err(|error| error.to_string())?;
         Ok(String::from_utf8(out).unwrap())
     }
@@ -522,7 +522,7 @@ async fn a_generation_with_most_replicas_damaged_is_salvaged_and_abandoned() {
         let Command::Salvage(args) = Cli::try_parse_from(words).unwrap().command else {
             panic!("the arguments parsed as another command");
         };
-        server::commands::salvage::command(args, &mut Vec::new()).await.unwrap();
+        commands::salvage::command(args, &mut Vec::new()).await.unwrap();
         members.push(start((folder, peer), &[]).await);
     }
     until("the generation is abandoned", async || {

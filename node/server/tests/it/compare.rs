@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use clap::Parser as _;
+use commands::cli::{Cli, Command};
 use serde_json::{Value, json};
-use server::commands::cli::{Cli, Command};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::template::{PREFIX_BYTES, Templates};
 
@@ -56,7 +56,7 @@ async fn command(node: &Running, words: &str) -> (i32, String) {
     };
     let mut out = Vec::new();
     (
-        server::commands::compare::command(args, &mut out).await,
+        commands::compare::command(args, &mut out).await,
         String::from_utf8(out).unwrap(),
     )
 }
@@ -271,7 +271,7 @@ async fn a_verdict_is_only_for_its_tenant() {
     let Command::Load(args) = Cli::parse_from(words.split(' ')).command else {
         panic!()
     };
-    server::commands::load::command(args, &mut Vec::new()).await.unwrap();
+    commands::load::command(args, &mut Vec::new()).await.unwrap();
     let (_, text) = command(&node, "storefront --tenant shop").await;
     assert!(
         text.contains("storefront 2026.51.0 against 2026.50.2, after 5 minutes"),
@@ -294,7 +294,7 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
     let Command::Load(args) = Cli::parse_from(format!("{load} {}", node.otlp_grpc).split(' ')).command else {
         panic!()
     };
-    server::commands::load::command(args, &mut Vec::new()).await.unwrap();
+    commands::load::command(args, &mut Vec::new()).await.unwrap();
     let end = now_unix_nanos() as u64 / SECOND - 300;
     for (words, status, text) in [
         ("--tenant shop", 1, " to cart fail in 100 % of requests"),
@@ -309,7 +309,7 @@ async fn every_client_gets_the_cause_of_an_incident_of_its_tenant() {
             panic!()
         };
         let mut out = Vec::new();
-        let got = server::commands::changes::command(args, &mut out).await;
+        let got = commands::changes::command(args, &mut out).await;
         let out = String::from_utf8(out).unwrap();
         assert!(got == status && out.contains(text), "{words}: {got} {out}");
     }

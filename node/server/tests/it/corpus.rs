@@ -1,6 +1,6 @@
 //! The corpus of the fuzz targets (`fuzz/corpus`), replayed and mutated.
 
-use server::fuzzing;
+use ports::fuzzing;
 
 use crate::replay::replay;
 

@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Parser as _;
+use commands::cli::{Cli, Command};
 use serde_json::json;
-use server::commands::cli::{Cli, Command};
 
 use crate::single_node::{Running, start_with};
 
@@ -114,7 +114,7 @@ async fn salvage_sends_unflushed_spans_to_another_cluster() {
             panic!("the arguments parsed as another command");
         };
         let mut out = Vec::new();
-        server::commands::salvage::command(args, &mut out).await.unwrap();
+        commands::salvage::command(args, &mut out).await.unwrap();
         String::from_utf8(out).unwrap()
     };
     let output = salvage(&["--dry-run"]).await;
@@ -148,9 +148,7 @@ async fn salvage_sends_unflushed_spans_to_another_cluster() {
     let Command::Salvage(args) = Cli::parse_from(["vivace", "salvage", "--data-dir", data, "--to", &to]).command else {
         panic!("the arguments parsed as another command");
     };
-    let error = server::commands::salvage::command(args, &mut Vec::new())
-        .await
-        .unwrap_err();
+    let error = commands::salvage::command(args, &mut Vec::new()).await.unwrap_err();
     assert_eq!(
         error.to_string(),
         "11 spans were rejected and are only on this disk: too old"

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use commands::load::template::Templates;
 use serde_json::Value;
-use server::commands::load::template::Templates;
 
 use crate::cluster::{LIVE, Member, Shape, start_with, until, write};
 use crate::strict;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use model::Clock;
+use process::clock::SystemClock;
 use serde_json::{Value, json};
-use server::process::clock::SystemClock;
 
 use crate::cluster::{self, LIVE, Member, Shape, until};
 use crate::live_limits::now_unix_nanos;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use server::commands::load::template::Templates;
+use commands::load::template::Templates;
 
 use crate::cluster::{LIVE, Member, Shape, start_with, until, write};
 use crate::strict;

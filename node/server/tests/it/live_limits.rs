@@ -154,7 +154,7 @@ async fn limits_hold_through_every_node_of_a_cluster() {
     let second = start(&[Arc::clone(&first.peer)]).await;
     let members = [first, second];
     until("each node has a shard", async || {
-        let has_its_own = |observer: &server::node::admin_api::observer::Observer| {
+        let has_its_own = |observer: &datastore::admin_api::observer::Observer| {
             observer.is_settled(1) && observer.members().len() == 2 && observer.replicas().iter().any(|one| one.is_live)
         };
         members.iter().all(|member| has_its_own(&member.observer))

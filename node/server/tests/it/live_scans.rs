@@ -50,7 +50,7 @@ impl Twins {
             members.iter().all(|member| {
                 let (view, replicas) = (member.observer.ring(), member.observer.replicas());
                 let shards = &view.state.map.shards;
-                let leads = |replica: &server::node::admin_api::observer::ReplicaStatus| {
+                let leads = |replica: &datastore::admin_api::observer::ReplicaStatus| {
                     let preferred = shards.get(&replica.key.shard).map(|shard| shard.preferred);
                     replica.group.leadership.leader == preferred
                 };

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use server::api_error::{ApiError, Kind};
-use server::backend::ingest::IngestOutcome;
-use server::commands::load::report::Tally;
-use server::commands::load::template::Templates;
-use server::commands::load::{LoadEnd, Plan, Protocol, Report, run};
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::IngestOutcome;
+use commands::load::report::Tally;
+use commands::load::template::Templates;
+use commands::load::{LoadEnd, Plan, Protocol, Report, run};
 
 use crate::test_server::{TestServer, open};
 

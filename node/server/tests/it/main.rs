@@ -16,7 +16,6 @@ mod damaged_log;
 mod distributed_queries;
 mod drilldown;
 mod erasure;
-mod imports;
 mod issuer;
 mod jobs;
 mod jwt;

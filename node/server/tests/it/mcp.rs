@@ -1,9 +1,9 @@
 //! Tests the endpoints that take their query in a body: the Model Context Protocol (MCP) and the trace diff.
 
+use backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 use query::metrics::Series;
 use query::value::Static;
 use serde_json::{Value, json};
-use server::backend::querier::{MetricsAnswer, SearchAnswer, TagsAnswer, TraceAnswer, ValuesAnswer};
 
 use crate::test_server::{self, TestServer, open};
 

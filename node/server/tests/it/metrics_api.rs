@@ -1,12 +1,12 @@
 //! Tests the metrics query API: exact responses, and the queries that reach the querier.
 
+use backend::querier::{MetricsAnswer, ScanStats};
 use model::TraceId;
 use prost::Message as _;
 use query::Inspected;
 use query::metrics::{Series, SeriesExemplar};
 use query::value::{Static, Status};
 use serde_json::{Value, json};
-use server::backend::querier::{MetricsAnswer, ScanStats};
 use wire::tempopb;
 
 use crate::test_server::{TestServer, open, unread};

@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use commands::load::report::Tally;
+use commands::load::template::Templates;
+use commands::load::{LoadEnd, Plan, Protocol, run};
 use model::TenantId;
 use serde_json::json;
-use server::commands::load::report::Tally;
-use server::commands::load::template::Templates;
-use server::commands::load::{LoadEnd, Plan, Protocol, run};
 
 use crate::live_limits::now_unix_nanos;
 use crate::single_node::{Running, start_with};

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use clap::Parser as _;
+use commands::cli::{Cli, Command};
 use serde_json::{Value, json};
-use server::commands::cli::{Cli, Command};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 use crate::access::{READ, READ_SHA256};
@@ -25,8 +25,8 @@ pub(crate) async fn vivace(line: &str) -> Result<String, String> {
         .unwrap()
         .command
     {
-        Command::Import(command) => server::commands::import_export::import(command, &mut out).await,
-        Command::Export(args) => server::commands::import_export::export(args, &mut out).await,
+        Command::Import(command) => commands::import_export::import(command, &mut out).await,
+        Command::Export(args) => commands::import_export::export(args, &mut out).await,
         other => panic!("{other:?}"),
     };
     let out = String::from_utf8(out).unwrap();
@@ -284,7 +284,7 @@ async fn an_export_passes_the_limits_of_the_nodes_searches_and_traces() {
             panic!("the arguments parsed as another command");
         };
         let mut out = Vec::new();
-        let error = server::commands::query::command(args, &mut out).await.unwrap_err();
+        let error = commands::query::command(args, &mut out).await.unwrap_err();
         assert_contains(
             &format!("{}{error}", String::from_utf8(out).unwrap()),
             "trace_spans_max",

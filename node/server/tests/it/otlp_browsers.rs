@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use backend::api_error::ApiError;
 use reqwest::{Method, Response};
-use server::api_error::ApiError;
 
 use crate::test_server::{TestServer, noise, open};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::IngestOutcome;
 use bytes::Bytes;
-use server::api_error::{ApiError, Kind};
-use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::{compressed, framed, grpc_call, noise, open};
 

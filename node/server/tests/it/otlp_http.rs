@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::IngestOutcome;
 use bytes::Bytes;
 use prost::Message as _;
 use serde_json::{Value, json};
-use server::api_error::{ApiError, Kind};
-use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::{RpcStatus, compressed, noise, open};
 

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use backend::api_error::ApiError;
 use bytes::Bytes;
 use prost::Message as _;
-use server::api_error::ApiError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;

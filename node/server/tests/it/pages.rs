@@ -1,8 +1,8 @@
 //! Tests the web UI's routes and the API that it uses: `/`, `/ui/REVISION/FILE`, `/api/status/ingest`.
 
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::IngestOutcome;
 use serde_json::{Value, json};
-use server::api_error::{ApiError, Kind};
-use server::backend::ingest::IngestOutcome;
 
 use crate::test_server::open;
 

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use server::commands::admin::{Action, Mode};
-use server::commands::load::template::{Layout, Sender, Templates};
+use commands::admin::{Action, Mode};
+use commands::load::template::{Layout, Sender, Templates};
 
 use crate::cluster::{LIVE, Member, Shape, check, check_search, expected, start_with, until, write};
 

@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use commands::load::report::Tally;
+use commands::load::template::Templates;
+use commands::load::{LoadEnd, Plan, Protocol, run};
+use context::NodeContext;
+use datastore::Node;
 use model::otlp::{self, Repeated, read_span};
 use model::proto::Malformed;
+use ports::app::App;
+use process::clock::SystemClock;
 use serde_json::{Value, json};
-use server::app::App;
-use server::commands::load::report::Tally;
-use server::commands::load::template::Templates;
-use server::commands::load::{LoadEnd, Plan, Protocol, run};
-use server::context::NodeContext;
-use server::node::Node;
-use server::process::clock::SystemClock;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -50,7 +50,7 @@ listen: {otlp_grpc: '127.0.0.1:0', otlp_http: '127.0.0.1:0', http: '127.0.0.1:0'
     let mut settings = settings::parse(&format!("{ports}{wal}{settings}")).unwrap();
     settings.node.data_dir = dir.to_owned();
     let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let objects = server::object_store_client::open(&context.settings).unwrap();
+    let objects = object_store_client::open(&context.settings).unwrap();
     let app = App::bind(context.clone(), None).await.unwrap();
     let addresses: HashMap<_, _> = app.addresses().into_iter().collect();
     let node = Node::open(context, objects).await.unwrap();
@@ -429,7 +429,7 @@ async fn a_new_data_directory_does_not_take_over_an_owned_prefix() {
         let mut settings = settings::parse(&settings).unwrap();
         settings.node.data_dir = dir.to_owned();
         let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-        let objects = server::object_store_client::open(&context.settings).unwrap();
+        let objects = object_store_client::open(&context.settings).unwrap();
         Node::open(context, objects).await.map(drop).unwrap_err().to_string()
     };
     // The prefix is owned even before the first flush.

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 use model::TraceId;
 use prost::Message as _;
 use query::answer::TraceMatch;
 use query::metrics::Series;
 use query::value::Static;
-use server::backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 use tokio::sync::Notify;
 use wire::tempopb;
 

@@ -5,28 +5,28 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use access::Access;
+use backend::api_error::ApiError;
+use backend::ingest::{Ingest, IngestOutcome};
+use backend::progress::OnProgress;
+use backend::querier::{
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
+    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
+};
 use bytes::{BufMut as _, Bytes, BytesMut};
+use context::NodeContext;
 use futures::future::BoxFuture;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt as _, Full};
 use model::{ManualClock, TenantId};
+use net::tls::ClientTls;
+use net::{ConnectionLimits, Listener, serve};
 use parking_lot::Mutex;
-use server::access::Access;
-use server::api::{Api, Readiness};
-use server::api_error::ApiError;
-use server::backend::ingest::{Ingest, IngestOutcome};
-use server::backend::progress::OnProgress;
-use server::backend::querier::{
-    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
-    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery,
-};
-use server::context::NodeContext;
-use server::net::tls::ClientTls;
-use server::net::{ConnectionLimits, Listener, serve};
-use server::process::cpu::CpuPool;
-use server::receiver::Receiver;
-use server::telemetry::metrics::Metrics;
-use server::telemetry::notice::Notices;
+use ports::api::{Api, Readiness};
+use ports::receiver::Receiver;
+use process::cpu::CpuPool;
+use telemetry::metrics::Metrics;
+use telemetry::notice::Notices;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -231,14 +231,14 @@ pub(crate) async fn open(yaml: &str) -> TestServer {
     let limits = ConnectionLimits::new(&settings.listen, metrics.refused_connections.clone());
     let stop = CancellationToken::new();
     let tasks = TaskTracker::new();
-    tokio::spawn(server::access::keys::refresh_keys(access.clone(), stop.clone()));
+    tokio::spawn(access::keys::refresh_keys(access.clone(), stop.clone()));
     let shared = receiver.clone();
-    let grpc_service = move |request| server::receiver::otlp_grpc::serve(shared.clone(), request);
+    let grpc_service = move |request| ports::receiver::otlp_grpc::serve(shared.clone(), request);
     let shared = receiver.clone();
-    let http_service = move |request| server::receiver::otlp_http::serve(shared.clone(), request);
+    let http_service = move |request| ports::receiver::otlp_http::serve(shared.clone(), request);
     tasks.spawn(serve(grpc, limits.clone(), grpc_service, stop.clone(), tasks.clone()));
     tasks.spawn(serve(http, limits.clone(), http_service, stop.clone(), tasks.clone()));
-    let api_service = move |request| server::api::serve(api.clone(), request);
+    let api_service = move |request| ports::api::serve(api.clone(), request);
     tasks.spawn(serve(query, limits.clone(), api_service, stop.clone(), tasks.clone()));
     TestServer {
         recorder,

@@ -3,10 +3,10 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
+use commands::connect::{ConnectArgs, Encryption};
+use net::certificates::report;
 use prost::Message as _;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
-use server::commands::connect::{ConnectArgs, Encryption};
-use server::net::certificates::report;
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;

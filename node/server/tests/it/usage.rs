@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use clap::Parser as _;
+use commands::cli::{Cli, Command};
 use serde_json::{Value, json};
-use server::commands::cli::{Cli, Command};
 
 use crate::cluster::{LIVE, Member, Shape, until};
 use crate::jobs::{flush_rounds, start_cluster};
@@ -118,7 +118,7 @@ async fn command(node: &Running, arguments: &str) -> String {
         panic!("{line}");
     };
     let mut out = Vec::new();
-    let result = server::commands::usage::command(args, &mut out).await;
+    let result = commands::usage::command(args, &mut out).await;
     result.map_or_else(|error| error.to_string(), |()| String::from_utf8(out).unwrap())
 }
 

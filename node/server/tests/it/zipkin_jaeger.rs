@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::exposure::Exposure;
+use ports::receiver::datagram::{self, UdpListener};
+use ports::receiver::sampling::Sampling;
 use reqwest::{Method, RequestBuilder};
 use serde_json::{Value, json};
-use server::access::exposure::Exposure;
-use server::receiver::datagram::{self, UdpListener};
-use server::receiver::sampling::Sampling;
 use settings::receivers::SamplingSettings;
 use tokio::sync::Notify;
 

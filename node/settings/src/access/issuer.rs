@@ -1,6 +1,6 @@
 //! Trusted JWT issuers, and the claims that a grant requires.
 //!
-//! Owns [`IssuerSettings`], [`SignInSettings`] and [`JwtProof`]. How keys are fetched and tokens are checked is in `server::access`.
+//! Owns [`IssuerSettings`], [`SignInSettings`] and [`JwtProof`]. How keys are fetched and tokens are checked is in `access`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

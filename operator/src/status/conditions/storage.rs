@@ -5,7 +5,7 @@ use crate::observe::state::Observed;
 
 /// The reason while the bucket's health is unknown; not a storage fault.
 pub(super) const NOT_CHECKED: &str = "WaitingForNodes";
-/// Prefix of a node's storage errors, which already include a remedy (`server::object_store_client::advice`).
+/// Prefix of a node's storage errors, which already include a remedy (`object_store_client::advice`).
 const BY_NODE: &str = "object store: ";
 
 /// The condition's reason for a storage problem.

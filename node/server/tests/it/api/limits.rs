@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use backend::querier::{MetricsAnswer, TraceAnswer};
 use query::metrics::Series;
-use server::backend::querier::{MetricsAnswer, TraceAnswer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 

@@ -1,11 +1,11 @@
 //! Tests behaviour that the endpoints share: status pages, redirects, errors, tenants, compression, consistency levels
 //! and gRPC.
 
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{Consistency, ScanStats, SearchAnswer, ValuesAnswer};
 use prost::Message as _;
 use query::value::Static;
 use serde_json::{Value, json};
-use server::api_error::{ApiError, Kind};
-use server::backend::querier::{Consistency, ScanStats, SearchAnswer, ValuesAnswer};
 use wire::tempopb;
 
 use super::{PROTOBUF, SECOND, found};
@@ -23,7 +23,7 @@ async fn health_and_status_endpoints_respond() {
         .unwrap();
     // The version of Tempo's API, from which clients detect features.
     assert_eq!(build["version"], "3.1.0");
-    assert_eq!(build["branch"], format!("vivace-{}", server::VERSION));
+    assert_eq!(build["branch"], format!("vivace-{}", telemetry::VERSION));
     assert_eq!(server.page("/ready").await, (503, "not ready".into()));
     server.readiness.set(true);
     assert_eq!(server.page("/ready").await, (200, "ready\n".into()));

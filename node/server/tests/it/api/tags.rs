@@ -1,9 +1,9 @@
 //! Tests the endpoints for tag names and tag values.
 
+use backend::querier::{TagsAnswer, ValuesAnswer};
 use model::Scope;
 use query::value::Static;
 use serde_json::{Value, json};
-use server::backend::querier::{TagsAnswer, ValuesAnswer};
 
 use crate::test_server::open;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use backend::querier::{ScanStats, TraceAnswer, TraceSources};
 use bytes::Bytes;
 use prost::Message as _;
 use query::source::TimeRange;
 use serde_json::{Value, json};
-use server::backend::querier::{ScanStats, TraceAnswer, TraceSources};
 use wire::tempopb;
 use wire::tempopb::common::v1::{AnyValue, KeyValue, Resource, any_value};
 use wire::tempopb::trace::v1::{ResourceSpans, ScopeSpans, Span};

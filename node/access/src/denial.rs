@@ -1,0 +1,216 @@
+//! Why access is denied, and the response to the client.
+//!
+//! The messages prevent enumeration: unknown, revoked and malformed credentials get the same message, and so do
+//! existing and nonexistent tenants.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use settings::Role;
+
+use super::AccessRequest;
+use backend::api_error::{ApiError, Kind};
+use net::grpc::is_call;
+
+const MISSING_TEXT: &str =
+    r#"no credential: send "Authorization: Bearer TOKEN", or basic auth with the token as password"#;
+const INVALID_TEXT: &str = "credential is not valid here: ask this store's administrator for a new one";
+const NO_TENANT_TEXT: &str = "credential is for several tenants: name one in X-Scope-OrgID";
+const UNVERIFIABLE_TEXT: &str = "credentials cannot be checked at the moment: try again";
+const STREAMING_HINT: &str = ". Grafana forwards no identity while streaming is on";
+const MISSING_CHALLENGES: [&str; 2] = [r#"Bearer realm="vivace""#, r#"Basic realm="vivace", charset="UTF-8""#];
+const INVALID_CHALLENGES: [&str; 2] = [
+    r#"Bearer realm="vivace", error="invalid_token""#,
+    r#"Basic realm="vivace", charset="UTF-8""#,
+];
+const INSUFFICIENT_CHALLENGES: [&str; 1] = [r#"Bearer realm="vivace", error="insufficient_scope""#];
+
+/// The retry delay for clients whose credential cannot be verified at the moment.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// The logged reason for an unknown token.
+pub(super) const UNKNOWN: &str = "unknown credential";
+
+/// Why a request is denied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Denial {
+    /// The request has no credential.
+    Missing,
+    /// The credential matches no grant; with the reason, for logs.
+    Invalid(&'static str),
+    /// A valid JWT or certificate matches no grant; with its subject.
+    NoMatchingGrant(String),
+    /// The credential cannot be verified at the moment; with the reason, for logs.
+    Unverifiable(&'static str),
+    /// The request has several credentials.
+    Several,
+    /// The grant has expired.
+    Expired(Timestamp),
+    /// The grant lacks this role.
+    Role(Role),
+    /// The grant is not for this tenant.
+    Tenant,
+    /// The request names no tenant, and its grant is for several.
+    NoTenant,
+    /// The tenant header is invalid; refused as it is without access control.
+    Header(ApiError),
+}
+
+impl From<ApiError> for Denial {
+    fn from(refusal: ApiError) -> Self {
+        Self::Header(refusal)
+    }
+}
+
+impl Denial {
+    /// For logs.
+    pub(super) fn reason(&self) -> &'static str {
+        match self {
+            Self::Missing => "no credential",
+            Self::Invalid(reason) | Self::Unverifiable(reason) => reason,
+            Self::NoMatchingGrant(_) => "no grant matches this JWT or certificate",
+            Self::Several => "several credentials",
+            Self::Expired(_) => "credential has ended",
+            Self::Role(_) => "role",
+            Self::Tenant => "tenant",
+            Self::NoTenant | Self::Header(_) => "no tenant named",
+        }
+    }
+
+    /// The authenticated subject, if any.
+    pub(super) fn subject(&self) -> Option<&str> {
+        match self {
+            Self::NoMatchingGrant(subject) => Some(subject),
+            _ => None,
+        }
+    }
+
+    /// The error response for the client.
+    pub(super) fn refusal(self, request: AccessRequest<'_>) -> ApiError {
+        let challenges: &[_] = match self {
+            Self::Missing => &MISSING_CHALLENGES,
+            Self::Invalid(_) | Self::NoMatchingGrant(_) | Self::Several | Self::Expired(_) => &INVALID_CHALLENGES,
+            Self::Role(_) | Self::Tenant => &INSUFFICIENT_CHALLENGES,
+            Self::NoTenant | Self::Unverifiable(_) | Self::Header(_) => &[],
+        };
+        let refusal = match self {
+            Self::Missing => {
+                let is_streamed = request.roles.contains(&Role::Read) && is_call(request.headers);
+                let hint = if is_streamed { STREAMING_HINT } else { "" };
+                ApiError::new(Kind::Unauthenticated, format!("{MISSING_TEXT}{hint}"))
+            }
+            Self::Invalid(_) | Self::NoMatchingGrant(_) => ApiError::new(Kind::Unauthenticated, INVALID_TEXT),
+            Self::Several => ApiError::new(Kind::Unauthenticated, "several different Authorization headers"),
+            Self::Expired(end) => ApiError::new(Kind::Unauthenticated, format!("credential ended at {end}")),
+            Self::Role(Role::Write) => ApiError::new(Kind::Forbidden, "credential may not write"),
+            Self::Role(Role::Read) => ApiError::new(Kind::Forbidden, "credential may not read"),
+            Self::Role(Role::Metrics) => ApiError::new(Kind::Forbidden, "credential may not see metrics"),
+            Self::Role(Role::Admin) => ApiError::new(Kind::Forbidden, "credential may not administer"),
+            Self::Tenant => ApiError::new(Kind::Forbidden, "credential is not for that tenant"),
+            Self::NoTenant => ApiError::new(Kind::Rejected, NO_TENANT_TEXT),
+            Self::Unverifiable(_) => ApiError {
+                retry_after: Some(RETRY_AFTER),
+                ..ApiError::new(Kind::Unavailable, UNVERIFIABLE_TEXT)
+            },
+            Self::Header(refusal) => return refusal,
+        };
+        // A `Basic` challenge would make a browser open its login prompt for a page's fetch requests. Over plain HTTP
+        // to another machine browsers send no `Sec-Fetch-Mode`, so the web UI sends `X-Requested-With`.
+        let mode = request.headers.get("sec-fetch-mode");
+        let is_fetched =
+            request.headers.contains_key("x-requested-with") || mode.is_some_and(|mode| mode != "navigate");
+        let challenges = if is_fetched {
+            &challenges[..challenges.len().min(1)]
+        } else {
+            challenges
+        };
+        ApiError { challenges, ..refusal }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the HTTP and gRPC responses for each denial.
+
+    use http::HeaderMap;
+
+    use super::*;
+    use net::client_identity::Client;
+    use net::grpc;
+
+    #[test]
+    fn each_denial_has_its_status_and_message() {
+        let (client, headers) = (Client::default(), HeaderMap::new());
+        let request = AccessRequest {
+            roles: &[Role::Write],
+            port: "otlp-http",
+            client: &client,
+            headers: &headers,
+        };
+        let end = Timestamp::from_second(1_700_000_000).unwrap();
+        let not_valid = "credential is not valid here: ask this store's administrator for a new one";
+        let several_tenants = "credential is for several tenants: name one in X-Scope-OrgID";
+        for (denial, status, code, challenges, text) in [
+            (Denial::Missing, 401, 16, &MISSING_CHALLENGES[..], MISSING_TEXT),
+            (Denial::Invalid(UNKNOWN), 401, 16, &INVALID_CHALLENGES[..], not_valid),
+            (
+                Denial::NoMatchingGrant("ann".to_owned()),
+                401,
+                16,
+                &INVALID_CHALLENGES[..],
+                not_valid,
+            ),
+            (
+                Denial::Several,
+                401,
+                16,
+                &INVALID_CHALLENGES[..],
+                "several different Authorization headers",
+            ),
+            (
+                Denial::Expired(end),
+                401,
+                16,
+                &INVALID_CHALLENGES[..],
+                "credential ended at 2023-11-14T22:13:20Z",
+            ),
+            (
+                Denial::Role(Role::Metrics),
+                403,
+                7,
+                &INSUFFICIENT_CHALLENGES[..],
+                "credential may not see metrics",
+            ),
+            (
+                Denial::Role(Role::Admin),
+                403,
+                7,
+                &INSUFFICIENT_CHALLENGES[..],
+                "credential may not administer",
+            ),
+            (
+                Denial::Tenant,
+                403,
+                7,
+                &INSUFFICIENT_CHALLENGES[..],
+                "credential is not for that tenant",
+            ),
+            (Denial::NoTenant, 400, 3, &[][..], several_tenants),
+            (Denial::Unverifiable("issuer away"), 503, 14, &[][..], UNVERIFIABLE_TEXT),
+        ] {
+            let refusal = denial.refusal(request);
+            assert_eq!(refusal.message, text);
+            assert_eq!(refusal.kind.http_status(), status, "{text}");
+            assert_eq!(refusal.kind.grpc_code(), code, "{text}");
+            assert_eq!(refusal.challenges, challenges, "{text}");
+            // Exporters retry only on retryable statuses.
+            let is_retryable = status == 503;
+            assert_eq!(refusal.retry_after_seconds(), is_retryable.then_some(5), "{text}");
+            let call = grpc::failure(&refusal);
+            assert_eq!(
+                call.headers().contains_key("grpc-status-details-bin"),
+                is_retryable,
+                "{text}"
+            );
+        }
+    }
+}

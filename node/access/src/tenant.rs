@@ -1,0 +1,162 @@
+//! Multi-tenancy: the header `X-Scope-OrgID`, checked once, and the cap on unconfigured tenants.
+//!
+//! Owns [`Tenancy`]. Invariant: a [`TenantId`] that leaves this module is valid; with multitenancy off the header is
+//! ignored. Reads may name several tenants (`a|b`), writes exactly one.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use http::HeaderMap;
+use model::{InvalidTenant, TenantId};
+use parking_lot::RwLock;
+use settings::{LimitSettings, NodeSettings};
+
+use backend::api_error::{ApiError, Kind};
+
+/// The header that names the tenant, over HTTP and as gRPC metadata.
+pub const TENANT_HEADER: &str = "x-scope-orgid";
+
+/// Tenants that one federated read may name.
+const FEDERATED_MAX: usize = 64;
+
+/// Resolves the tenants of requests and tracks which tenants exist.
+#[derive(Debug)]
+pub struct Tenancy {
+    multitenancy: bool,
+    auto: bool,
+    auto_max: usize,
+    /// Tenants that the settings name; they are always admitted.
+    configured: RwLock<HashSet<TenantId>>,
+    /// Tenants that were auto-created by their first write. At most `auto_max`.
+    created: RwLock<HashSet<TenantId>>,
+}
+
+impl Tenancy {
+    pub fn is_multitenant(&self) -> bool {
+        self.multitenancy
+    }
+
+    pub fn new(settings: &NodeSettings) -> Self {
+        Self {
+            multitenancy: settings.tenancy.multitenancy_enabled,
+            auto: settings.tenancy.tenants_auto,
+            auto_max: usize::try_from(settings.tenancy.tenants_auto_max).unwrap_or(usize::MAX),
+            configured: RwLock::new(configured(&settings.limits)),
+            created: RwLock::default(),
+        }
+    }
+
+    /// Replaces the configured tenants after a reload.
+    pub fn configure(&self, limits: &LimitSettings) {
+        *self.configured.write() = configured(limits);
+    }
+
+    /// Registers the tenants that already have data, so that they count against the cap and stay admitted after a
+    /// restart.
+    pub fn register(&self, tenants: impl IntoIterator<Item = TenantId>) {
+        self.created.write().extend(tenants);
+    }
+
+    /// The one tenant a write is for.
+    pub fn of_write(&self, headers: &HeaderMap) -> Result<TenantId, ApiError> {
+        if !self.multitenancy {
+            return Ok(TenantId::single());
+        }
+        parse(header(headers)?)
+    }
+
+    /// The raw tenant header. `None` if it is absent or empty, or if multitenancy is off.
+    pub fn named<'h>(&self, headers: &'h HeaderMap) -> Result<Option<&'h str>, ApiError> {
+        if !self.multitenancy {
+            return Ok(None);
+        }
+        Ok(header_value(headers)?.filter(|name| !name.is_empty()))
+    }
+
+    /// The tenants of a read, sorted and deduplicated; never empty.
+    pub fn of_read(&self, headers: &HeaderMap) -> Result<Arc<[TenantId]>, ApiError> {
+        if !self.multitenancy {
+            return Ok(Arc::from([TenantId::single()]));
+        }
+        let mut tenants = header(headers)?
+            .split('|')
+            .map(TenantId::new)
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(refuse)?;
+        tenants.sort();
+        tenants.dedup();
+        if tenants.len() > FEDERATED_MAX {
+            return Err(ApiError::new(
+                Kind::Rejected,
+                format!("more than {FEDERATED_MAX} tenants in one query"),
+            ));
+        }
+        Ok(tenants.into())
+    }
+
+    /// Admits a write of a tenant that is configured, already known, or may be created.
+    pub fn admit(&self, tenant: &TenantId) -> Result<(), ApiError> {
+        if !self.multitenancy || self.configured.read().contains(tenant) || self.created.read().contains(tenant) {
+            return Ok(());
+        }
+        if !self.auto {
+            let message = format!("limits.tenants does not name tenant {tenant}, and tenancy.tenants_auto is false");
+            return Err(ApiError::new(Kind::Forbidden, message));
+        }
+        let mut created = self.created.write();
+        if created.len() >= self.auto_max && !created.contains(tenant) {
+            let message = format!(
+                "limits.tenants does not name tenant {tenant}, and the maximum of automatically created tenants is \
+                 reached; tenancy.tenants_auto_max is {}",
+                self.auto_max
+            );
+            return Err(ApiError::new(Kind::Forbidden, message));
+        }
+        created.insert(tenant.clone());
+        Ok(())
+    }
+}
+
+fn configured(limits: &LimitSettings) -> HashSet<TenantId> {
+    limits
+        .tenants
+        .keys()
+        .filter_map(|name| TenantId::new(name).ok())
+        .collect()
+}
+
+/// The header's value. If the header is repeated, or holds comma-separated values, all values must be equal: some
+/// versions of Grafana's data source repeat it.
+fn header_value(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
+    let mut name = None;
+    for line in headers.get_all(TENANT_HEADER) {
+        let line = line
+            .to_str()
+            .map_err(|_| ApiError::new(Kind::Unauthenticated, "X-Scope-OrgID is not plain text"))?;
+        for value in line.split(',').map(str::trim) {
+            if name.is_some_and(|name| name != value) {
+                let message = "several X-Scope-OrgID headers that differ";
+                return Err(ApiError::new(Kind::Unauthenticated, message));
+            }
+            name = Some(value);
+        }
+    }
+    Ok(name)
+}
+
+fn header(headers: &HeaderMap) -> Result<&str, ApiError> {
+    header_value(headers)?.ok_or_else(|| refuse(InvalidTenant::Empty))
+}
+
+/// Parses one tenant name.
+pub fn parse(name: &str) -> Result<TenantId, ApiError> {
+    TenantId::new(name).map_err(refuse)
+}
+
+/// Every invalid header gets 401, like a missing header; only the message differs.
+fn refuse(error: InvalidTenant) -> ApiError {
+    ApiError::new(Kind::Unauthenticated, error.to_string())
+}
+
+#[cfg(test)]
+mod tests;

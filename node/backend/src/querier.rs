@@ -1,0 +1,314 @@
+//! The interface between the query API and the node's reader.
+//!
+//! Queries arrive validated and planned; answers are plain data that `ports::api` encodes. Every answer lists in
+//! [`ScanStats::missing`] the data that could not be read, and is complete if that list is empty.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+pub use comparison::answer::Answer as CompareAnswer;
+pub use comparison::changes::Changes as ChangesAnswer;
+use futures::future::BoxFuture;
+use lifecycle::ErasureStatus;
+use lifecycle::trial::Trial;
+use model::{Scope, TenantId, TraceId};
+use query::SearchPlan;
+use query::answer::{Place, TraceMatch};
+use query::ast::Expr;
+use query::budget::{Budget, Limits};
+use query::field::Field;
+use query::metrics::{MetricsPlan, Series};
+use query::source::TimeRange;
+use query::tags::ValueList;
+pub use search::stats::ScanStats;
+use settings::retention_rules::RetentionRules;
+
+use crate::api_error::ApiError;
+use crate::progress::OnProgress;
+
+/// The tenants of a query: sorted, distinct, never empty.
+pub type Tenants = Arc<[TenantId]>;
+
+/// Where to look for a trace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TraceSources {
+    All,
+    /// Only live spans.
+    Recent,
+    /// Only blocks.
+    Blocks,
+}
+
+/// The consistency level of a read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Consistency {
+    /// Majorities confirm the map, the catalog and every leader. Unconfirmed data is still returned, and the answer is
+    /// marked as partial.
+    #[default]
+    Strict,
+    /// This node's view of the ring is used unconfirmed, so its latest changes may be missing. Leaders are confirmed.
+    Recent,
+    /// Nothing is confirmed, so spans that have not reached the nearest replica may be missing.
+    Stale,
+}
+
+/// A lookup of one trace by its id.
+#[derive(Debug, Clone, PartialEq)]
+pub struct TraceQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub trace_id: TraceId,
+    /// A hint: blocks outside this window need not be read. `None`: all times.
+    pub window: Option<TimeRange>,
+    pub sources: TraceSources,
+    /// The size in OTLP bytes at which the trace may be truncated.
+    pub bytes_max: u64,
+    /// Selects spans of the trace. `None`: all.
+    pub pick: Option<query::SpanPick>,
+}
+
+/// One trace, as far as it could be read.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TraceAnswer {
+    /// OTLP `TracesData`; empty when there is no such trace.
+    pub trace: Bytes,
+    /// Whether spans were left out because of `bytes_max`.
+    pub is_cut: bool,
+    /// Whether spans were left out because of the query's `pick`.
+    pub is_picked: bool,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// The per-query limits of a tenant. The memory of all its queries together is limited by the reader.
+pub fn budget_limits(limits: &settings::Limits) -> Limits {
+    Limits {
+        bytes_max: limits.query_bytes_max.bytes(),
+        spans_max: limits.query_spans_max.into(),
+        join_steps_max: limits.query_join_steps_max.into(),
+        samples_max: limits.query_samples_max.into(),
+        memory_max: limits.query_memory_max.bytes(),
+        series_max: Limits::default().series_max,
+    }
+}
+
+/// The memory of an answer, charged to its query's budget until the answer is dropped.
+#[derive(Debug, Clone, Default)]
+pub struct HeldMemory(Option<Budget>);
+
+impl HeldMemory {
+    /// The bytes that the query's budget holds.
+    pub fn bytes(&self) -> u64 {
+        self.0.as_ref().map_or(0, Budget::held)
+    }
+
+    /// Charges the memory for encoding the answer.
+    ///
+    /// Errors: a memory limit, which the error names, would be exceeded.
+    pub fn grow(&self, bytes: usize) -> query::Result<()> {
+        self.0.as_ref().map_or(Ok(()), |budget| budget.hold(bytes))
+    }
+
+    /// Releases bytes that [`HeldMemory::grow`] charged.
+    pub fn shrink(&self, bytes: usize) {
+        if let Some(budget) = &self.0 {
+            budget.release(bytes);
+        }
+    }
+}
+
+impl From<Budget> for HeldMemory {
+    fn from(budget: Budget) -> Self {
+        Self(Some(budget))
+    }
+}
+
+/// Held memory is ignored when answers are compared.
+impl PartialEq for HeldMemory {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// A TraceQL search.
+#[derive(Debug, Clone)]
+pub struct SearchQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub plan: Arc<SearchPlan>,
+}
+
+/// Traces in the plan's order, at most as many as the plan's limit.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct SearchAnswer {
+    pub traces: Vec<TraceMatch>,
+    /// The cursor of the next page; `None` on the last one.
+    pub next: Option<Place>,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// A TraceQL metrics query.
+#[derive(Debug, Clone)]
+pub struct MetricsQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    /// If the answer has more than `series_max` series, those with the smallest labels are kept.
+    pub limits: Limits,
+    pub plan: Arc<MetricsPlan>,
+}
+
+/// Series by their labels.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct MetricsAnswer {
+    pub series: Vec<Series>,
+    /// The time that one sample covers, which may be longer than requested.
+    pub step_nanos: u64,
+    /// Whether series were dropped because of `series_max`.
+    pub is_cut: bool,
+    /// In a preview: samples of intervals that begin before this time may still grow. `None`: all samples are final.
+    pub unfinished_to: Option<u64>,
+    pub stats: ScanStats,
+    pub held: HeldMemory,
+}
+
+/// The two sides of a comparison.
+#[derive(Debug, Clone)]
+pub enum Compared {
+    Rollout(comparison::plan::Question),
+    Selection(comparison::selection::Selection),
+}
+
+/// A comparison of two sets of requests.
+#[derive(Debug, Clone)]
+pub struct CompareQuery<C = Compared> {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub compared: C,
+    pub thresholds: comparison::rollout::Thresholds,
+    /// Maximum of requests sampled from each side of a rollout.
+    pub requests_max: usize,
+}
+
+/// A comparison of a window with the time before it.
+pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
+
+/// A query for attribute names (tags).
+#[derive(Debug, Clone, PartialEq)]
+pub struct TagsQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    /// `None`: all scopes.
+    pub scope: Option<Scope>,
+    /// Restricts the names to spans that match this filter.
+    pub filter: Option<Expr>,
+    /// `None`: all times.
+    pub window: Option<TimeRange>,
+    /// Maximum number of names per scope.
+    pub names_max: usize,
+    /// The timeout, after which the names found so far are returned.
+    pub time_max: Duration,
+}
+
+/// Attribute names by scope, each sorted.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct TagsAnswer {
+    pub scopes: Vec<(Scope, Vec<String>)>,
+    pub stats: ScanStats,
+    /// Whether the lists were truncated by `names_max` or `time_max`.
+    pub is_cut: bool,
+}
+
+/// A query for the values of a field (tag values).
+#[derive(Debug, Clone, PartialEq)]
+pub struct ValuesQuery {
+    pub tenants: Tenants,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    pub field: Field,
+    pub filter: Option<Expr>,
+    pub window: Option<TimeRange>,
+    pub values_max: usize,
+    /// Maximum total size of the values.
+    pub bytes_max: usize,
+    /// The timeout, after which the values found so far are returned.
+    pub time_max: Duration,
+}
+
+/// Distinct values, sorted.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ValuesAnswer {
+    pub values: ValueList,
+    pub stats: ScanStats,
+    pub is_cut: bool,
+}
+
+/// A query for the usage report.
+#[derive(Debug, Clone, PartialEq)]
+pub struct UsageQuery {
+    /// `None`: all tenants, and the cluster.
+    pub tenants: Option<Tenants>,
+    pub consistency: Consistency,
+    /// Whether each of `tenants` gets its history and its breakdown, which reads blocks.
+    pub has_details: bool,
+}
+
+/// Executes queries. The futures are boxed because the trait is called through `dyn`; tests substitute a scripted fake.
+///
+/// Cancel: dropping the future stops the work soon after. The caller enforces deadlines that way.
+/// Errors: a refused query, or a failure that leaves no useful result. Partly readable data gives an answer with
+/// `missing`.
+pub trait Querier: Send + Sync + 'static {
+    fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
+    fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
+    fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
+    /// A trace that appears in a preview stays in the final answer, at the same position.
+    fn search(
+        &self,
+        query: SearchQuery,
+        on_progress: OnProgress<SearchAnswer>,
+    ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>>;
+    fn metrics(
+        &self,
+        query: MetricsQuery,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>>;
+    /// Previews have the names found so far.
+    fn tags(
+        &self,
+        query: TagsQuery,
+        on_progress: OnProgress<TagsAnswer>,
+    ) -> BoxFuture<'_, Result<TagsAnswer, ApiError>>;
+    /// Previews have the values found so far.
+    fn tag_values(
+        &self,
+        query: ValuesQuery,
+        on_progress: OnProgress<ValuesAnswer>,
+    ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
+    /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node.
+    fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
+    /// The usage report. The default is that of an empty store.
+    fn usage(&self, _query: UsageQuery) -> BoxFuture<'_, usage::Report> {
+        Box::pin(async { usage::Report::default() })
+    }
+    /// A dry run of `keep` and `erase`. This default, and the next two, are those of a store without blocks.
+    fn try_rules(&self, _tenant: TenantId, _rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
+        Box::pin(async { Ok(Trial::default()) })
+    }
+    /// This node's part of the condition `Erased`.
+    fn erasure_status(&self) -> ErasureStatus {
+        ErasureStatus::default()
+    }
+    /// The parts of all nodes together.
+    fn cluster_erasure_status(&self) -> BoxFuture<'_, ErasureStatus> {
+        Box::pin(async { self.erasure_status() })
+    }
+    /// The end of the tenant's latest thinned block, in nanoseconds since the epoch.
+    fn thinned_until(&self, _tenant: &TenantId) -> Option<u64> {
+        None
+    }
+}

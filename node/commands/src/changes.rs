@@ -1,0 +1,110 @@
+//! `vivace changes`: prints what changed in the last hour or in a window, with its causes.
+
+use std::io::Write;
+
+use clap::Args;
+use comparison::answer::{Sides, Verdict};
+use comparison::changes::Changes;
+use settings::Period;
+
+use super::api_client::ApiClient;
+use super::query::Output;
+use crate::connect::ConnectArgs;
+use crate::time_arg;
+
+#[derive(Debug, Clone, Args)]
+#[command(after_help = "Exit status: 0 nothing changed, 1 changed, 2 the node could not be asked, 3 inconclusive.")]
+pub struct ChangesArgs {
+    /// Only the traces that this TraceQL search finds
+    pub query: Option<String>,
+    /// Compare this much of the latest time with the time before it [default: find the moment in the last hour]
+    #[arg(long, conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
+    pub since: Option<Period>,
+    /// Start of the window: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
+    pub start: Option<jiff::Timestamp>,
+    /// End of the window [default: now]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = time_arg::instant)]
+    pub end: Option<jiff::Timestamp>,
+    /// Compare with the same time this much earlier, such as 1d
+    #[arg(long)]
+    pub ago: Option<Period>,
+    /// Address of the query API
+    #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
+    pub url: String,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+    /// Tenant, sent as X-Scope-OrgID
+    #[arg(long, env = "VIVACE_TENANT")]
+    pub tenant: Option<String>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Text)]
+    pub output: Output,
+}
+
+/// Returns the exit status.
+pub async fn command(args: ChangesArgs, out: &mut dyn Write) -> i32 {
+    match run(args, out).await {
+        Ok(Verdict::Same) => 0,
+        Ok(Verdict::Changed) => 1,
+        Ok(_) => 3,
+        Err(error) => {
+            eprintln!("{error:#}");
+            2
+        }
+    }
+}
+
+async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> {
+    let node = ApiClient::new(&args.url, args.tenant, &args.connect)?;
+    let given = [
+        ("q", args.query),
+        ("since", args.since.map(|since| since.to_string())),
+        ("start", args.start.map(|start| start.to_string())),
+        ("end", args.end.map(|end| end.to_string())),
+        ("ago", args.ago.map(|ago| ago.to_string())),
+    ];
+    let parameters = Vec::from_iter(given.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    let fetched = node.get("/api/changes", &parameters, "application/json").await?;
+    let changes: Changes = serde_json::from_slice(&fetched.body)?;
+    match args.output {
+        Output::Json => writeln!(out, "{}", serde_json::to_string_pretty(&changes)?)?,
+        Output::Text => {
+            for line in lines(&changes, &node.url) {
+                // Names and messages come from spans, so control characters must not reach the terminal.
+                writeln!(out, "{}", line.replace(char::is_control, " "))?;
+            }
+        }
+    }
+    Ok(changes.result.verdict)
+}
+
+fn lines(changes: &Changes, url: &str) -> Vec<String> {
+    let verdict = changes.result.verdict.word().to_uppercase();
+    if changes.causes.is_empty() {
+        return vec![format!("{verdict}  {}", changes.result.message)];
+    }
+    let time = |unix_seconds: u64| jiff::Timestamp::from_second(unix_seconds.cast_signed()).unwrap_or_default();
+    let mut lines = vec![verdict];
+    for cause in &changes.causes {
+        let Sides { old, new } = cause.requests;
+        let until = cause.until.map(|until| format!(" until {}", time(until)));
+        lines.push(format!("  {}", cause.message));
+        lines.push(format!(
+            "    since {}{}, in {} of {} requests, before {} of {}",
+            time(cause.since),
+            until.unwrap_or_default(),
+            new[0],
+            new[1],
+            old[0],
+            old[1]
+        ));
+        lines.push(format!("    {}", cause.path.join(" > ")));
+        lines.extend(cause.effects.iter().map(|effect| format!("    - {}", effect.message)));
+        lines.push(format!(
+            "    {url}/?trace={}&with={}",
+            cause.traces.new, cause.traces.old
+        ));
+    }
+    lines
+}

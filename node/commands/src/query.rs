@@ -1,0 +1,366 @@
+//! `vivace query`: queries a node over its HTTP API and prints the result in human-readable form.
+//!
+//! Owns [`QueryArgs`] and [`command`]. The request depends only on the arguments ([`Operation::of`]). Formatting is
+//! pure and has its own modules: [`tree`] for traces, [`table`] for searches, names and values, [`chart`] for series.
+//! With `-o json` the node's response is printed, indented.
+
+mod chart;
+mod table;
+pub(crate) mod time;
+mod tree;
+
+use std::io::IsTerminal as _;
+
+use clap::{Args, ValueEnum};
+use model::TraceId;
+use prost::Message;
+use query::answer::Order;
+use query::ast::{Body, Hint};
+use query::value::Static;
+use settings::Period;
+use wire::tempopb;
+
+use super::api_client::{ApiClient, Fetched, escape};
+use crate::connect::ConnectArgs;
+use crate::time_arg;
+
+#[derive(Debug, Clone, Args)]
+pub struct QueryArgs {
+    /// A trace id; a TraceQL query; text to find in any attribute; or `explain QUERY`, `tags [SCOPE]`, `values TAG`
+    #[arg(required = true, value_name = "WHAT")]
+    pub words: Vec<String>,
+    /// Address of the query API
+    #[arg(
+        long,
+        env = "VIVACE_QUERY_URL",
+        default_value = "http://127.0.0.1:3200",
+        value_name = "URL"
+    )]
+    pub url: String,
+    #[command(flatten)]
+    pub connect: ConnectArgs,
+    /// Tenant, sent as X-Scope-OrgID; `a|b` reads both
+    #[arg(long, env = "VIVACE_TENANT")]
+    pub tenant: Option<String>,
+    /// Query this much time before now, or from this time on
+    #[arg(long, default_value = "1h", conflicts_with = "start", value_name = "TIME", value_parser = time_arg::age)]
+    pub since: Period,
+    /// Start of the range: RFC 3339, unix seconds, or an age such as 7d
+    #[arg(long, value_name = "TIME", value_parser = time_arg::instant)]
+    pub start: Option<jiff::Timestamp>,
+    /// End of the range [default: now]
+    #[arg(long, visible_alias = "until", value_name = "TIME", value_parser = time_arg::instant)]
+    pub end: Option<jiff::Timestamp>,
+    /// Maximum number of traces, names or values
+    #[arg(long, default_value_t = 20)]
+    pub limit: u32,
+    /// List the slowest traces of the whole range instead of the newest
+    #[arg(long)]
+    pub slowest: bool,
+    /// Maximum number of spans per trace of a search
+    #[arg(long, default_value_t = 3)]
+    pub spss: u32,
+    /// Time between samples of a metrics query [default: derived from the range]
+    #[arg(long)]
+    pub step: Option<Period>,
+    /// One value per series over the whole range instead of samples
+    #[arg(long)]
+    pub instant: bool,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Text)]
+    pub output: Output,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    /// Human-readable text.
+    Text,
+    /// The node's JSON response.
+    Json,
+}
+
+/// The request that the arguments describe.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Operation {
+    Trace(TraceId),
+    Search(String),
+    /// Text to find in any attribute, name or status message.
+    Text(String),
+    Range(String),
+    Instant(String),
+    Explain(String, Explained),
+    Tags(Option<String>),
+    Values(String),
+}
+
+/// Which kind of query is explained.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Explained {
+    Search,
+    Metrics,
+}
+
+impl Operation {
+    fn of(words: &[String], instant: bool) -> anyhow::Result<Self> {
+        let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
+        // A quoted `explain QUERY` arrives as one argument and means the same as two.
+        if let [only] = words.as_slice()
+            && let Some((word @ ("explain" | "tags" | "values"), rest)) = only.trim().split_once(' ')
+        {
+            words = vec![word, rest.trim()];
+        }
+        match words.as_slice() {
+            ["explain", query @ ..] if !query.is_empty() => {
+                let query = query.join(" ");
+                let kind = if is_metrics(&query) {
+                    Explained::Metrics
+                } else {
+                    Explained::Search
+                };
+                Ok(Self::Explain(query, kind))
+            }
+            ["tags"] => Ok(Self::Tags(None)),
+            ["tags", scope] => Ok(Self::Tags(Some((*scope).to_owned()))),
+            ["values", tag] => Ok(Self::Values((*tag).to_owned())),
+            ["explain" | "values"] | ["tags" | "values", ..] => {
+                anyhow::bail!("usage: explain QUERY, tags [SCOPE] or values TAG")
+            }
+            [id] if TraceId::parse_hex(id).is_some() => Ok(Self::Trace(TraceId::parse_hex(id).unwrap_or_default())),
+            query => {
+                let query = query.join(" ");
+                Ok(match (is_metrics(&query), instant) {
+                    (false, _) if is_text(&query) => Self::Text(query.trim().to_owned()),
+                    (false, _) => Self::Search(query),
+                    (true, false) => Self::Range(query),
+                    (true, true) => Self::Instant(query),
+                })
+            }
+        }
+    }
+}
+
+/// Whether this is neither TraceQL nor a mistaken attempt at it, which the node should explain.
+fn is_text(typed: &str) -> bool {
+    let start = typed.trim_start_matches(|c: char| c == '(' || c.is_whitespace());
+    !start.is_empty() && !start.starts_with('{') && query::parse(typed).is_err()
+}
+
+/// An invalid query is sent as a search, so that the node reports the error.
+fn is_metrics(query: &str) -> bool {
+    query::parse(query).is_ok_and(|query| matches!(query.body, Body::Metrics(_)))
+}
+
+/// Adds the hint for [`Order::Slowest`]. An invalid query is left for the node to report.
+fn slowest_first(text: &str) -> String {
+    let Ok(mut query) = query::parse(text) else {
+        return text.to_owned();
+    };
+    query.hints.push(Hint {
+        key: Order::SLOWEST_HINT.to_owned(),
+        value: Static::Bool(true),
+    });
+    query.to_string()
+}
+
+/// Sends the query and prints the result.
+///
+/// Errors: the node's error message, or why it is unreachable. An incomplete answer is printed and is then an error, so
+/// that no script takes it for the whole; lists of names and values, which `--limit` cuts, only get a note.
+pub async fn command(args: QueryArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
+    let mut operation = Operation::of(&args.words, args.instant)?;
+    let node = ApiClient::new(&args.url, args.tenant.clone(), &args.connect)?;
+    // The API has no protobuf response for instant queries.
+    let is_json = args.output == Output::Json || matches!(operation, Operation::Explain(..) | Operation::Instant(_));
+    let accept = if is_json {
+        "application/json"
+    } else {
+        "application/protobuf"
+    };
+    let (path, parameters) = request(&operation, &args);
+    let mut response = node.get(&path, &parameters, accept).await?;
+    // An order number reads as a trace id without its leading zeros.
+    if matches!(operation, Operation::Trace(_)) && !is_json && is_absent(&response) {
+        let text = Operation::Text(args.words.concat());
+        let (path, parameters) = request(&text, &args);
+        if let Ok(found) = node.get(&path, &parameters, accept).await
+            && tempopb::SearchResponse::decode(found.body.clone()).is_ok_and(|found| !found.traces.is_empty())
+        {
+            (operation, response) = (text, found);
+        }
+    }
+    let missing = missing(&operation, &response, is_json);
+    let text = match args.output {
+        Output::Json => indented(&response.body),
+        Output::Text => print(&operation, response, Screen::detect())?,
+    };
+    out.write_all(text.as_bytes())?;
+    match (missing, operation) {
+        (None, _) => {}
+        (Some(_), Operation::Tags(_) | Operation::Values(_)) if args.output == Output::Text => {}
+        (Some(missing), Operation::Tags(_) | Operation::Values(_)) => eprintln!("incomplete: {missing}"),
+        (Some(_), _) if args.output == Output::Text => anyhow::bail!("the answer is incomplete"),
+        (Some(missing), _) => anyhow::bail!("the answer is incomplete: {missing}"),
+    }
+    Ok(())
+}
+
+/// Whether the protobuf response to a trace id says that there is no such trace.
+fn is_absent(response: &Fetched) -> bool {
+    let found = tempopb::TraceByIdResponse::decode(response.body.clone());
+    found.is_ok_and(|found| found.message.is_empty() && found.trace.is_none_or(|trace| trace.resource_spans.is_empty()))
+}
+
+/// Why a response is partial. The body of a trace or of metrics has reasons that the header lacks.
+fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<String> {
+    let body = response.body.clone();
+    let message = match operation {
+        Operation::Trace(_) | Operation::Range(_) | Operation::Instant(_) if is_json => {
+            let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+            json["message"].as_str().map(str::to_owned)
+        }
+        Operation::Trace(_) => tempopb::TraceByIdResponse::decode(body).ok().map(|found| found.message),
+        Operation::Range(_) => tempopb::QueryRangeResponse::decode(body)
+            .ok()
+            .map(|found| found.message),
+        _ => None,
+    };
+    message
+        .filter(|message| !message.is_empty())
+        .or(response.missing.clone())
+}
+
+/// Pretty-prints JSON; other text is returned unchanged.
+fn indented(body: &[u8]) -> String {
+    match serde_json::from_slice::<serde_json::Value>(body) {
+        Ok(json) => format!("{json:#}\n"),
+        Err(_) => String::from_utf8_lossy(body).into_owned(),
+    }
+}
+
+fn print(operation: &Operation, response: Fetched, screen: Screen) -> anyhow::Result<String> {
+    let Fetched { body, missing } = response;
+    let unless_empty = |message: String| (!message.is_empty()).then_some(message);
+    Ok(match operation {
+        Operation::Trace(id) => {
+            let found = tempopb::TraceByIdResponse::decode(body)?;
+            let trace = found.trace.filter(|trace| !trace.resource_spans.is_empty());
+            let mut trace = trace.ok_or_else(|| match found.message.as_str() {
+                "" => anyhow::anyhow!("there is no trace {id}"),
+                missing => anyhow::anyhow!("there is no trace {id} in what could be read; incomplete: {missing}"),
+            })?;
+            // Nodes of earlier versions return shared span ids as they were sent.
+            wire::assemble::separate_shared_ids(&mut trace);
+            with_notes(tree::print(&trace, screen), unless_empty(found.message))
+        }
+        Operation::Search(_) => with_notes(table::print_search(&Message::decode(body)?, screen), missing),
+        Operation::Text(text) => with_notes(table::print_matches(&Message::decode(body)?, text), missing),
+        Operation::Range(_) => {
+            let found = tempopb::QueryRangeResponse::decode(body)?;
+            with_notes(chart::print(&found, screen), unless_empty(found.message))
+        }
+        Operation::Instant(_) => {
+            let found: tempopb::QueryInstantResponse = tempopb::from_json(&body)?;
+            with_notes(chart::print_instant(&found, screen), unless_empty(found.message))
+        }
+        Operation::Tags(_) => with_notes(table::print_tags(&Message::decode(body)?), missing),
+        Operation::Values(_) => with_notes(table::print_values(&Message::decode(body)?), missing),
+        Operation::Explain(..) => indented(&body),
+    })
+}
+
+fn with_notes(mut text: String, notes: Option<String>) -> String {
+    if let Some(notes) = notes {
+        text.push_str(&format!("\nincomplete: {notes}\n"));
+    }
+    text
+}
+
+/// Path and parameters of a query.
+fn request(operation: &Operation, args: &QueryArgs) -> (String, Vec<(&'static str, String)>) {
+    let window = match (args.start, args.end) {
+        (None, None) => vec![("since", args.since.to_string())],
+        (start, end) => {
+            let now = time_arg::now().as_second();
+            let since = now.saturating_sub_unsigned(args.since.duration().as_secs()).max(0);
+            // The range includes the present second.
+            let end = end.map_or(now + 1, |end| end.as_second() + i64::from(end.subsec_nanosecond() > 0));
+            let start = start.map_or(since, |start| start.as_second());
+            vec![("start", start.to_string()), ("end", end.to_string())]
+        }
+    };
+    let with = |more: Vec<(&'static str, String)>| [more, window.clone()].concat();
+    let limit = ("limit", args.limit.to_string());
+    let step = args
+        .step
+        .map(|step| ("step", step.duration().as_secs_f64().to_string()));
+    let search = |query: &str| {
+        let query = if args.slowest {
+            slowest_first(query)
+        } else {
+            query.to_owned()
+        };
+        with(vec![("q", query), limit.clone(), ("spss", args.spss.to_string())])
+    };
+    let measure = |query: &str| with(std::iter::once(("q", query.to_owned())).chain(step.clone()).collect());
+    match operation {
+        // No time range: searching all blocks for an id is cheap, and users rarely know a trace's time.
+        Operation::Trace(id) => (format!("/api/v2/traces/{id}"), Vec::new()),
+        Operation::Search(query) => ("/api/search".to_owned(), search(query)),
+        Operation::Text(text) => ("/api/search".to_owned(), search(&query::any_value_search(text))),
+        Operation::Range(query) => ("/api/metrics/query_range".to_owned(), measure(query)),
+        Operation::Instant(query) => ("/api/metrics/query".to_owned(), measure(query)),
+        Operation::Explain(query, kind) => {
+            let (path, mut parameters) = match kind {
+                Explained::Search => ("/api/search", search(query)),
+                Explained::Metrics => ("/api/metrics/query_range", measure(query)),
+            };
+            parameters.push(("explain", "true".to_owned()));
+            (path.to_owned(), parameters)
+        }
+        Operation::Tags(scope) => {
+            let scope = scope.as_ref().map(|scope| ("scope", scope.clone()));
+            (
+                "/api/v2/search/tags".to_owned(),
+                with(scope.into_iter().chain([limit]).collect()),
+            )
+        }
+        Operation::Values(tag) => (format!("/api/v2/search/tag/{}/values", escape(tag)), with(vec![limit])),
+    }
+}
+
+/// A count with its noun: `1 span`, `2 spans`.
+pub(super) fn counted(n: usize, noun: &str) -> String {
+    format!("{n} {noun}{}", if n == 1 { "" } else { "s" })
+}
+
+/// The terminal's width and colour support.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Screen {
+    /// The width in columns.
+    pub(crate) width: usize,
+    /// Whether to use ANSI colours.
+    pub(crate) has_colour: bool,
+}
+
+impl Screen {
+    fn detect() -> Self {
+        let columns = std::env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
+        let is_terminal = std::io::stdout().is_terminal();
+        Self {
+            width: columns.unwrap_or(if is_terminal { 120 } else { 100 }).clamp(60, 400),
+            has_colour: is_terminal && std::env::var_os("NO_COLOR").is_none(),
+        }
+    }
+
+    /// The text in red, if colours are enabled.
+    pub(crate) fn red(self, text: &str) -> String {
+        if self.has_colour {
+            format!("\u{1b}[31m{text}\u{1b}[0m")
+        } else {
+            text.to_owned()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,59 @@
+//! `vivace retention`: a dry run of rules against a node, and the rule that keeps one trace.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use model::TraceId;
+use settings::listen::SINGLE_TENANT;
+use settings::retention_rules::RetentionRules;
+
+use super::api_client::ApiClient;
+use crate::connect::ConnectArgs;
+
+#[derive(Debug, Clone, Args)]
+pub struct RetentionArgs {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Clone, Subcommand)]
+enum Action {
+    /// Show which share of the newest blocks each rule would keep or erase; changes nothing
+    Try {
+        /// A node's settings, a TracingCluster or TracingTenant, or a file with keep, keep_percent and erase alone
+        file: PathBuf,
+        /// Address of a node's query port
+        #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
+        url: String,
+        /// The tenant, where there are several
+        #[arg(long, env = "VIVACE_TENANT")]
+        tenant: Option<String>,
+        #[command(flatten)]
+        connect: ConnectArgs,
+    },
+    /// Print the `keep` rule that preserves a trace beyond thin_after
+    Keep { trace_id: String },
+}
+
+/// Runs the command and prints its result on `out`.
+pub async fn command(args: RetentionArgs, out: &mut dyn std::io::Write) -> anyhow::Result<()> {
+    match args.action {
+        Action::Keep { trace_id } => {
+            let trace = TraceId::parse_hex(&trace_id).context("a trace id has 1 to 32 hexadecimal digits")?;
+            writeln!(out, "- '{{ trace:id = \"{trace}\" }}'")?;
+        }
+        Action::Try {
+            file,
+            url,
+            tenant,
+            connect,
+        } => {
+            let rules = RetentionRules::read(&file, tenant.as_deref().unwrap_or(SINGLE_TENANT))?;
+            let node = ApiClient::new(&url, tenant, &connect)?;
+            let request = node.client.post(format!("{}/api/retention/try", node.url)).json(&rules);
+            out.write_all(&node.send(request).await?.body)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,102 @@
+//! [`NodeContext`]: the settings and services that all components of a node share, and their hot [`reload`].
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the server reads clocks and random numbers and passes them to the other crates"
+)]
+
+pub mod reload;
+pub mod span_counters;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use lifecycle::Erasures;
+use model::Clock;
+use settings::memory::Budgets;
+use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
+
+use crate::span_counters::{OwnMetrics, SpanCounters};
+use access::Access;
+use access::tenant::Tenancy;
+use process::cpu::CpuPool;
+use process::{cores, memory};
+use telemetry::metrics::Metrics;
+use telemetry::notice::Notices;
+
+/// State shared by all components of a node.
+#[derive(Clone)]
+pub struct NodeContext {
+    pub settings: Arc<NodeSettings>,
+    /// How the process's memory limit is divided.
+    pub budgets: Budgets,
+    /// The hot-reloaded sections of the settings.
+    pub limits: Arc<ArcSwap<LimitSettings>>,
+    pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
+    /// The file from which they are reloaded, if there is one.
+    pub settings_file: Arc<OnceLock<PathBuf>>,
+    /// The traces that `erase` hides, and the progress of their deletion.
+    pub erasures: Arc<Erasures>,
+    /// The span metrics counters, which follow the `span_metrics` settings.
+    pub span_counters: Arc<SpanCounters>,
+    pub tenancy: Arc<Tenancy>,
+    pub access: Arc<Access>,
+    pub clock: Arc<dyn Clock>,
+    pub metrics: Arc<Metrics>,
+    pub notices: Arc<Notices>,
+    pub cpu: CpuPool,
+    /// The runtime of the query threads, which have a lower priority than ingest; `None` in tests.
+    pub query_runtime: Option<tokio::runtime::Handle>,
+}
+
+impl std::fmt::Debug for NodeContext {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("NodeContext")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}
+
+impl NodeContext {
+    /// Builds the context from validated settings.
+    pub fn new(settings: NodeSettings, clock: Arc<dyn Clock>) -> Self {
+        let budgets = Budgets::of(&settings, memory::available());
+        let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));
+        let limits = Arc::new(ArcSwap::from_pointee(settings.limits.clone()));
+        let erasures = Arc::new(Erasures::new(limits.load_full()));
+        let span_counters = Arc::new(SpanCounters::new(
+            Arc::clone(&span_metrics),
+            Arc::clone(&limits),
+            Arc::clone(&erasures),
+            Arc::clone(&clock),
+            budgets.span_metrics.as_usize(),
+        ));
+        let (metrics, notices) = (Metrics::new(), Arc::<Notices>::default());
+        metrics.register(|registry| {
+            registry.register_collector(Box::new(OwnMetrics(Arc::clone(&span_counters))));
+        });
+        let access = Access::new(
+            &settings,
+            Arc::clone(&clock),
+            Arc::clone(&metrics),
+            Arc::clone(&notices),
+        );
+        Self {
+            limits,
+            span_metrics,
+            settings_file: Arc::default(),
+            erasures,
+            span_counters,
+            tenancy: Arc::new(Tenancy::new(&settings)),
+            access: Arc::new(access),
+            clock,
+            metrics,
+            notices,
+            cpu: CpuPool::new(cores()),
+            query_runtime: None,
+            budgets,
+            settings: Arc::new(settings),
+        }
+    }
+}

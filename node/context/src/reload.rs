@@ -1,0 +1,252 @@
+//! Hot reload of the settings file (configuration) while the node runs.
+//!
+//! Only `limits`, `access` and `span_metrics` are reloaded: other settings are built into running components. An
+//! invalid file is reported, and the node keeps its previous settings. The file is compared by content, not by
+//! modification time, because a mounted Secret or ConfigMap is updated by swapping a symlink.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use settings::{NodeSettings, SettingsError, SpanMetricsSettings};
+use tokio_util::sync::CancellationToken;
+
+use crate::NodeContext;
+use access::exposure::Exposure;
+use process::sleep_unless_stopped;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+const NOTICE: &str = "settings";
+const REFUSED: &str = "the settings file is invalid, so the former settings are in effect: see the log";
+
+/// The result of checking the file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Reload {
+    /// No reloadable section has changed.
+    Unchanged,
+    /// New settings are in effect.
+    Applied,
+    /// The file is invalid; one line per problem.
+    Refused(String),
+}
+
+impl Reload {
+    /// A partial success does not hide a problem.
+    fn or_applied(self) -> Self {
+        match self {
+            Self::Refused(problem) => Self::Refused(problem),
+            Self::Unchanged | Self::Applied => Self::Applied,
+        }
+    }
+}
+
+/// Reads the file and applies its reloadable sections.
+pub fn reload(path: &Path, context: &NodeContext) -> Reload {
+    // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
+    // next start must not block changes of limits and tokens.
+    let settings = read(path);
+    context
+        .notices
+        .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
+    let settings = match settings {
+        Ok(settings) => settings,
+        Err(error) => {
+            let problems = error.to_string();
+            context.access.set_stale(Some(&problems));
+            return Reload::Refused(problems);
+        }
+    };
+    let was_open = context.access.is_open();
+    let policy = context.access.configure(&settings);
+    context.access.set_stale(policy.err());
+    if context.access.is_open() != was_open
+        && let Some(exposure) = Exposure::of(&context.settings, settings.access.as_ref())
+    {
+        exposure.log();
+    }
+    let mut outcome = match policy {
+        Ok(true) => Reload::Applied,
+        Ok(false) => Reload::Unchanged,
+        Err(problem) => Reload::Refused(problem.to_owned()),
+    };
+    if settings.limits != **context.limits.load() {
+        context.tenancy.configure(&settings.limits);
+        context.limits.store(Arc::new(settings.limits));
+        outcome = outcome.or_applied();
+    }
+    if settings.span_metrics != **context.span_metrics.load() {
+        warn_without_effect(&settings.span_metrics);
+        context.span_metrics.store(Arc::new(settings.span_metrics));
+        outcome = outcome.or_applied();
+    }
+    outcome
+}
+
+fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
+    settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings))
+}
+
+/// Why the file may have queries of `erase` that are not in effect. Reads it now, since the last poll may be older
+/// than an edit. The problems themselves are left out, because they may quote a secret.
+pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
+    let path = context.settings_file.get()?.clone();
+    let Ok(Ok(NodeSettings { limits: written, .. })) = tokio::task::spawn_blocking(move || read(&path)).await else {
+        return Some(REFUSED);
+    };
+    let in_effect = context.limits.load();
+    let mut tenants = written.tenants.keys().chain(in_effect.tenants.keys());
+    let is_same = written.defaults.erase == in_effect.defaults.erase
+        && tenants.all(|tenant| written.erase_rules(tenant) == in_effect.erase_rules(tenant));
+    (!is_same).then_some("the settings file has changed, and takes effect within 10 seconds")
+}
+
+/// Rejects queries in `keep` and `erase` that are not TraceQL searches, which the `settings` crate cannot check.
+pub fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
+    let problems = settings.limits.query_problems(query::TraceSelector::parse);
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(SettingsError::Invalid(problems))
+    }
+}
+
+/// Warns of settings that are accepted for compatibility with Tempo and have no effect.
+pub fn warn_without_effect(settings: &SpanMetricsSettings) {
+    let fields = settings.without_effect();
+    if !fields.is_empty() {
+        let fields = fields.join(", ");
+        tracing::warn!(
+            fields,
+            "settings without effect: memory.span_metrics bounds the work instead"
+        );
+    }
+}
+
+/// Polls the file until stopped.
+pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken) {
+    let mut last_problems = String::new();
+    context.settings_file.get_or_init(|| path.clone());
+    while sleep_unless_stopped(POLL_INTERVAL, &stop).await {
+        match reload(&path, &context) {
+            Reload::Unchanged => last_problems.clear(),
+            Reload::Applied => {
+                last_problems.clear();
+                tracing::info!(path = %path.display(), "settings were read again: limits, access and span_metrics are in effect");
+            }
+            // Logged once per problem, not on every poll.
+            Reload::Refused(problems) if problems != last_problems => {
+                tracing::error!(path = %path.display(), %problems, "the settings are invalid; keeping the former ones");
+                last_problems = problems;
+            }
+            Reload::Refused(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the effect of reloading a changed file.
+
+    use model::{ManualClock, TenantId};
+
+    use super::*;
+
+    #[test]
+    fn span_metrics_settings_are_reloaded() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        std::fs::write(&path, "").unwrap();
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
+        std::fs::write(&path, "span_metrics: {defaults: {processors: [span-metrics]}}").unwrap();
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(context.span_metrics.load().of("acme").makes_any());
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
+    }
+
+    #[test]
+    fn an_invalid_file_leaves_the_access_policy_unchanged() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
+        let digest = "1".repeat(64);
+        let valid = format!("access: {{grants: [{{name: a, token_sha256: ['{digest}'], roles: [write]}}]}}");
+        write(&valid);
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let policy = context.access.hash();
+        let is_stale = || {
+            context
+                .metrics
+                .encode()
+                .lines()
+                .any(|line| line == "vivace_access_stale 1")
+        };
+        for invalid in ["", "access:", "access: {grants: [{name: a}]}", "access: ["] {
+            write(invalid);
+            assert!(matches!(reload(&path, &context), Reload::Refused(_)), "{invalid}");
+            assert!(is_stale() && context.access.hash() == policy, "{invalid}");
+        }
+        write(&valid);
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
+        assert!(!is_stale());
+        write("access: {mode: open}");
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(context.access.is_open());
+    }
+
+    #[tokio::test]
+    async fn a_query_of_erase_is_unapplied_until_a_reload_accepts_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let context = NodeContext::new(NodeSettings::default(), Arc::new(ManualClock::at(0)));
+        context.settings_file.set(path.clone()).unwrap();
+        for (query, is_valid) in [("{ .a != nil", false), ("{ .a != nil }", true)] {
+            std::fs::write(&path, format!("limits: {{tenants: {{a: {{erase: ['{query}']}}}}}}")).unwrap();
+            assert!(unapplied_erase(&context).await.is_some());
+            reload(&path, &context);
+            let expected = (!is_valid).then_some(REFUSED);
+            assert_eq!(unapplied_erase(&context).await, expected);
+            assert_eq!(context.notices.of(NOTICE, 0).as_deref(), expected);
+        }
+    }
+
+    #[test]
+    fn missing_secret_files_do_not_block_a_reload() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        std::fs::write(&path, "").unwrap();
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let text = "{listen: {tls: {certificate_file: /none, key_file: /none}}, limits: {defaults: {retention: 3d}}}";
+        std::fs::write(&path, text).unwrap();
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert!(settings::load(&path).is_err());
+    }
+
+    #[test]
+    fn limits_are_reloaded_and_an_invalid_file_changes_nothing() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("node.yaml");
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
+        let before = "tenancy: {multitenancy_enabled: true, tenants_auto: false}\n";
+        write(before);
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let acme = TenantId::new("acme").unwrap();
+        let retention = || context.limits.load().of("acme").retention;
+        assert_eq!(reload(&path, &context), Reload::Unchanged);
+        assert!(context.tenancy.admit(&acme).is_err());
+
+        write(&format!("{before}limits: {{tenants: {{acme: {{retention: 3d}}}}}}"));
+        assert_eq!(reload(&path, &context), Reload::Applied);
+        assert_eq!(retention(), settings::Period::days(3));
+        assert!(context.tenancy.admit(&acme).is_ok());
+
+        write("limits: {tenants: {acme: {retention: 3}}}");
+        assert!(
+            matches!(reload(&path, &context), Reload::Refused(text) if text.contains("limits.tenants.acme.retention"))
+        );
+        assert_eq!(retention(), settings::Period::days(3));
+        std::fs::remove_file(&path).unwrap();
+        assert!(matches!(reload(&path, &context), Reload::Refused(_)));
+        assert_eq!(retention(), settings::Period::days(3));
+    }
+}

@@ -1,0 +1,136 @@
+//! The node's load signals for autoscaling.
+//!
+//! Rates are computed against a sample that is at least [`INTERVAL_MIN`] old, so that two pollers do not shorten each
+//! other's interval. Invariant: [`rates`] is pure, and a counter that did not move is a rate of zero.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use admin_protocol::Signals;
+
+use super::Admin;
+
+/// Rates over a shorter interval are noise.
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const MILLIS_PER_CPU: u64 = 1_000;
+
+/// Counter values at one moment of the monotonic clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Sample {
+    at: Duration,
+    bytes: u64,
+    requests: u64,
+    spans: u64,
+    shed_requests: u64,
+    cpu: Duration,
+}
+
+/// The sample that rates are computed from, and its successor.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct LoadSamples {
+    from: Sample,
+    next: Sample,
+}
+
+/// Rates per second.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Rates {
+    bytes: u64,
+    shed_spans: u64,
+    cpu_millis: u64,
+}
+
+fn rates(from: &Sample, to: &Sample) -> Rates {
+    let millis = u64::try_from(to.at.saturating_sub(from.at).as_millis()).unwrap_or(u64::MAX);
+    if millis == 0 {
+        return Rates::default();
+    }
+    let per_second = |from: u64, to: u64| to.saturating_sub(from).saturating_mul(1_000) / millis;
+    // Shed requests were not decoded; assume that they are as large as the average accepted one.
+    let spans_per_request = (to.spans / to.requests.max(1)).max(1);
+    let shed = to.shed_requests.saturating_sub(from.shed_requests);
+    let cpu = to.cpu.saturating_sub(from.cpu).as_millis();
+    Rates {
+        bytes: per_second(from.bytes, to.bytes),
+        shed_spans: (shed * spans_per_request).saturating_mul(1_000).div_ceil(millis),
+        cpu_millis: u64::try_from(cpu).unwrap_or(u64::MAX).saturating_mul(MILLIS_PER_CPU) / millis,
+    }
+}
+
+impl LoadSamples {
+    /// The baseline sample for rates at `now`.
+    fn advance(&mut self, now: Sample) -> Sample {
+        if now.at.saturating_sub(self.next.at) >= INTERVAL_MIN {
+            (self.from, self.next) = (self.next, now);
+        }
+        self.from
+    }
+}
+
+impl Admin {
+    pub(super) fn signals(&self) -> Signals {
+        let metrics = &self.context.metrics;
+        let now = Sample {
+            at: self.context.clock.monotonic(),
+            bytes: metrics.acknowledged.bytes.load(Ordering::Relaxed),
+            requests: metrics.acknowledged.requests.load(Ordering::Relaxed),
+            spans: metrics.acknowledged.spans.load(Ordering::Relaxed),
+            shed_requests: metrics.shed_requests.load(Ordering::Relaxed),
+            cpu: process::cpu_time().unwrap_or_default(),
+        };
+        let from = self.load_samples.lock().advance(now);
+        let rates = rates(&from, &now);
+        let usage = self.wal.usage();
+        let quota = self.context.settings.wal.quota_bytes.bytes().max(1);
+        Signals {
+            age_seconds: 0,
+            ingest_bytes_per_second: rates.bytes,
+            rejected_spans_per_second: rates.shed_spans,
+            cpu_millis: rates.cpu_millis,
+            memory_bytes: resident_bytes().unwrap_or(0),
+            wal_percent: usage.used.saturating_mul(100) / quota,
+            query_queue: u64::try_from(metrics.queued_queries.get()).unwrap_or(0),
+        }
+    }
+}
+
+/// The resident set size of this process, from proc(5).
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let kibibytes: u64 = size.split_whitespace().next()?.parse().ok()?;
+    Some(kibibytes << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(seconds: u64, bytes: u64, shed_requests: u64) -> Sample {
+        Sample {
+            at: Duration::from_secs(seconds),
+            bytes,
+            requests: 10,
+            spans: 3_000,
+            shed_requests,
+            cpu: Duration::from_secs(seconds / 2),
+        }
+    }
+
+    #[test]
+    fn counters_become_rates() {
+        let rates = rates(&sample(10, 1_000, 1), &sample(20, 51_000, 2));
+        assert_eq!((rates.bytes, rates.shed_spans, rates.cpu_millis), (5_000, 30, 500));
+        assert_eq!(super::rates(&sample(10, 0, 0), &sample(10, 9, 9)), Rates::default());
+    }
+
+    #[test]
+    fn frequent_polls_do_not_shorten_the_rate_interval() {
+        let mut load_samples = LoadSamples::default();
+        let from = |load_samples: &mut LoadSamples, seconds| load_samples.advance(sample(seconds, 0, 0)).at.as_secs();
+        assert_eq!(from(&mut load_samples, 3), 0);
+        assert_eq!(from(&mut load_samples, 10), 0);
+        assert_eq!((from(&mut load_samples, 11), from(&mut load_samples, 14)), (0, 0));
+        assert_eq!((from(&mut load_samples, 15), from(&mut load_samples, 16)), (10, 10));
+    }
+}

@@ -1,0 +1,72 @@
+//! The read path: chooses the shards and blocks that a query reads, reads them locally or from peers, and merges the
+//! results.
+
+mod answers;
+mod compare;
+mod erasure_status;
+mod links;
+mod live_scans;
+pub(crate) mod live_tails;
+pub(crate) mod reader;
+mod rule_host;
+mod scan_peers;
+mod scan_service;
+mod snapshots;
+mod tags;
+mod trace_assembly;
+mod trace_lookup;
+pub(crate) mod usage;
+mod warm_up;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use self::live_tails::LiveTails;
+use self::reader::Reader;
+use super::Background;
+use super::membership::Membership;
+use super::storage::Storage;
+use super::write::router::Router;
+use context::NodeContext;
+
+/// The components that answer queries from clients and peers.
+pub(crate) struct ReadPath {
+    pub(crate) tails: Arc<LiveTails>,
+    pub(crate) reader: Arc<Reader>,
+}
+
+impl ReadPath {
+    pub(crate) fn open(
+        context: &NodeContext,
+        membership: &Membership,
+        storage: &Storage,
+        router: &Arc<Router>,
+        background: &Background,
+    ) -> Self {
+        let tails = Arc::new(LiveTails {
+            ring: Arc::clone(&membership.ring),
+            shards: Arc::clone(&storage.shards),
+            peers: membership.transport(),
+            clock: Arc::clone(&context.clock),
+            spool_dir: storage.spool_dir.clone(),
+            new_block_id: Arc::clone(&storage.new_block_id),
+            // Mirrors may use half as much memory as the local heads.
+            bytes_max: storage.heads_max / 2,
+            slots: Mutex::default(),
+            losses: Default::default(),
+            leaders: Default::default(),
+            metrics: Arc::clone(&context.metrics),
+            notices: Arc::clone(&context.notices),
+        });
+        if !tails.is_standalone() {
+            background.spawn(|stop| Arc::clone(&tails).evict_idle(stop));
+            background.spawn(|stop| Arc::clone(&tails).probe_lost_quorums(stop));
+        }
+        let reader = Reader::new(context.clone(), Arc::clone(&tails), Arc::clone(router), &storage.stored);
+        Self {
+            tails,
+            reader: Arc::new(reader),
+        }
+    }
+}

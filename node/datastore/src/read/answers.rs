@@ -1,0 +1,121 @@
+//! Converts search and scan results into responses and errors of the query API.
+
+use std::sync::Arc;
+
+use query::budget::{Budget, Limits};
+use query::metrics::{MetricsPartial, MetricsPlan};
+use search::executor::ProgressObserver;
+use search::stats::ScanStats;
+
+use backend::api_error::ApiError;
+use backend::progress::Progress;
+use backend::querier::{HeldMemory, MetricsAnswer};
+
+/// Turns partial aggregates into at most `series_max` series.
+pub(super) fn finish(
+    sums: &MetricsPartial,
+    plan: &MetricsPlan,
+    series_max: usize,
+    stats: ScanStats,
+    budget: &Budget,
+) -> Result<MetricsAnswer, ApiError> {
+    let mut set = sums.finish(plan, budget)?;
+    set.keep_first(series_max);
+    Ok(MetricsAnswer {
+        series: set.series,
+        step_nanos: plan.intervals().step_nanos(),
+        is_cut: set.is_cut,
+        unfinished_to: None,
+        stats,
+        held: HeldMemory::default(),
+    })
+}
+
+/// Publishes previews of a running metrics query.
+pub(super) struct MetricsWatcher {
+    pub(super) preview: Arc<Progress<MetricsAnswer>>,
+    pub(super) plan: Arc<MetricsPlan>,
+    /// Limits for one preview, which is dropped before the next is built.
+    pub(super) limits: Limits,
+    /// Maximum number of series in an answer.
+    pub(super) series_max: usize,
+}
+
+impl ProgressObserver<search::metrics_query::MetricsAnswer> for MetricsWatcher {
+    fn wants_progress(&self) -> bool {
+        self.preview.is_wanted()
+    }
+
+    fn show(&self, so_far: search::metrics_query::MetricsAnswer) {
+        let unfinished_to = so_far.unfinished_to;
+        // A previewed series must remain in the final answer, which is not yet certain for ranked or truncated series.
+        let progress = MetricsAnswer {
+            unfinished_to,
+            stats: so_far.stats.clone(),
+            ..MetricsAnswer::default()
+        };
+        if self.plan.ranks_series() {
+            return self.preview.show(progress);
+        }
+        // An error here recurs for the final answer and is reported there.
+        let budget = Budget::new(self.limits);
+        if let Ok(answer) = finish(&so_far.partial, &self.plan, self.series_max, so_far.stats, &budget) {
+            self.preview.show(match answer.is_cut {
+                true => progress,
+                false => MetricsAnswer {
+                    unfinished_to,
+                    ..answer
+                },
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use query::metrics::partial::{GroupKey, Timeline};
+    use query::metrics::{Intervals, MetricsRequest};
+    use query::value::Static;
+
+    use super::*;
+
+    /// The number of series in the preview of a query that has found two series so far.
+    fn previewed_series(query: &str, series_max: usize) -> usize {
+        let request = MetricsRequest {
+            intervals: Intervals::range(1000, 2000, 1000).unwrap(),
+            exemplars: 0,
+        };
+        let plan = Arc::new(MetricsPlan::new(&query::parse(query).unwrap(), request).unwrap());
+        let mut partial = MetricsPartial::new(&plan);
+        for name in ["a", "b"] {
+            let key = GroupKey(vec![Static::str(name)]);
+            partial.legs[0].groups.insert(key, Timeline::default());
+        }
+        let preview = Arc::<Progress<MetricsAnswer>>::default();
+        let watcher = MetricsWatcher {
+            preview: Arc::clone(&preview),
+            plan,
+            limits: Limits::default(),
+            series_max,
+        };
+        watcher.show(search::metrics_query::MetricsAnswer {
+            partial,
+            ..search::metrics_query::MetricsAnswer::default()
+        });
+        preview.next().now_or_never().unwrap().series.len()
+    }
+
+    /// A series that is found later can tie with these at zero, and displaces one of them if its label is smaller.
+    #[test]
+    fn ranked_series_are_left_out_of_previews() {
+        assert_eq!(previewed_series("{ } | rate() by(name)", 2), 2);
+        assert_eq!(
+            previewed_series("{ } | rate() by(name)", 1),
+            0,
+            "a series with a smaller label may still be found"
+        );
+        assert_eq!(previewed_series("{ } | rate() by(name) | topk(1)", 2), 0);
+        assert_eq!(previewed_series("({ } | rate() by(name) | bottomk(1)) * 2", 2), 0);
+    }
+}

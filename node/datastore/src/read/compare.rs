@@ -1,0 +1,255 @@
+//! Runs the scans of a comparison, and caches verdicts for a short time.
+//!
+//! A scan of many spans first reads a part of the chunks. It reads more only while its sample is too small, so the cost
+//! follows the question and not the traffic.
+//!
+//! Invariant: no verdict is given after an incomplete scan.
+
+use std::sync::Arc;
+
+use comparison::answer::Answer;
+use comparison::changes::{self, Changes};
+use comparison::plan::Question;
+use comparison::pods::Inventory;
+use comparison::rollout::{self, judge};
+use comparison::scan::{Collector, Sample, Scan};
+use comparison::selection::{Roots, Selection, TRACES_MAX};
+use model::TenantId;
+use query::budget::Limits;
+use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
+use search::snapshot::Snapshot;
+
+use super::reader::Reader;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
+
+/// The spans of blocks that each scan for changes reads at first: a dozen row groups.
+const CHANGES_SPANS: u64 = 768 << 10;
+/// The same for a rollout, whose service has only a part of the spans.
+const ROLLOUT_SPANS: u64 = 2 << 20;
+const VERDICTS_MAX: usize = 64;
+/// The time to live of a cached verdict, and so the delay before late spans affect it.
+const VERDICT_TTL_NANOS: u64 = 20_000_000_000;
+
+/// Recent verdicts with their creation times, keyed by all their inputs except the spans.
+pub(super) struct VerdictCache(quick_cache::sync::Cache<String, (u64, Answer)>);
+
+impl Default for VerdictCache {
+    fn default() -> Self {
+        Self(quick_cache::sync::Cache::new(VERDICTS_MAX))
+    }
+}
+
+/// Why a comparison ends without a verdict.
+enum Stop {
+    Inconclusive(Box<Answer>),
+    Failed(ApiError),
+}
+
+impl<E: Into<ApiError>> From<E> for Stop {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn require_complete(stats: ScanStats) -> Result<(), Stop> {
+    match stats.missing.is_empty() {
+        true => Ok(()),
+        false => Err(Stop::Inconclusive(Box::new(Answer::incomplete(stats.missing)))),
+    }
+}
+
+struct Comparison<'a, C> {
+    reader: &'a Reader,
+    query: &'a CompareQuery<C>,
+    context: QueryContext,
+}
+
+impl Reader {
+    pub(super) async fn run_compare(&self, query: CompareQuery) -> Result<Answer, ApiError> {
+        let mut limits = query.limits;
+        // The rollout determines the window, so a caller could not follow a refusal's advice to shorten it. The timeout applies.
+        if matches!(query.compared, Compared::Rollout(_)) {
+            limits.bytes_max = u64::MAX;
+        }
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let comparison = Comparison {
+            reader: self,
+            query: &query,
+            context,
+        };
+        let outcome = match &query.compared {
+            Compared::Rollout(question) => comparison.rollout(question, &self.verdicts).await,
+            Compared::Selection(selection) => comparison.selection(selection.clone()).await,
+        };
+        outcome.or_else(|stop| match stop {
+            Stop::Inconclusive(answer) => Ok(*answer),
+            Stop::Failed(error) => Err(error),
+        })
+    }
+
+    pub(super) async fn run_changes(&self, query: ChangesQuery) -> Result<Changes, ApiError> {
+        // The scans bound their own reads.
+        let limits = Limits {
+            bytes_max: u64::MAX,
+            ..query.limits
+        };
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let comparison = Comparison {
+            reader: self,
+            query: &query,
+            context,
+        };
+        comparison.changes().await.or_else(|stop| match stop {
+            Stop::Inconclusive(answer) => Ok((*answer).into()),
+            Stop::Failed(error) => Err(error),
+        })
+    }
+}
+
+impl Comparison<'_, changes::Question> {
+    async fn changes(&self) -> Result<Changes, Stop> {
+        let (question, thresholds) = (self.query.compared.clone(), self.query.thresholds.clone());
+        let mut scans = question.scans();
+        if self.is_thinned(&scans) {
+            let reason = "only kept traces are left of this time, and they are no fair sample; see thin_after";
+            return Ok(Answer::inconclusive(reason).into());
+        }
+        self.set_strides(&mut scans, CHANGES_SPANS);
+        loop {
+            let sample = self.collect(&scans, self.query.requests_max).await?;
+            let mut is_enough = true;
+            for (stratum, scan) in (0..).zip(&mut scans) {
+                is_enough &= !scan.stride.widen([!changes::is_sample_enough(&sample, stratum); 2]);
+            }
+            if is_enough {
+                return self.compute(move || question.explain(&sample, &thresholds)).await;
+            }
+        }
+    }
+}
+
+impl Comparison<'_, Compared> {
+    async fn rollout(&self, question: &Question, VerdictCache(verdicts): &VerdictCache) -> Result<Answer, Stop> {
+        let CompareQuery {
+            tenants,
+            consistency,
+            thresholds,
+            requests_max,
+            ..
+        } = self.query;
+        let plan = question
+            .plan(&self.inventory(question).await?)
+            .map_err(Stop::Inconclusive)?;
+        if self.is_thinned(&plan.scans) {
+            let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
+            return Err(ApiError::new(Kind::Rejected, message).into());
+        }
+        // Verdicts of comparisons with filters are not cached, because a filter may be large.
+        let is_cached = question.old.filter().is_none() && question.new.filter().is_none();
+        let key = is_cached.then(|| format!("{:?}", (tenants, consistency, thresholds, plan.checkpoint, &plan.scans)));
+        if let Some((created, answer)) = key.as_ref().and_then(|key| verdicts.get(key))
+            && question.now_unix_nanos.abs_diff(created) < VERDICT_TTL_NANOS
+        {
+            return Ok(Answer {
+                versions: plan.heading.versions,
+                ..answer
+            });
+        }
+        let (mut scans, checkpoint) = (plan.scans, plan.checkpoint);
+        self.set_strides(&mut scans, ROLLOUT_SPANS);
+        let answer = loop {
+            let (sample, thresholds) = (self.collect(&scans, *requests_max).await?, thresholds.clone());
+            let heading = Answer {
+                sampled: sample.is_partial(),
+                ..plan.heading.clone()
+            };
+            let judging = self.compute(move || judge(heading, &sample.requests, checkpoint, &thresholds));
+            let answer = judging.await?;
+            let mut is_enough = true;
+            for scan in &mut scans {
+                is_enough &= !scan.stride.widen(rollout::needs_more(&answer, *requests_max));
+            }
+            if is_enough {
+                break answer;
+            }
+        };
+        if let Some(key) = key {
+            verdicts.insert(key, (question.now_unix_nanos, answer.clone()));
+        }
+        Ok(answer)
+    }
+
+    async fn selection(&self, selection: Selection) -> Result<Answer, Stop> {
+        let Some(roots) = Roots::of(&self.collect(&[selection.scan_for_roots()], TRACES_MAX).await?) else {
+            return Ok(Answer::inconclusive("the query selects no trace in this window"));
+        };
+        let sample = self.collect(&[selection.scan_for_facts(&roots)], TRACES_MAX).await?;
+        let thresholds = self.query.thresholds.clone();
+        self.compute(move || selection.explain(&roots, &sample, &thresholds))
+            .await
+    }
+
+    async fn inventory(&self, question: &Question) -> Result<Inventory, Stop> {
+        let mut inventory = Inventory::default();
+        let (window, filter) = (question.window, question.new.filter());
+        for tenant in self.query.tenants.iter() {
+            let snapshot = self.snapshot(tenant, RemotePlan::Pods(window, filter.cloned())).await?;
+            let (pods, stats) = search::compare::pods(&snapshot, window, filter, &self.context).await?;
+            require_complete(stats)?;
+            inventory.merge(&pods);
+        }
+        Ok(inventory)
+    }
+}
+
+impl<C> Comparison<'_, C> {
+    /// Thinning keeps traces by rule, such as all errors, so the kept traces are not a representative sample.
+    fn is_thinned(&self, scans: &[Scan]) -> bool {
+        let stored = self.reader.stored_blocks(&self.query.tenants);
+        let is_thinned = |scan: &Scan| stored.iter().any(|blocks| blocks.thinned_until(scan.window).is_some());
+        scans.iter().any(is_thinned)
+    }
+
+    fn set_strides(&self, scans: &mut [Scan], spans_max: u64) {
+        let stored = self.reader.stored_blocks(&self.query.tenants);
+        for scan in scans {
+            scan.stride.steps = [search::compare::step(&stored, scan.window, spans_max); 2];
+        }
+    }
+
+    async fn collect(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
+        let collector = Arc::new(Collector::new(requests_max));
+        for tenant in self.query.tenants.iter() {
+            for scan in scans {
+                let plan = RemotePlan::Requests(scan.clone(), collector.sampling());
+                let snapshot = self.snapshot(tenant, plan).await?;
+                require_complete(search::compare::requests(&snapshot, scan, &collector, &self.context).await?)?;
+            }
+        }
+        let mut sample = collector.finish();
+        if scans.iter().any(|scan| scan.stride.skips_chunks()) {
+            sample.mark_skipped_chunks();
+        }
+        Ok(sample)
+    }
+
+    async fn snapshot(&self, tenant: &TenantId, plan: RemotePlan) -> Result<Arc<Snapshot>, ApiError> {
+        let (consistency, budget) = (self.query.consistency, &self.context.budget);
+        self.reader.snapshot(tenant, consistency, Some(&plan), budget).await
+    }
+
+    /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
+        let scheduler = &self.context.scheduler;
+        let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));
+        let running = scheduler.spawn(move || {
+            let _slot = slot.inspect(|slot| slot.take());
+            work()
+        });
+        Ok(running
+            .await
+            .map_err(|_| ApiError::new(Kind::Internal, "the comparison was lost"))?)
+    }
+}

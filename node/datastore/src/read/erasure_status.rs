@@ -1,0 +1,109 @@
+//! The progress of erasure: this node's part, and that of the whole cluster for `/status/erasure`.
+//!
+//! Invariant: the cluster's status has nothing pending only if the settings file is in effect, every member has the
+//! same rules and nothing pending, and one has checked the bucket.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use lifecycle::ErasureStatus;
+use model::{NodeId, TenantId};
+use serde::{Deserialize, Serialize};
+use settings::LimitSettings;
+use twox_hash::XxHash3_64;
+
+use super::reader::Reader;
+use backend::querier::Querier as _;
+use context::reload::unapplied_erase;
+use peer::request::{PeerRequest, PeerResponse};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The key in `pending` of reasons that hold for every tenant.
+const ALL_TENANTS: &str = "*";
+
+/// One member's answer to [`PeerRequest::Erasure`].
+#[derive(Debug, Serialize, Deserialize)]
+struct Report {
+    /// A hash of all lists of `erase`; `None` if they are empty.
+    rules: Option<u64>,
+    status: ErasureStatus,
+}
+
+fn rules_hash(limits: &LimitSettings) -> Option<u64> {
+    let own = limits.tenants.keys().map(|tenant| (tenant, limits.erase_rules(tenant)));
+    let own: Vec<_> = own.filter(|(_, rules)| *rules != limits.defaults.erase).collect();
+    let has_rules = !(own.is_empty() && limits.defaults.erase.is_empty());
+    has_rules.then(|| XxHash3_64::oneshot(format!("{:?} {own:?}", limits.defaults.erase).as_bytes()))
+}
+
+impl Reader {
+    pub(crate) fn erasing_tenants(&self, limits: &LimitSettings) -> BTreeSet<TenantId> {
+        self.erasures.tenants(limits, || self.stored_tenants("", usize::MAX))
+    }
+
+    /// This node's part.
+    pub(crate) fn erasure(&self) -> ErasureStatus {
+        self.report().status
+    }
+
+    fn report(&self) -> Report {
+        let (limits, now) = (self.node_context.limits.load(), self.node_context.clock.monotonic());
+        let (tenants, is_leader) = (self.erasing_tenants(&limits), self.ring.group().is_leader());
+        Report {
+            rules: rules_hash(&limits),
+            status: self.erasures.status(&tenants, &limits, is_leader, now),
+        }
+    }
+
+    pub(crate) fn serve_erasure(&self) -> Bytes {
+        serde_json::to_vec(&self.report())
+            .expect("a report has only text keys")
+            .into()
+    }
+
+    /// Asks every other member, with one message each.
+    pub(super) async fn cluster_erasure(&self) -> ErasureStatus {
+        // Read before the rules, so that a reload in between is not missed.
+        let mut for_all = Vec::from_iter(unapplied_erase(&self.node_context).await.map(str::to_owned));
+        let (Report { rules, mut status }, view) = (self.report(), self.ring.ring_view());
+        let others = view.state.nodes.values().filter(|node| node.id != self.ring.node());
+        let asking = others.map(|node| async move { (&node.pod, self.ask(node.id).await) });
+        for (name, report) in futures::future::join_all(asking).await {
+            match report {
+                Some(report) if report.rules == rules => {
+                    status.checks_bucket |= report.status.checks_bucket;
+                    for (tenant, reason) in report.status.pending {
+                        let reason = format!("{name}: {reason}");
+                        // The leader's reason tells most.
+                        if report.status.checks_bucket || !status.pending.contains_key(&tenant) {
+                            status.pending.insert(tenant, reason);
+                        }
+                    }
+                }
+                Some(_) => for_all.push(format!("{name} has other queries of erase")),
+                None if rules.is_some() => for_all.push(format!("{name} does not answer, or is of an earlier release")),
+                None => {}
+            }
+        }
+        if rules.is_some() && !status.checks_bucket {
+            for_all.push("no leader has checked the bucket".to_owned());
+        }
+        if !for_all.is_empty() {
+            for_all.extend(status.pending.remove(ALL_TENANTS));
+            status.pending.insert(ALL_TENANTS.to_owned(), for_all.join("; "));
+        }
+        status
+    }
+
+    async fn ask(&self, node: NodeId) -> Option<Report> {
+        let asking = self
+            .peers
+            .as_ref()?
+            .ask(node, PeerRequest::Erasure.encode(), REQUEST_TIMEOUT);
+        match PeerResponse::decode(asking.await.ok()?).ok()? {
+            PeerResponse::Erasure(report) => serde_json::from_slice(&report).ok(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,43 @@
+//! Follows the span links of a query before it runs ([`query::links`]), in each tenant by itself.
+
+use model::TenantId;
+use parking_lot::Mutex;
+use query::links::{Bounds, Links, resolve};
+use query::metrics::MetricsPlan;
+use query::source::TimeRange;
+use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
+use std::sync::Arc;
+
+use super::reader::Reader;
+use backend::api_error::ApiError;
+use backend::querier::{Consistency, ScanStats};
+
+impl Reader {
+    /// The links of the query `text`, and the cost of following them. The statistics report the bounds that were met.
+    pub(super) async fn follow_links(
+        &self,
+        (text, window): (&str, TimeRange),
+        tenants: &[TenantId],
+        consistency: Consistency,
+        context: &QueryContext,
+    ) -> Result<(Links, ScanStats), ApiError> {
+        let (query, mut links, stats) = (query::parse(text)?, Links::default(), Mutex::new(ScanStats::default()));
+        for tenant in tenants {
+            let scan = |plan: Arc<MetricsPlan>| async {
+                let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
+                let snapshot = self
+                    .snapshot(tenant, consistency, Some(&remote_plan), &context.budget)
+                    .await?;
+                let found = search::metrics_query::measure(&snapshot, &{ plan }, context, None).await?;
+                context.budget.release(found.partial.held_bytes());
+                stats.lock().add(found.stats);
+                Ok::<_, ApiError>(found.partial)
+            };
+            let resolved = Box::pin(resolve(&query, window, Bounds::default(), scan)).await?;
+            links.add(resolved.links);
+            stats.lock().missing.extend(resolved.notes);
+        }
+        Ok((links, stats.into_inner()))
+    }
+}

@@ -1,0 +1,408 @@
+//! The node's [`Querier`]: runs queries over snapshots of blocks and live spans.
+//!
+//! Each scan takes one snapshot per tenant ([`super::snapshots`]). A dropped query cancels its budget, which stops its
+//! threads within a few thousand rows.
+//!
+//! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+
+use futures::future::BoxFuture;
+use lifecycle::trial::Trial;
+use lifecycle::{ErasureStatus, Erasures};
+use model::TenantId;
+use parking_lot::Mutex;
+use query::budget::{Budget, Limits, SharedMemory};
+use query::metrics::MetricsPartial;
+use search::caches::QueryCaches;
+use search::context::QueryContext;
+use search::fair_scheduler::FairScheduler;
+use search::remote_plan::RemotePlan;
+use search::search::RankedPage;
+use search::snapshot::Snapshot;
+use search::summary::DaySums;
+use settings::retention_rules::RetentionRules;
+use shard::blocks::Blocks;
+
+use super::answers::{MetricsWatcher, finish};
+use super::compare::VerdictCache;
+use super::live_tails::LiveTails;
+use super::scan_peers::{PeerBackoff, ScanPeers};
+use super::usage::Usage;
+use crate::membership::ring::RingClient;
+use crate::storage::stored_blocks::StoredBlocks;
+use crate::write::router::Router;
+use backend::api_error::{ApiError, Kind};
+use backend::progress::OnProgress;
+use backend::querier::{
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
+    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+};
+use context::NodeContext;
+use peer::PeerTransport;
+use process::cores;
+
+/// Threads of one query per CPU: most of them wait for the object store, whose responses take tens of milliseconds.
+const THREADS_PER_CPU: usize = 4;
+const THREADS_MAX: usize = 32;
+/// Unused memory pools of tenants are dropped when there are this many.
+const TENANT_POOLS_MAX: usize = 1_000;
+
+pub(crate) struct Reader {
+    pub(crate) ring: Arc<RingClient>,
+    pub(super) tails: Arc<LiveTails>,
+    /// Knows the leader of each shard.
+    pub(super) router: Arc<Router>,
+    pub(crate) blocks: Arc<Blocks>,
+    pub(crate) caches: Arc<QueryCaches>,
+    pub(crate) scheduler: Arc<FairScheduler>,
+    threads: usize,
+    /// The memory pool shared by all queries.
+    pub(crate) memory: Arc<SharedMemory>,
+    tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
+    pub(crate) node_context: NodeContext,
+    /// `None` on a standalone node.
+    pub(super) peers: Option<PeerTransport>,
+    backoff: PeerBackoff,
+    pub(super) verdicts: VerdictCache,
+    day_sums: DaySums,
+    pub(crate) usage: Arc<Usage>,
+    pub(crate) erasures: Arc<Erasures>,
+}
+
+/// Cancels a query's threads when its future is dropped.
+pub(crate) struct CancelOnDrop(Budget);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}
+
+impl Reader {
+    pub(crate) fn new(
+        node_context: NodeContext,
+        tails: Arc<LiveTails>,
+        router: Arc<Router>,
+        stored: &StoredBlocks,
+    ) -> Self {
+        // The number of threads, over all queries, that may compute at once.
+        let cpu_slots = node_context
+            .settings
+            .query
+            .threads
+            .map_or(cores(), |threads| threads as usize);
+        Self {
+            usage: Usage::new(&node_context, &tails.ring, tails.peers.clone(), &stored.blocks),
+            ring: Arc::clone(&tails.ring),
+            peers: tails.peers.clone(),
+            tails,
+            router,
+            blocks: Arc::clone(&stored.blocks),
+            caches: Arc::clone(&stored.query_caches),
+            scheduler: FairScheduler::on(
+                node_context.query_runtime.clone(),
+                cpu_slots,
+                Arc::clone(&node_context.clock),
+            ),
+            threads: (cpu_slots * THREADS_PER_CPU).min(THREADS_MAX),
+            memory: Arc::new(SharedMemory::new(
+                node_context.budgets.queries.bytes(),
+                "memory.queries",
+            )),
+            tenant_pools: Mutex::default(),
+            backoff: PeerBackoff::default(),
+            verdicts: VerdictCache::default(),
+            erasures: Arc::clone(&node_context.erasures),
+            day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
+            node_context,
+        }
+    }
+
+    /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to its
+    /// first tenant.
+    pub(crate) fn context(&self, tenants: &[TenantId], limits: Limits) -> (QueryContext, CancelOnDrop) {
+        let mut shared = vec![Arc::clone(&self.memory)];
+        shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
+        let context = self.context_within(Budget::sharing(limits, shared), self.threads);
+        let cancel = CancelOnDrop(context.budget.clone());
+        (context, cancel)
+    }
+
+    pub(super) fn context_within(&self, budget: Budget, threads: usize) -> QueryContext {
+        QueryContext {
+            blocks: Arc::clone(&self.blocks),
+            caches: Arc::clone(&self.caches),
+            scheduler: Arc::clone(&self.scheduler),
+            threads,
+            budget,
+            scanners: None,
+        }
+    }
+
+    /// [`Reader::context`] for a query whose blocks other nodes may scan. Each of them adds its share to the limits on
+    /// bytes and spans.
+    pub(super) fn shared_context(&self, tenants: &[TenantId], mut limits: Limits) -> (QueryContext, CancelOnDrop) {
+        let view = self.ring.ring_view();
+        let scan_peers = self.peers.clone().and_then(|peers| {
+            let clock = Arc::clone(&self.node_context.clock);
+            let share_delay = self.node_context.settings.query.share_after.duration();
+            ScanPeers::of(&view, peers, clock, share_delay, self.backoff.clone())
+        });
+        if let Some(scan_peers) = scan_peers.as_ref().filter(|_| self.is_scaled_out(&view)) {
+            limits = scan_peers.pooled(limits);
+        }
+        let (mut context, cancel) = self.context(tenants, limits);
+        context.scanners = scan_peers.map(|scan_peers| Arc::new(scan_peers) as _);
+        (context, cancel)
+    }
+
+    /// The memory that all queries of a tenant share.
+    fn tenant_memory(&self, tenant: &TenantId) -> Arc<SharedMemory> {
+        let limit = self
+            .node_context
+            .limits
+            .load()
+            .of(tenant.as_str())
+            .queries_memory_max
+            .bytes();
+        // With multitenancy, one tenant may use at most three quarters of the node's query memory.
+        let limit = match self.node_context.settings.tenancy.multitenancy_enabled {
+            true => limit.min(self.node_context.budgets.queries.bytes() / 4 * 3),
+            false => limit,
+        };
+        let mut tenant_pools = self.tenant_pools.lock();
+        if tenant_pools.len() >= TENANT_POOLS_MAX {
+            tenant_pools.retain(|_, memory| memory.strong_count() > 0);
+        }
+        let known = tenant_pools.get(tenant).and_then(Weak::upgrade);
+        let memory = known.unwrap_or_else(|| Arc::new(SharedMemory::new(limit, "queries_memory_max")));
+        memory.set_limit(limit);
+        tenant_pools.insert(tenant.clone(), Arc::downgrade(&memory));
+        memory
+    }
+
+    async fn run_search(
+        &self,
+        mut query: SearchQuery,
+        on_progress: OnProgress<SearchAnswer>,
+    ) -> Result<SearchAnswer, ApiError> {
+        let (context, _cancel) = self.shared_context(&query.tenants, query.limits);
+        let (consistency, budget) = (query.consistency, &context.budget);
+        let mut stats = ScanStats::default();
+        if query.plan.follows_links() {
+            let links;
+            let asked = (query.plan.text(), query.plan.window());
+            (links, stats) = self.follow_links(asked, &query.tenants, consistency, &context).await?;
+            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
+        }
+        let remote_plan = RemotePlan::Search(Arc::clone(&query.plan));
+        let snapshots = self
+            .snapshots(&query.tenants, consistency, &remote_plan, budget)
+            .await?;
+        let observer = on_progress.map(|preview| preview as _);
+        let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
+        for (tenant, mut snapshot) in snapshots.into_iter().enumerate() {
+            let Some((plan, traces)) = page.lookups(tenant) else {
+                continue;
+            };
+            if !snapshot.scanned.is_empty() {
+                let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
+                snapshot = self
+                    .snapshot(&snapshot.tenant, consistency, Some(&lookup), budget)
+                    .await?;
+            }
+            page.add(
+                tenant,
+                search::search::look_up(&snapshot, &plan, &traces, &context).await?,
+            );
+        }
+        let page = page.finish();
+        stats.add(page.stats);
+        stats.memory_bytes = context.budget.held_most();
+        Ok(SearchAnswer {
+            traces: page.traces,
+            next: page.next,
+            stats,
+            held: context.budget.into(),
+        })
+    }
+
+    async fn run_metrics(
+        &self,
+        mut query: MetricsQuery,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> Result<MetricsAnswer, ApiError> {
+        let series_max = query.limits.series_max;
+        let limits = Limits {
+            series_max: query.plan.kept_series_max(series_max),
+            ..query.limits
+        };
+        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let mut sums = MetricsPartial::new(&query.plan);
+        let mut stats = ScanStats::default();
+        if query.plan.follows_links() {
+            let links;
+            let asked = (query.plan.text(), query.plan.intervals().window());
+            (links, stats) = self
+                .follow_links(asked, &query.tenants, query.consistency, &context)
+                .await?;
+            query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
+        }
+        let watcher = on_progress
+            .filter(|_| query.tenants.len() == 1)
+            .map(|preview| MetricsWatcher {
+                preview,
+                plan: Arc::clone(&query.plan),
+                limits: *context.budget.limits(),
+                series_max,
+            });
+        let observer = watcher.map(|watcher| Arc::new(watcher) as _);
+        let (tenants, consistency, mut plan) = (&query.tenants, query.consistency, query.plan);
+        let mut summarised = None;
+        if let Some(widened) = search::summary::widened(&self.stored_blocks(tenants), &plan)? {
+            let remote_plan = RemotePlan::LiveMetrics(widened);
+            let snapshots = self
+                .snapshots(tenants, consistency, &remote_plan, &context.budget)
+                .await?;
+            summarised = search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await?;
+        }
+        match summarised {
+            Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
+            None => {
+                let share = search::estimate::share(&self.stored_blocks(tenants), &plan, &limits);
+                let remote_plan = match share {
+                    Some(_) => RemotePlan::LiveMetrics(Arc::clone(&plan)),
+                    None => RemotePlan::Metrics(Arc::clone(&plan)),
+                };
+                for snapshot in self
+                    .snapshots(tenants, consistency, &remote_plan, &context.budget)
+                    .await?
+                {
+                    let found = match share {
+                        Some(share) => search::estimate::answer(&snapshot, &plan, share, &context).await?,
+                        None => {
+                            search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?
+                        }
+                    };
+                    sums.merge(found.partial, limits.series_max);
+                    stats.add(found.stats);
+                }
+            }
+        }
+        // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
+        let slot = query.tenants.first().map(|tenant| self.scheduler.of(tenant));
+        let budget = context.budget.clone();
+        let finishing = self.scheduler.spawn(move || {
+            let budget = match slot {
+                None => budget,
+                Some(slot) => {
+                    slot.take();
+                    budget.pausing(Arc::new(move || slot.yield_if_due()))
+                }
+            };
+            finish(&sums, &plan, series_max, stats, &budget)
+        });
+        let mut answer = finishing
+            .await
+            .map_err(|_| ApiError::new(Kind::Internal, "the task that finishes the metrics query failed"))??;
+        answer.stats.memory_bytes = context.budget.held_most();
+        answer.held = context.budget.into();
+        Ok(answer)
+    }
+}
+
+impl Querier for Reader {
+    fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
+        Box::pin(self.run_changes(query))
+    }
+
+    fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
+        Box::pin(self.run_compare(query))
+    }
+
+    fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
+        Box::pin(self.find_trace(query))
+    }
+
+    fn search(
+        &self,
+        query: SearchQuery,
+        on_progress: OnProgress<SearchAnswer>,
+    ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
+        Box::pin(self.run_search(query, on_progress))
+    }
+
+    fn metrics(
+        &self,
+        query: MetricsQuery,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
+        Box::pin(async move {
+            // A short range that allows an estimate gets one if its scan costs too much. Previews cannot be taken back.
+            let may_repeat = query.plan.may_estimate() && !query.plan.is_long_range() && on_progress.is_none();
+            match self.run_metrics(query.clone(), on_progress).await {
+                Err(error) if may_repeat && error.kind == Kind::AnswerTooLarge => {
+                    let plan = Arc::new(Arc::unwrap_or_clone(query.plan).into_long_range());
+                    self.run_metrics(MetricsQuery { plan, ..query }, None).await
+                }
+                outcome => outcome,
+            }
+        })
+    }
+
+    fn tags(
+        &self,
+        query: TagsQuery,
+        on_progress: OnProgress<TagsAnswer>,
+    ) -> BoxFuture<'_, Result<TagsAnswer, ApiError>> {
+        Box::pin(self.read_tags(query, on_progress))
+    }
+
+    fn tag_values(
+        &self,
+        query: ValuesQuery,
+        on_progress: OnProgress<ValuesAnswer>,
+    ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
+        Box::pin(self.read_values(query, on_progress))
+    }
+
+    fn usage(&self, query: UsageQuery) -> BoxFuture<'_, usage::Report> {
+        Box::pin(async move {
+            let unconfirmed = self.tails.confirm_ring(query.consistency).await;
+            let mut report = self.usage.report(&query, &self.erasures).await;
+            report.missing.extend(unconfirmed);
+            report
+        })
+    }
+
+    fn try_rules(&self, tenant: TenantId, rules: RetentionRules) -> BoxFuture<'_, Result<Trial, ApiError>> {
+        Box::pin(self.run_trial(tenant, rules))
+    }
+
+    fn erasure_status(&self) -> ErasureStatus {
+        self.erasure()
+    }
+
+    fn cluster_erasure_status(&self) -> BoxFuture<'_, ErasureStatus> {
+        Box::pin(self.cluster_erasure())
+    }
+
+    fn thinned_until(&self, tenant: &TenantId) -> Option<u64> {
+        Snapshot::take_now(&*self.ring, &[], tenant)
+            .ok()?
+            .thinned_until(query::source::TimeRange::ALWAYS)
+    }
+
+    fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId> {
+        // Read live spans first: spans flushed in between are then in the catalog.
+        let mut tenants = self.tails.shards.live_tenants();
+        let view = self.ring.ring_view();
+        let in_blocks = view.state.catalog.view().tenants().map(|(tenant, _)| tenant);
+        let is_wanted = |tenant: &TenantId| tenant.as_str() > after;
+        // The catalog's tenants are sorted, so the first `count_max` suffice.
+        tenants.extend(in_blocks.filter(|tenant| is_wanted(tenant)).take(count_max).cloned());
+        tenants.into_iter().filter(is_wanted).take(count_max).collect()
+    }
+}

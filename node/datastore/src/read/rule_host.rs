@@ -1,0 +1,81 @@
+//! The reader's interface for thinning and erasure: snapshots with hidden traces, budgets without limits, dry runs.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use lifecycle::trial::Trial;
+use lifecycle::{Hiding, Host};
+use model::{Clock, TenantId};
+use query::budget::{Budget, Limits};
+use search::context::QueryContext;
+use search::remote_plan::RemotePlan;
+use search::select::{Rules, Target};
+use search::snapshot::Snapshot;
+use settings::retention_rules::RetentionRules;
+use settings::{LimitSettings, RetentionSettings};
+use shard::catalog_client::CatalogClient;
+
+use super::reader::Reader;
+use backend::api_error::ApiError;
+use backend::querier::{Consistency, budget_limits};
+
+/// Few threads, so that queries keep most of their memory.
+const BACKGROUND_THREADS: usize = 2;
+
+impl Reader {
+    /// Dry-runs retention rules. Traces that are being erased are excluded, because counts by rule would reveal their
+    /// values.
+    pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
+        let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
+        let (context, _cancel) = self.context(std::slice::from_ref(&tenant), limits);
+        let (tenant, budget) = (&tenant, &context.budget);
+        let snapshot_for = move |plan: Option<RemotePlan>| async move {
+            self.snapshot(tenant, Consistency::Strict, plan.as_ref(), budget).await
+        };
+        lifecycle::trial::run(snapshot_for, &rules, &context).await
+    }
+}
+
+impl Host for Reader {
+    fn limits(&self) -> Arc<LimitSettings> {
+        self.node_context.limits.load_full()
+    }
+
+    fn settings(&self) -> &RetentionSettings {
+        &self.node_context.settings.retention
+    }
+
+    fn catalog(&self) -> &dyn CatalogClient {
+        &*self.ring
+    }
+
+    fn clock(&self) -> &dyn Clock {
+        &*self.node_context.clock
+    }
+
+    fn unfiltered_snapshot<'a>(
+        &'a self,
+        tenant: &'a TenantId,
+        target: Target<'_>,
+        rules: &Rules,
+    ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        let plan = rules.remote_plan(target, &self.ring.view());
+        Box::pin(async move {
+            let (nothing, budget) = (Hiding::default(), self.background_context().budget);
+            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, &budget);
+            snapshot.await.map_err(anyhow::Error::msg)
+        })
+    }
+
+    fn background_context(&self) -> QueryContext {
+        let limits = Limits {
+            spans_max: u64::MAX,
+            bytes_max: u64::MAX,
+            join_steps_max: u64::MAX,
+            memory_max: self.node_context.budgets.queries.bytes(),
+            ..Limits::default()
+        };
+        let budget = Budget::sharing(limits, vec![Arc::clone(&self.memory)]);
+        self.context_within(budget, BACKGROUND_THREADS)
+    }
+}

@@ -1,0 +1,198 @@
+//! Chooses and calls the peers that scan blocks for a query coordinated here.
+//!
+//! Rendezvous hashing gives each block a home node. The home scans it for every coordinator, so the block is cached on
+//! one node only. When a node joins or leaves, only its share moves.
+//!
+//! Invariants: a node that has just failed, was too slow, or runs a version that does not support the query gets no
+//! remote scans for a while; its blocks are scanned locally. Out of scope: the scan itself ([`search::remote_scan`]).
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use consensus::ring::{NodeState, RingView};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use model::{BlockId, Clock, NodeId};
+use parking_lot::Mutex;
+use query::budget::Limits;
+use search::remote_scan::RemoteScanners;
+
+use crate::SCALE_OUT_LEVEL;
+use crate::membership::members::restarting_nodes;
+use peer::PeerTransport;
+use peer::request::{PeerRequest, PeerResponse};
+
+/// Timeout of one remote scan, which normally takes under a second.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout once the query has no other work: scanning locally is then faster than waiting.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a failed peer gets no remote scans.
+const BACKOFF: Duration = Duration::from_secs(30);
+
+/// The peers that failed, and when their backoff ends.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct PeerBackoff(Arc<Mutex<HashMap<NodeId, Duration>>>);
+
+impl PeerBackoff {
+    fn start(&self, node: NodeId, now: Duration) {
+        tracing::debug!(%node, "a peer failed a remote scan; backing off");
+        self.0.lock().insert(node, now + BACKOFF);
+    }
+
+    fn backed_off(&self, now: Duration) -> Vec<NodeId> {
+        let mut backoff = self.0.lock();
+        backoff.retain(|_, until| *until > now);
+        backoff.keys().copied().collect()
+    }
+}
+
+/// The nodes that share the work on one query.
+pub(crate) struct ScanPeers {
+    me: NodeId,
+    /// Includes this node.
+    nodes: Vec<NodeId>,
+    peers: PeerTransport,
+    clock: Arc<dyn Clock>,
+    /// A query that finishes within this time stays local: a network hop and parsing the query again cost more than
+    /// they save.
+    share_delay: Duration,
+    backoff: PeerBackoff,
+    is_scaled_out: bool,
+}
+
+impl std::fmt::Debug for ScanPeers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ScanPeers").field("nodes", &self.nodes).finish()
+    }
+}
+
+impl ScanPeers {
+    /// The peers available now; `None` if there are none.
+    pub(crate) fn of(
+        view: &RingView,
+        peers: PeerTransport,
+        clock: Arc<dyn Clock>,
+        share_delay: Duration,
+        backoff: PeerBackoff,
+    ) -> Option<Self> {
+        let me = peers.identity().node;
+        let (restarts, backed_off) = (restarting_nodes(view), backoff.backed_off(clock.monotonic()));
+        let is_available = |node: &NodeId| *node == me || !restarts.contains(node) && !backed_off.contains(node);
+        let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
+        let nodes: Vec<NodeId> = active.map(|node| node.id).filter(is_available).collect();
+        (nodes.iter().any(|node| *node != me)).then_some(Self {
+            me,
+            nodes,
+            peers,
+            clock,
+            share_delay,
+            backoff,
+            is_scaled_out: view.state.feature_level >= SCALE_OUT_LEVEL,
+        })
+    }
+
+    /// The limits of a query that these nodes share, from those of one node.
+    pub(crate) fn pooled(&self, limits: Limits) -> Limits {
+        pooled(limits, self.nodes.len() as u64)
+    }
+}
+
+/// Memory is not pooled: every node has a budget of its own, and the coordinating node holds the whole result.
+fn pooled(limits: Limits, nodes: u64) -> Limits {
+    Limits {
+        bytes_max: limits.bytes_max.saturating_mul(nodes),
+        // Sums of span weights could overflow beyond 32 bits.
+        spans_max: (limits.spans_max.saturating_mul(nodes).min(u32::MAX.into())).max(limits.spans_max),
+        ..limits
+    }
+}
+
+/// The block's home among `nodes`, by rendezvous hashing.
+fn home(nodes: &[NodeId], block: BlockId) -> Option<NodeId> {
+    // The lower 64 bits of a block id are random.
+    let block = block.0 as u64;
+    let weight = |node: &NodeId| twox_hash::XxHash3_64::oneshot_with_seed(node.0, &block.to_le_bytes());
+    nodes.iter().copied().max_by_key(|node| (weight(node), *node))
+}
+
+impl RemoteScanners for ScanPeers {
+    fn share_delay(&self) -> BoxFuture<'static, ()> {
+        match self.share_delay.is_zero() {
+            // Even a sleep of zero waits for the runtime's next timer tick.
+            true => std::future::ready(()).boxed(),
+            false => tokio::time::sleep(self.share_delay).boxed(),
+        }
+    }
+
+    fn is_scaled_out(&self) -> bool {
+        self.is_scaled_out
+    }
+
+    fn home_of(&self, block: BlockId) -> Option<NodeId> {
+        home(&self.nodes, block).filter(|node| *node != self.me)
+    }
+
+    fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+        let (peers, clock, backoff) = (self.peers.clone(), Arc::clone(&self.clock), self.backoff.clone());
+        async move {
+            let response = peers
+                .ask(to, PeerRequest::RemoteScan(remote_scan).encode(), REQUEST_TIMEOUT)
+                .await;
+            match response.map(PeerResponse::decode) {
+                Ok(Ok(PeerResponse::ScanResult(response))) => Some(response),
+                // The query exceeded a limit there; the node is healthy and gets no backoff.
+                Ok(Ok(PeerResponse::Refused(_))) => None,
+                _ => {
+                    backoff.start(to, clock.monotonic());
+                    None
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn straggler_timeout(&self, node: NodeId) -> BoxFuture<'static, ()> {
+        let (clock, backoff) = (Arc::clone(&self.clock), self.backoff.clone());
+        async move {
+            tokio::time::sleep(STRAGGLER_TIMEOUT).await;
+            backoff.start(node, clock.monotonic());
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limits_on_bytes_and_spans_grow_with_the_nodes() {
+        let one = Limits {
+            bytes_max: 100,
+            spans_max: 1_000_000_000,
+            ..Limits::default()
+        };
+        let [three, twelve] = [3, 12].map(|nodes| pooled(one, nodes));
+        assert_eq!((three.bytes_max, three.spans_max), (300, 3_000_000_000));
+        assert_eq!((twelve.bytes_max, twelve.spans_max), (1_200, u32::MAX.into()));
+        assert_eq!(twelve.memory_max, one.memory_max);
+    }
+
+    #[test]
+    fn removing_a_node_moves_only_its_own_blocks() {
+        let nodes: Vec<NodeId> = (1..=4).map(NodeId).collect();
+        let blocks = |number: u128| BlockId::from_parts(7, number * 0x1234_5678_9abc_def1);
+        let homes: Vec<_> = (0..400).map(|number| home(&nodes, blocks(number)).unwrap()).collect();
+        for node in &nodes {
+            let share = homes.iter().filter(|home| *home == node).count();
+            assert!((60..140).contains(&share), "{node} has {share} of 400");
+        }
+        let fewer = [nodes[0], nodes[2], nodes[3]];
+        for (number, before) in (0..400).zip(&homes) {
+            let after = home(&fewer, blocks(number)).unwrap();
+            assert!(after == *before || *before == nodes[1]);
+        }
+    }
+}

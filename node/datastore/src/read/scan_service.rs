@@ -1,0 +1,151 @@
+//! Serves the scans of queries that other nodes coordinate: of row groups, and of the tails that this node leads.
+//!
+//! Invariants:
+//! - a tail is scanned only after a majority has confirmed this node as its leader, unless the query asks for less;
+//! - it is scanned above the watermark that the request names, while no other generation overlaps it;
+//! - no trace that the request hides is in a result;
+//! - a response has at most [`RESPONSE_BYTES_MAX`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use model::{LogIndex, TenantId, TraceId};
+use search::live_scan::{LiveScanRequest, LiveScanResponse};
+use search::remote_plan::Hidden;
+use search::remote_scan::RemoteScanRequest;
+use search::snapshot::Snapshot;
+use seeded_bugs::SeededBug;
+
+use super::live_tails::{LiveGeneration, ReadableShards};
+use super::reader::Reader;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::budget_limits;
+
+/// Largest response to a scan. Beyond it, the coordinating node reads the row groups or the tails itself, within its
+/// own memory limits.
+const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// How long a node waits for an entry of the ring that another node has applied.
+const RING_WAIT: Duration = Duration::from_secs(1);
+
+impl Reader {
+    /// Serves a remote scan, within the tenant's limits on this node.
+    pub(crate) async fn serve_remote_scan(&self, remote_scan: &[u8]) -> Result<Bytes, ApiError> {
+        let remote_scan =
+            RemoteScanRequest::decode(remote_scan).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
+        let Some((hidden, None)) = self.hidden(&remote_scan.tenant, &remote_scan.hidden) else {
+            let message = "this node has not found all traces that are to be erased";
+            return Err(ApiError::new(Kind::Unavailable, message));
+        };
+        let mut limits = budget_limits(&self.node_context.limits.load().of(remote_scan.tenant.as_str()));
+        limits.bytes_max = limits.bytes_max.min(remote_scan.bytes_max);
+        limits.series_max = remote_scan.series_max;
+        let tenants = [remote_scan.tenant.clone()];
+        let (context, _cancel) = self.context(&tenants, limits);
+        let view = Arc::clone(self.ring.ring_view().state.catalog.view());
+        let response = search::remote_worker::run(remote_scan, view, hidden, &context).await?;
+        self.node_context
+            .metrics
+            .row_groups_for_others
+            .inc_by(response.stats.jobs_done.into());
+        // The response's size is known only after encoding.
+        let encoding = self.scheduler.spawn(move || response.encode());
+        let response = encoding
+            .await
+            .map_err(|_| ApiError::new(Kind::Internal, "the task that encodes the scan result failed"))?;
+        if response.len() > RESPONSE_BYTES_MAX {
+            let message = "the scan result is too large to send to another node";
+            return Err(ApiError::new(Kind::AnswerTooLarge, message));
+        }
+        Ok(response)
+    }
+
+    /// Serves a live scan, within the query's limits and this node's memory.
+    pub(crate) async fn serve_live_scan(&self, request: &[u8]) -> Result<Bytes, ApiError> {
+        let request =
+            LiveScanRequest::decode(request).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
+        self.node_context.metrics.live_scans_for_others.inc();
+        let response = self.scan_tails(request).await?.encode();
+        Ok(match response.len() <= RESPONSE_BYTES_MAX {
+            true => response,
+            false => LiveScanResponse::Declined.encode(),
+        })
+    }
+
+    /// Evaluates a live scan for another node or for this one.
+    pub(super) async fn scan_tails(&self, request: LiveScanRequest) -> Result<LiveScanResponse, ApiError> {
+        let Some((hidden, gap)) = self.hidden(&request.tenant, &request.hidden) else {
+            return Ok(LiveScanResponse::Declined);
+        };
+        if !self.has_applied(request.ring_index).await {
+            return Ok(LiveScanResponse::Declined);
+        }
+        let generations = match self.unchanged(&request) {
+            Ok((generations, _)) => generations,
+            Err(ring_index) => return Ok(LiveScanResponse::Outdated(ring_index)),
+        };
+        let reading = generations.iter();
+        let reading = reading.map(|generation| self.tails.read_as_leader(generation, request.needs_majority));
+        let mut readable = ReadableShards::default();
+        for (generation, read) in generations.iter().zip(futures::future::join_all(reading).await) {
+            let Some((shard, life)) = read else {
+                return Ok(LiveScanResponse::NotLeader);
+            };
+            readable.add(generation, shard, life);
+        }
+        // A flush may have ended while the majorities answered.
+        let snapshot = match self.unchanged(&request) {
+            Ok((_, blocks)) => Snapshot::at(blocks.view, &readable.shards, &request.tenant),
+            Err(ring_index) => return Ok(LiveScanResponse::Outdated(ring_index)),
+        };
+        let is_complete = readable.is_complete() || seeded_bugs::is(SeededBug::DeposedLeaderScans);
+        let Some(snapshot) = snapshot.ok().filter(|_| is_complete) else {
+            return Ok(LiveScanResponse::NotLeader);
+        };
+        let snapshot = Snapshot {
+            ranges: readable.ranges,
+            hidden,
+            ..snapshot
+        };
+        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.limits);
+        let mut result = search::live_worker::run(snapshot, &request.plan, &context).await?;
+        result.stats.jobs += u32::from(gap.is_some());
+        result.stats.missing.extend(gap);
+        Ok(LiveScanResponse::Scanned(result))
+    }
+
+    /// The request's generations and the tenant's blocks in the newest view of the ring.
+    ///
+    /// Errors: the view's index, if a generation has another watermark there or is no longer alone in its range.
+    fn unchanged(&self, request: &LiveScanRequest) -> Result<(Vec<LiveGeneration>, Snapshot), LogIndex> {
+        let view = self.ring.ring_view();
+        let catalog = view.state.catalog.view();
+        let is_unchanged = |generation: &LiveGeneration| {
+            let watermark = catalog.watermark(generation.key).unwrap_or_default();
+            generation.sole_leader.is_some() && request.generations.contains(&(generation.key, watermark))
+        };
+        let generations: Vec<_> = LiveGeneration::all_of(&view.state.map).filter(is_unchanged).collect();
+        match generations.len() == request.generations.len() {
+            true => Ok((generations, Snapshot::of_blocks(Arc::clone(catalog), &request.tenant))),
+            false => Err(view.applied),
+        }
+    }
+
+    /// Waits briefly until the local view of the ring includes this entry; false if it does not.
+    pub(super) async fn has_applied(&self, ring_index: LogIndex) -> bool {
+        let mut views = self.ring.views();
+        let applied = async { views.wait_for(|view| view.applied >= ring_index).await.is_ok() };
+        tokio::time::timeout(RING_WAIT, applied).await.unwrap_or(false)
+    }
+
+    /// The traces that a request hides, and why some may be lacking. `None`: this node does not know them yet.
+    fn hidden(&self, tenant: &TenantId, hidden: &Hidden) -> Option<(Arc<[TraceId]>, Option<String>)> {
+        match hidden {
+            Hidden::Listed(traces) => Some((traces.as_slice().into(), None)),
+            Hidden::FoundBy(rules) => {
+                let hiding = self.erasures.found_by(tenant, rules)?;
+                Some((hiding.traces, hiding.gap))
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! Takes the snapshot for one plan and tenant: the catalog, and above its watermarks every generation's live spans.
+//!
+//! ```text
+//! ring confirmed ─► generations ─┬► alone in their range ─► scanned by their leaders ─► results ─┬► snapshot
+//!                                └► all others ─► read in place or mirrored ─► tails ────────────┘
+//! ```
+//! Below feature level 2, and when this node leads all that the query needs, there are no live scans.
+//!
+//! Invariant: blocks, tails and results belong to one view of the ring, so no span is missed or read twice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::ring::RingView;
+use lifecycle::Hiding;
+use model::TenantId;
+use query::budget::Budget;
+use search::live_scan::ScannedTails;
+use search::remote_plan::RemotePlan;
+use search::snapshot::Snapshot;
+use seeded_bugs::SeededBug;
+
+use super::live_scans::LiveScans;
+use super::live_tails::LiveGeneration;
+use super::reader::Reader;
+use crate::SCALE_OUT_LEVEL;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::Consistency;
+
+/// Retries of a snapshot whose tail was flushed before the local catalog named the block; a flush takes seconds.
+const STALE_RETRIES_MAX: u32 = 40;
+const STALE_PAUSE: Duration = Duration::from_millis(50);
+/// How long a query waits for a node's first search for traces to be erased.
+const ERASURE_WAIT: Duration = Duration::from_secs(5);
+
+impl Reader {
+    /// Whether other nodes know live scans.
+    pub(super) fn is_scaled_out(&self, view: &RingView) -> bool {
+        self.peers.is_some() && view.state.feature_level >= SCALE_OUT_LEVEL
+    }
+
+    /// The snapshot on which `plan` is to run, without the traces that are being erased. `None`: live spans do not
+    /// matter. The leaders' results are charged to `budget`.
+    pub(super) async fn snapshot(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        plan: Option<&RemotePlan>,
+        budget: &Budget,
+    ) -> Result<Arc<Snapshot>, ApiError> {
+        let (limits, start) = (
+            &self.node_context.limits,
+            plan.map_or(0, |plan| plan.window().start_unix_nanos),
+        );
+        let is_withheld = || self.erasures.withholds(tenant, &limits.load(), start);
+        loop {
+            // Asked first: the findings only grow.
+            let was_withheld = is_withheld();
+            let hiding = self.erasures.hiding(tenant, &limits.load());
+            let mut snapshot = self.take_snapshot(tenant, consistency, plan, &hiding, budget).await?;
+            if !was_withheld || snapshot.is_empty() {
+                self.erasures.apply(hiding, &mut snapshot);
+                return Ok(Arc::new(snapshot));
+            }
+            self.erasures.add_tenant(tenant);
+            let searching = async {
+                while is_withheld() {
+                    tokio::time::sleep(STALE_PAUSE).await;
+                }
+            };
+            tokio::time::timeout(ERASURE_WAIT, searching).await.map_err(|_| {
+                let message = "this node has just started, and is still searching this time for traces to be erased";
+                ApiError::new(Kind::Unavailable, message)
+            })?;
+        }
+    }
+
+    /// One snapshot for each tenant.
+    pub(super) async fn snapshots(
+        &self,
+        tenants: &[TenantId],
+        consistency: Consistency,
+        plan: &RemotePlan,
+        budget: &Budget,
+    ) -> Result<Vec<Arc<Snapshot>>, ApiError> {
+        let mut snapshots = Vec::new();
+        for tenant in tenants {
+            snapshots.push(self.snapshot(tenant, consistency, Some(plan), budget).await?);
+        }
+        Ok(snapshots)
+    }
+
+    /// Each tenant's blocks in the local view, for decisions that come before a snapshot.
+    pub(super) fn stored_blocks(&self, tenants: &[TenantId]) -> Vec<Arc<Snapshot>> {
+        let view = self.ring.ring_view();
+        let of = |tenant| Snapshot::of_blocks(Arc::clone(view.state.catalog.view()), tenant);
+        tenants.iter().map(of).map(Arc::new).collect()
+    }
+
+    /// A snapshot whose blocks and tails include the traces being erased. It must never be used for a response to a
+    /// client before `hiding` is applied.
+    pub(super) async fn take_snapshot(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        plan: Option<&RemotePlan>,
+        hiding: &Hiding,
+        budget: &Budget,
+    ) -> Result<Snapshot, ApiError> {
+        let unconfirmed = self.tails.confirm_ring(consistency).await;
+        let traces = plan.map_or(Some(Vec::new()), RemotePlan::only_traces);
+        let hashes = traces.map(|traces| Vec::from_iter(traces.iter().map(|trace| tenant.placement_hash(trace))));
+        let is_needed = |generation: &LiveGeneration| {
+            let contains = |hash: &u64| generation.range.contains(*hash);
+            hashes.as_ref().is_none_or(|hashes| hashes.iter().any(contains))
+        };
+        let mut scans = plan.map(|plan| LiveScans::new(self, tenant, consistency, plan, hiding, *budget.limits()));
+        let mut failure = None;
+        for _ in 0..=STALE_RETRIES_MAX {
+            let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
+            if stale_view.is_some() {
+                // Stands in for the time that a majority may take to confirm.
+                tokio::time::sleep(10 * STALE_PAUSE).await;
+            }
+            let view = self.ring.ring_view();
+            let mut here: Vec<_> = LiveGeneration::all_of(&view.state.map).filter(is_needed).collect();
+            let round = match &mut scans {
+                Some(scans) if self.is_scaled_out(&view) => scans.next_round(&view, &mut here),
+                _ => None,
+            };
+            let scanning = async {
+                match scans.as_mut().zip(round.as_ref()) {
+                    Some((scans, round)) => scans.run(&view, round).await,
+                    None => Ok(true),
+                }
+            };
+            let reading = self.read_tails(tenant, consistency, &here, round.as_ref().map(|_| &*view));
+            match futures::future::try_join(scanning, reading).await? {
+                (true, Ok(mut snapshot)) => {
+                    if let Some(view) = stale_view {
+                        snapshot.view = Arc::clone(view.state.catalog.view());
+                    }
+                    if let Some(scans) = scans.filter(|_| round.is_some()) {
+                        snapshot.scanned = Arc::new(ScannedTails::new(scans.into_results(), budget)?);
+                    }
+                    snapshot.missing.splice(..0, unconfirmed);
+                    return Ok(snapshot);
+                }
+                (false, Ok(_)) => {}
+                (_, Err(error)) => {
+                    failure = Some(error);
+                    tokio::time::sleep(STALE_PAUSE).await;
+                }
+            }
+        }
+        Err(failure.unwrap_or_else(keep_moving))
+    }
+
+    /// The catalog of `view`, or else the newest one, with the tails of `generations`. The inner error asks for a retry.
+    async fn read_tails(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        generations: &[LiveGeneration],
+        view: Option<&RingView>,
+    ) -> Result<Result<Snapshot, ApiError>, ApiError> {
+        let readable = self.tails.readable(generations, consistency).await;
+        let snapshot = match view {
+            // The spans of a generation that was retired meanwhile are only in a newer catalog.
+            Some(_) if readable.has_retired => return Ok(Err(keep_moving())),
+            Some(view) => Snapshot::at(Arc::clone(view.state.catalog.view()), &readable.shards, tenant),
+            // On a standalone node the shards are never behind the catalog, so it is enough to wait for the catalog.
+            None if self.tails.is_standalone() => Ok(Snapshot::take(&*self.ring, &readable.shards, tenant).await?),
+            None => Snapshot::take_now(&*self.ring, &readable.shards, tenant),
+        };
+        Ok(match snapshot {
+            // A shard that has lost leadership has dropped its spans, perhaps before the snapshot was taken.
+            Ok(snapshot) if readable.is_complete() => Ok(Snapshot {
+                ranges: readable.ranges,
+                missing: readable.missing,
+                ..snapshot
+            }),
+            Ok(_) => Err(keep_moving()),
+            Err(stale) => Err(shard::Error::from(stale).into()),
+        })
+    }
+}
+
+fn keep_moving() -> ApiError {
+    ApiError::new(Kind::Unavailable, "live spans keep moving to other nodes")
+}

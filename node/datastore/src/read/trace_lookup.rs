@@ -1,0 +1,168 @@
+//! Trace lookup by id, on the leader of the trace's shard or locally.
+//!
+//! A trace lies in one shard, so that shard's leader can return all of it. A lookup that is not forwarded
+//! asks the leader for the trace's live spans ([`super::snapshots`]).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use model::{NodeId, TenantId};
+use query::budget::Limits;
+use query::source::TimeRange;
+use search::remote_plan::RemotePlan;
+use search::trace::whole_trace_with_leaders;
+
+use super::reader::Reader;
+use super::trace_assembly;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, TraceSources, budget_limits};
+use peer::PeerTransport;
+use peer::request::{PeerRequest, PeerResponse};
+
+/// Timeout of one request to a peer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an incomplete result is retried; long enough for an election.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
+const PAUSE: Duration = Duration::from_millis(150);
+/// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
+const RESPONSE_SIZE_FACTOR: usize = 4;
+
+impl Reader {
+    /// Looks the trace up on a node that has all its spans.
+    pub(super) async fn find_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
+        // Peer messages cannot carry a pick, and only a strict query that includes live spans needs the leader.
+        let is_forwarded =
+            query.sources != TraceSources::Blocks && query.pick.is_none() && query.consistency == Consistency::Strict;
+        let Some(peers) = self.peers.as_ref().filter(|_| is_forwarded) else {
+            return self.find_trace_locally(query).await;
+        };
+        let mut whole = TraceAnswer::default();
+        for tenant in query.tenants.iter() {
+            let one = TraceQuery {
+                tenants: Arc::from([tenant.clone()]),
+                ..query.clone()
+            };
+            let answer = self.find_at_leader(peers, tenant, one).await?;
+            whole.is_cut |= answer.is_cut;
+            whole.stats.add(answer.stats);
+            // Concatenated protobuf messages decode as their merge.
+            whole.trace = match whole.trace.is_empty() {
+                true => answer.trace,
+                false => [&whole.trace[..], &answer.trace[..]].concat().into(),
+            };
+        }
+        if query.tenants.len() > 1 {
+            let trace = std::mem::take(&mut whole.trace);
+            whole.trace = self.assemble(|| trace_assembly::separate_shared_ids(trace)).await?;
+        }
+        Ok(whole)
+    }
+
+    /// Queries the shard's leader, and retries an incomplete result for up to [`RETRY_TIMEOUT`].
+    async fn find_at_leader(
+        &self,
+        peers: &PeerTransport,
+        tenant: &TenantId,
+        query: TraceQuery,
+    ) -> Result<TraceAnswer, ApiError> {
+        let deadline = tokio::time::Instant::now() + RETRY_TIMEOUT;
+        let hash = tenant.placement_hash(&query.trace_id);
+        for tries in 0.. {
+            let view = self.ring.ring_view();
+            let record = view
+                .state
+                .map
+                .shard_of(hash)
+                .filter(|_| !self.tails.is_leaderless(hash));
+            let leader = record.map(|record| (record.key(), self.router.target(record, tries)));
+            let forwarded = match leader.filter(|(_, target)| *target != self.ring.node()) {
+                Some((key, target)) => tokio::select! {
+                    answer = self.forward(peers, target, &query) => answer,
+                    // Stop waiting for a hanging node once another one leads.
+                    _ = self.tails.shards.other_leader(key, target) => continue,
+                },
+                None => None,
+            };
+            let answer = match forwarded {
+                Some(answer) => answer,
+                None => self.find_trace_locally(query.clone()).await?,
+            };
+            let is_final = answer.stats.missing.is_empty() || tokio::time::Instant::now() >= deadline;
+            if is_final || self.tails.has_lost_quorum(hash).await {
+                return Ok(answer);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        self.find_trace_locally(query).await
+    }
+
+    async fn forward(&self, peers: &PeerTransport, node: NodeId, query: &TraceQuery) -> Option<TraceAnswer> {
+        let request = PeerRequest::Trace(query.clone()).encode();
+        let bytes = peers.ask(node, request, REQUEST_TIMEOUT).await.ok()?;
+        match PeerResponse::decode(bytes) {
+            Ok(PeerResponse::Trace(answer)) => Some(answer),
+            Ok(_) | Err(_) => None,
+        }
+    }
+
+    /// Looks the trace up in the blocks and in the live spans that this node reads, for a client or for another node.
+    pub(crate) fn find_trace_locally(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
+        Box::pin(self.read_trace(query))
+    }
+
+    async fn read_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
+        let mut answer = TraceAnswer::default();
+        let tenant = query.tenants.first().map_or("", |tenant| tenant.as_str());
+        // Trace size has its own limit; this budget only charges the memory shared with other queries.
+        let limits = Limits {
+            memory_max: u64::MAX,
+            ..budget_limits(&self.node_context.limits.load().of(tenant))
+        };
+        let (context, _cancel) = self.context(&query.tenants, limits);
+        let budget = context.budget;
+        let mut held = 0;
+        let sources = search::trace::TraceSources {
+            blocks: query.sources != TraceSources::Recent,
+            recent: query.sources != TraceSources::Blocks,
+            window: query.window.unwrap_or(TimeRange::ALWAYS),
+        };
+        let mut found = Vec::new();
+        for tenant in query.tenants.iter() {
+            let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
+            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &budget).await?;
+            let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
+            let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
+            answer.is_cut |= whole.is_cut;
+            answer.stats.add(ScanStats {
+                bytes: whole.inspected_bytes,
+                reads: whole.reads,
+                missing: whole.missing,
+                ..ScanStats::default()
+            });
+            let bytes = whole.spans.heap_bytes();
+            budget.hold(bytes)?;
+            held += bytes;
+            found.push(whole.spans);
+        }
+        let bytes_max = usize::try_from(query.bytes_max).unwrap_or(usize::MAX);
+        let assembling = move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max);
+        let (assembled, is_picked) = self.assemble(assembling).await?;
+        answer.is_cut |= assembled.truncated;
+        answer.is_picked = is_picked;
+        answer.trace = assembled.bytes.into();
+        budget.release(held);
+        budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len())?;
+        answer.held = budget.into();
+        Ok(answer)
+    }
+
+    /// Runs `work` on the query threads: assembling a trace of megabytes takes milliseconds.
+    async fn assemble<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let assembled = self.scheduler.spawn(work).await;
+        assembled.map_err(|_| ApiError::new(Kind::Internal, "the task that assembles the trace failed"))?
+    }
+}

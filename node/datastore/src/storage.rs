@@ -1,0 +1,128 @@
+//! The node's storage: replicas of shards, their flushes, and the maintenance of stored blocks.
+
+pub(crate) mod clock_watch;
+pub(crate) mod disk;
+pub(crate) mod flusher;
+pub(crate) mod housekeeping;
+pub(crate) mod jobs;
+pub(crate) mod prefix_owner;
+pub(crate) mod scrub;
+pub(crate) mod shards;
+pub(crate) mod stored_blocks;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use model::{BlockId, Clock};
+use object_store::ObjectStore;
+use shard::catalog_client::CatalogClient;
+use shard::housekeeping::HousekeepingMetrics;
+use shard::retention::Safeguards;
+use tokio::sync::Semaphore;
+use wal::Wal;
+
+use self::jobs::Rewrites;
+use self::scrub::DamagedLog;
+use self::shards::{ReplicaContext, Shards};
+use self::stored_blocks::StoredBlocks;
+use super::admin_api::gauges::Gauges;
+use super::membership::Membership;
+use super::platform::Platform;
+use super::read::usage::Usage;
+use super::{Background, Node, RECOVERY_TIMEOUT};
+use context::NodeContext;
+
+/// The node's log, the shards that are replicated here, and the blocks of the cluster.
+pub(crate) struct Storage {
+    pub(crate) wal: Wal,
+    pub(crate) damaged_log: Arc<DamagedLog>,
+    pub(crate) stored: StoredBlocks,
+    pub(crate) shards: Arc<Shards>,
+    /// The memory limit of all heads, in bytes.
+    pub(crate) heads_max: usize,
+    pub(crate) spool_dir: PathBuf,
+    pub(crate) safeguards: Arc<Safeguards>,
+    pub(crate) new_block_id: Arc<dyn Fn() -> BlockId + Send + Sync>,
+}
+
+impl Storage {
+    /// Returns once the node's shards have replayed their logs.
+    pub(crate) async fn open(
+        context: &NodeContext,
+        membership: &Membership,
+        wal: Wal,
+        objects: Arc<dyn ObjectStore>,
+        background: &Background,
+    ) -> anyhow::Result<Self> {
+        let (settings, ring) = (&context.settings, &membership.ring);
+        let spool_dir = disk::spool_dir(&settings.node.data_dir);
+        let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
+        let heads_max = context.budgets.heads.as_usize();
+        let new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
+        let threads = process::cores();
+        let damaged_log = Arc::<DamagedLog>::default();
+        let shards = Arc::new(Shards::new(ReplicaContext {
+            context: context.clone(),
+            groups: membership.groups.clone(),
+            wal: wal.clone(),
+            damaged_log: Arc::clone(&damaged_log),
+            ring: Arc::clone(ring),
+            stored: stored.clone(),
+            new_block_id: Arc::clone(&new_block_id),
+            spool_dir: spool_dir.clone(),
+            heads_max,
+            builds: Arc::new(Semaphore::new((threads / 2).max(1))),
+        }));
+        shards.reconcile().await;
+        shards.wait_for_single_member_shards(RECOVERY_TIMEOUT).await?;
+        background.spawn(|stop| Arc::clone(&shards).run(stop));
+        background.spawn(|stop| Arc::clone(&shards).run_repair(stop));
+        Ok(Self {
+            wal,
+            damaged_log,
+            stored,
+            shards,
+            heads_max,
+            spool_dir,
+            safeguards: Arc::new(Safeguards::new(
+                Arc::clone(&context.clock),
+                settings.retention.clock_jump_max.duration(),
+            )),
+            new_block_id,
+        })
+    }
+
+    /// Starts the maintenance tasks for the log and the stored blocks, and registers their metrics.
+    pub(crate) fn maintain(
+        &self,
+        context: &NodeContext,
+        platform: &Platform,
+        membership: &Membership,
+        rewrites: Arc<dyn Rewrites>,
+        usage: &Arc<Usage>,
+        background: &Background,
+    ) -> anyhow::Result<()> {
+        // A simulated node has no threads of its own.
+        if platform.wal_driver.is_none() {
+            let damaged_log = Arc::clone(&self.damaged_log);
+            background.spawn(|stop| scrub::run(context.clone(), self.wal.clone(), damaged_log, stop));
+        }
+        let ring = &membership.ring;
+        let metrics = Arc::new(HousekeepingMetrics::default());
+        context.metrics.register(|registry| {
+            registry.register_collector(Box::new(Gauges {
+                shards: Arc::clone(&self.shards),
+                catalog: Arc::clone(ring) as Arc<dyn CatalogClient>,
+                stored: self.stored.clone(),
+                wal: self.wal.clone(),
+                damaged_log: Arc::clone(&self.damaged_log),
+                housekeeping: Arc::clone(&metrics),
+            }));
+        });
+        let worker = housekeeping::start(context, self, membership, metrics, rewrites, usage, background)?;
+        if let Some(peers) = &membership.peers {
+            peers.service.serve_jobs(worker);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,412 @@
+//! Maintenance of stored blocks, each task at its own interval: compaction, retention, garbage collection.
+//!
+//! | task | interval | ends |
+//! |---|---|---|
+//! | planning and leasing of merges, trace-id indexes and rewrites ([`super::jobs`]) | `compaction.interval`, and at once when a plan is done | stop token |
+//! | the jobs themselves and deletions of many objects, on every node | when leased | their lease; stop token |
+//! | retention, by age and by size | `retention.interval` | stop token |
+//! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
+//! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
+//! | the machine's clock against the ring's time, on every node ([`super::clock_watch`]) | 10 seconds | stop token |
+//! | catalog checkpoint | within seconds of the cluster's first block, then each interval of retention, before anything is deleted | stop token |
+//!
+//! Merges wait for the first catalog checkpoint: without one it is unknown which flushed blocks a merged one replaces,
+//! so a cluster that lost every disk could not be rebuilt ([`shard::rebuild`]).
+//!
+//! Except where the table says every node, only the ring's leader runs these tasks. They move no spans, and their
+//! safeguards are in its memory.
+//!
+//! Every task may be stopped between any two steps: the next run collects the leftovers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use settings::Period;
+use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
+use shard::catalog_client::CatalogClient;
+use shard::compaction::{Compactor, CompactorOptions};
+use shard::garbage_collector::{Collector, CollectorRun};
+use shard::housekeeping::HousekeepingMetrics;
+use shard::jobs::{Scheduler, Worker};
+use shard::retention::Retention;
+use shard::retention::budget::Budgets;
+use shard::retention::large_deletions::LargeDrop;
+use shard::trace_index::Indexer;
+use tokio_util::sync::CancellationToken;
+
+use super::Storage;
+use super::clock_watch::{ClockWatch, ObservedRingTime};
+use super::jobs::{ClusterWorkers, Dispatcher, JobKind, LocalJobs, Rewrites};
+use super::stored_blocks::StoredBlocks;
+use crate::Background;
+use crate::membership::Membership;
+use crate::read::usage::Usage;
+use context::NodeContext;
+use process::sleep_unless_stopped;
+use telemetry::notice::Notices;
+
+/// Retention intervals between two surveys of the bucket. Listing costs a request per thousand objects, so it runs less
+/// often than retention, which reads only the catalog.
+const COLLECT_EVERY: u32 = 6;
+
+/// Polling interval for the cluster's first block, while the store has no catalog checkpoint.
+const FIRST_CHECKPOINT_POLL: Duration = Duration::from_secs(1);
+/// Retry delay after the store refused the first checkpoint.
+const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
+
+const STORE_NOTICE: &str = "object store";
+const CATALOG_NOTICE: &str = "catalog";
+pub(crate) const RETENTION_NOTICE: &str = "retention";
+const BUDGET_NOTICE: &str = "size budget";
+
+/// Whether this node leads the ring; checked before each job.
+pub(super) type IsLeader = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// Starts all maintenance tasks. Returns the worker for the jobs that other nodes lease to this one.
+pub(super) fn start(
+    context: &NodeContext,
+    storage: &Storage,
+    membership: &Membership,
+    metrics: Arc<HousekeepingMetrics>,
+    rewrites: Arc<dyn Rewrites>,
+    usage: &Arc<Usage>,
+    background: &Background,
+) -> anyhow::Result<Arc<Worker>> {
+    let (settings, stored, ring) = (&context.settings, &storage.stored, &membership.ring);
+    let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
+    let group = ring.group().clone();
+    let is_leader: IsLeader = Arc::new(move || group.is_leader());
+    let clock_watch = ClockWatch {
+        context: context.clone(),
+        catalog: Arc::clone(&catalog),
+        safeguards: Arc::clone(&storage.safeguards),
+        metrics: Arc::clone(&metrics),
+        seen: ObservedRingTime::default(),
+    };
+    background.spawn(|stop| clock_watch.run(stop));
+    let (limits, accounts) = (Arc::clone(&context.limits), Arc::clone(usage));
+    let compactor = Arc::new(Compactor::new(CompactorOptions {
+        // A block is thinned by its latest span, as it expires by it.
+        retention_of: Arc::new(move |tenant| {
+            let limits = limits.load().of(tenant.as_str());
+            let kept = limits.thins_after().unwrap_or(limits.retention).duration();
+            // Windows must also be short against the time that a budget holds, which drops whole blocks.
+            accounts.kept_by_budget(tenant).map_or(kept, |held| held.min(kept))
+        }),
+        settings: context.budgets.compaction(settings),
+        scratch_dir: settings.node.data_dir.join("merge"),
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        blocks: Arc::clone(&stored.blocks),
+        new_block_id: Arc::clone(&storage.new_block_id),
+        clock: Arc::clone(&context.clock),
+        metrics: Arc::clone(&metrics),
+    })?);
+    let interval = settings.compaction.interval.duration();
+    let has_checkpoint = Arc::new(AtomicBool::new(false));
+    let may_merge: IsLeader = {
+        let (is_leader, has_checkpoint) = (Arc::clone(&is_leader), Arc::clone(&has_checkpoint));
+        Arc::new(move || is_leader() && has_checkpoint.load(Ordering::Relaxed))
+    };
+    let indexer = Indexer {
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        blocks: Arc::clone(&stored.blocks),
+        new_block_id: Arc::clone(&storage.new_block_id),
+        scratch_dir: compactor.scratch_dir().to_owned(),
+        memory: context.budgets.job_memory.bytes() / 4,
+        metrics: Arc::clone(&metrics),
+        state: Arc::default(),
+    };
+    let jobs = Arc::new(LocalJobs {
+        compactor,
+        indexer,
+        rewrites: Arc::clone(&rewrites),
+    });
+    let jobs_max = context.budgets.jobs_max;
+    let worker = Worker::new(Arc::clone(&jobs) as _, Arc::clone(&catalog), jobs_max);
+    let closing = Arc::clone(&worker);
+    background.spawn(|stop| async move {
+        stop.cancelled().await;
+        closing.close().await;
+    });
+    let workers = Arc::new(ClusterWorkers {
+        ring: Arc::clone(ring),
+        peers: membership.transport(),
+        local: Arc::clone(&worker),
+    });
+    let new_id = Arc::clone(&storage.new_block_id);
+    let scheduler = Scheduler::new(workers, Arc::clone(&catalog), new_id, jobs_max);
+    background.spawn(|stop| stop.run_until_cancelled_owned(rewrites.keep_planning(scheduler.runner(None))));
+    let deleting = membership.transport().map(|_| Arc::clone(&scheduler));
+    let dispatcher = Arc::new(Dispatcher {
+        jobs,
+        scheduler,
+        is_leader: Arc::clone(&is_leader),
+        may_merge,
+        interval,
+    });
+    for kind in [JobKind::Merge, JobKind::Index, JobKind::Rewrite] {
+        background.spawn(|stop| Arc::clone(&dispatcher).run(kind, stop));
+    }
+    let evict_every = settings.retention.interval.duration();
+    background.spawn(|stop| evict(stored.clone(), Arc::clone(&catalog), evict_every, stop));
+    let checkpointer = CatalogCheckpointer {
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        cluster: ring.ring_view().state.cluster,
+        metrics: Arc::clone(&metrics),
+        copy: Arc::default(),
+    };
+    let copy = Arc::clone(&checkpointer.copy);
+    let retention = Retention {
+        settings: settings.retention.clone(),
+        store: stored.store.clone(),
+        catalog: Arc::clone(&catalog),
+        safeguards: Arc::clone(&storage.safeguards),
+        scheduler: deleting,
+        is_dropped: Arc::new(move |object| copy.has_dropped(object)),
+        metrics: Arc::clone(&metrics),
+    };
+    let collector = Collector {
+        settings: settings.retention.clone(),
+        store: stored.store.clone(),
+        catalog,
+        safeguards: Arc::clone(&storage.safeguards),
+        metrics,
+    };
+    let deleters = Deleters {
+        context: context.clone(),
+        retention,
+        budgets: Budgets::new(Arc::clone(&context.clock)),
+        usage: Arc::clone(usage),
+        collector,
+        checkpointer,
+        has_checkpoint,
+    };
+    background.spawn(|stop| deleters.run(is_leader, stop));
+    Ok(worker)
+}
+
+async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: Duration, stop: CancellationToken) {
+    while sleep_unless_stopped(interval, &stop).await {
+        stored.evict(catalog.view()).await;
+    }
+}
+
+/// Retention and garbage collection, with the catalog checkpoint that must precede them.
+struct Deleters {
+    context: NodeContext,
+    retention: Retention,
+    budgets: Budgets,
+    usage: Arc<Usage>,
+    collector: Collector,
+    checkpointer: CatalogCheckpointer,
+    /// Whether the store has a catalog checkpoint. The last one is never deleted.
+    has_checkpoint: Arc<AtomicBool>,
+}
+
+impl Deleters {
+    async fn run(self, is_leader: IsLeader, stop: CancellationToken) {
+        let interval = self.context.settings.retention.interval.duration();
+        // Intervals until the next survey. Starts at 0, so that a survey precedes any deletion.
+        let mut until_survey = 0;
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.write_first_checkpoint(&is_leader) => {}
+                () = tokio::time::sleep(interval) => {}
+            }
+            if !is_leader() {
+                until_survey = 0;
+                self.retention.safeguards.on_leadership_lost();
+                self.checkpointer.copy.on_leadership_lost();
+                self.context.notices.set(STORE_NOTICE, None);
+                self.context.notices.set(CATALOG_NOTICE, None);
+                self.context.notices.set(RETENTION_NOTICE, None);
+                self.budgets.on_leadership_lost();
+                self.context.notices.set(BUDGET_NOTICE, None);
+                // The next leader reports for itself; a gauge left at 1 here would keep its alert firing.
+                self.retention.metrics.is_held.store(0, Ordering::Relaxed);
+                continue;
+            }
+            if until_survey == 0 {
+                until_survey = if self.survey().await { COLLECT_EVERY } else { 1 };
+            }
+            until_survey -= 1;
+            self.checkpoint().await;
+            stop.run_until_cancelled(self.expire()).await;
+            stop.run_until_cancelled(self.enforce_budgets()).await;
+        }
+    }
+
+    /// Writes the first catalog checkpoint as soon as there is a block. Never returns.
+    /// Cancel: nothing is lost; the next call resumes.
+    async fn write_first_checkpoint(&self, is_leader: &IsLeader) {
+        let mut pause = FIRST_CHECKPOINT_POLL;
+        while !self.has_checkpoint.load(Ordering::Relaxed) {
+            tokio::time::sleep(pause).await;
+            if !is_leader() || self.checkpointer.catalog.view().block_count() == 0 {
+                continue;
+            }
+            pause = FIRST_CHECKPOINT_RETRY;
+            match has_root(&self.checkpointer.store).await {
+                Ok(true) => self.has_checkpoint.store(true, Ordering::Relaxed),
+                // Survey the store first: a catalog older than the store must not be checkpointed.
+                Ok(false) => {
+                    if self.survey().await {
+                        self.checkpoint().await;
+                    }
+                }
+                Err(error) => tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    "cannot check the object store for a catalog checkpoint"
+                ),
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Surveys the store and collects orphans; returns whether the run completed.
+    async fn survey(&self) -> bool {
+        match self.collector.run().await {
+            Ok(run) => {
+                if run.orphans_deleted > 0 {
+                    tracing::info!(orphans = run.orphans_deleted, "deleted orphaned objects");
+                }
+                let advice = advice(&run);
+                if let Some(advice) = &advice {
+                    tracing::error!("{advice}");
+                }
+                self.context.notices.set(STORE_NOTICE, advice);
+                true
+            }
+            Err(error) => {
+                tracing::warn!(error = &error as &dyn std::error::Error, "garbage collection failed");
+                false
+            }
+        }
+    }
+
+    async fn checkpoint(&self) {
+        // A catalog that is older than the store's contents must not be checkpointed.
+        let now = self.checkpointer.catalog.now();
+        if self.retention.safeguards.check_store(now).is_err() {
+            return;
+        }
+        let outcome = self.checkpointer.run().await;
+        if outcome.is_ok() {
+            // A root exists now, regardless of the outcome.
+            self.has_checkpoint.store(true, Ordering::Relaxed);
+        }
+        let notice = match outcome {
+            Ok(CheckpointOutcome::Unchanged) => None,
+            Ok(CheckpointOutcome::Written { manifests }) => {
+                tracing::debug!(manifests, "wrote a catalog checkpoint");
+                None
+            }
+            Ok(CheckpointOutcome::Newer { revision }) => Some(format!(
+                "the object store holds a newer copy of the catalog, of revision {revision}, than this node has: its data \
+                 directory seems to have been restored from an older copy. Nothing is deleted from the store. Stop the nodes \
+                 and start them on the newest copies of their data directories"
+            )),
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, "writing the catalog checkpoint failed");
+                return;
+            }
+        };
+        if let Some(notice) = &notice {
+            tracing::error!("{notice}");
+        }
+        self.context.notices.set(CATALOG_NOTICE, notice);
+    }
+
+    async fn enforce_budgets(&self) {
+        match self
+            .budgets
+            .run(&self.retention, &self.context.limits.load_full())
+            .await
+        {
+            Ok(0) => {}
+            Ok(blocks) => tracing::info!(blocks, "deleted blocks beyond a size budget"),
+            Err(error) => {
+                self.retention.metrics.runs_failed.fetch_add(1, Ordering::Relaxed);
+                tracing::warn!(error = &error as &dyn std::error::Error, "retention by size failed");
+            }
+        }
+        set_notice(&self.context.notices, BUDGET_NOTICE, self.usage.budget_notice());
+    }
+
+    async fn expire(&self) {
+        let limits = self.context.limits.load_full();
+        let retention_of = move |tenant: &model::TenantId| limits.of(tenant.as_str()).retention.duration();
+        let run = self.retention.run(&retention_of).await;
+        if let Ok(run) = &run {
+            let wait = self.retention.settings.large_drop_wait;
+            let notice = large_drop_notice(&run.waiting, wait);
+            set_notice(&self.context.notices, RETENTION_NOTICE, notice);
+        }
+        match run {
+            Ok(run) if run.held.is_some() => {
+                tracing::warn!(safeguard = ?run.held, "a safeguard is blocking deletions");
+            }
+            Ok(run) if run.blocks_expired + run.objects_deleted > 0 => tracing::info!(
+                blocks = run.blocks_expired,
+                objects = run.objects_deleted,
+                left = run.blocks_left,
+                "deleted expired blocks and objects"
+            ),
+            Ok(_) => {}
+            Err(error) => tracing::warn!(error = &error as &dyn std::error::Error, "retention failed"),
+        }
+    }
+}
+
+/// Sets or clears a notice at `/status`, and logs it when it first appears.
+pub(crate) fn set_notice(notices: &Notices, subject: &'static str, notice: Option<String>) {
+    if let Some(notice) = &notice
+        && notices.of(subject, 0).is_none()
+    {
+        tracing::error!("{subject}: {notice}");
+    }
+    notices.set(subject, notice);
+}
+
+/// The warning that precedes a mass deletion.
+fn large_drop_notice(waiting: &[LargeDrop], wait: Period) -> Option<String> {
+    let largest = waiting.iter().max_by_key(|drop| drop.due)?;
+    let others = match waiting.len() - 1 {
+        0 => String::new(),
+        others => format!(" and many of {others} other tenants"),
+    };
+    Some(format!(
+        "{} of {} blocks of tenant {}{others} have expired at once. That is expected after a retention was shortened, \
+         but a wrong clock has the same effect, so they are kept for {wait} from when this was first found \
+         (`retention.large_drop_wait`)",
+        largest.due, largest.blocks, largest.tenant
+    ))
+}
+
+/// Advice for an operator; `None` if the store matches the catalog.
+fn advice(run: &CollectorRun) -> Option<String> {
+    if let Some(key) = run.first_unknown_key.as_ref() {
+        return Some(format!(
+            "the object store holds {} objects of this cluster that were never announced in its catalog, for instance \
+             {key}: the data directory seems to have been restored from an older copy, and they may hold the only \
+             copy of acknowledged spans. Nothing is deleted from the store while they are there. Stop the nodes and \
+             start them on the newest copies of their data directories; if these are lost for good, move the objects \
+             away or delete them",
+            run.unknown
+        ));
+    }
+    (run.lost > 0).then(|| {
+        format!(
+            "the catalog names {} objects that are not in the object store: queries that need them get partial \
+             answers. Another program or person has deleted them, or the data directory was restored from an older \
+             copy. No orphans are collected until they are back or past their retention",
+            run.lost
+        )
+    })
+}

@@ -1,0 +1,238 @@
+//! Connects [`shard::jobs`] to the cluster: the nodes that take jobs, and the leader's loop that keeps their slots
+//! filled.
+//!
+//! Below feature level 2 the leader is its own only worker. An idle cluster sends no message for jobs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consensus::ring::NodeState;
+use futures::future::BoxFuture;
+use model::NodeId;
+use shard::catalog_client::CatalogClient as _;
+use shard::compaction::{Compactor, Merger, Outcome};
+use shard::jobs::{
+    JobOutput, JobRunner, JobSpec, LEASE, LeaseRequest, LeaseResponse, LeasedRunner, Scheduler, Slot, Worker, Workers,
+};
+use shard::retention::deletion;
+use shard::trace_index::{self, Indexer};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::housekeeping::IsLeader;
+use crate::membership::members::restarting_nodes;
+use crate::membership::ring::RingClient;
+use peer::PeerTransport;
+use peer::request::{PeerRequest, PeerResponse};
+
+/// A claimed job; resolves to whether its result may have made more jobs of its kind due.
+pub(crate) type Running = BoxFuture<'static, bool>;
+
+/// Thinning and erasure, which need queries and are therefore implemented above storage.
+pub(crate) trait Rewrites: Send + Sync {
+    /// A worker's part: runs a job of thinning or erasure.
+    fn work<'a>(&'a self, merger: &'a Merger, job: JobSpec) -> BoxFuture<'a, shard::Result<JobOutput>>;
+
+    /// The leader's part: lists the blocks to rewrite at its own interval. Never returns.
+    fn keep_planning(self: Arc<Self>, runner: LeasedRunner) -> BoxFuture<'static, ()>;
+
+    /// Whether listed blocks are left.
+    fn has_planned(&self) -> bool;
+
+    /// Claims the next listed block.
+    fn start_next(self: Arc<Self>, compactor: Arc<Compactor>, runner: LeasedRunner) -> Option<Running>;
+}
+
+/// This node's means to run every kind of job.
+pub(super) struct LocalJobs {
+    pub(super) compactor: Arc<Compactor>,
+    pub(super) indexer: Indexer,
+    pub(super) rewrites: Arc<dyn Rewrites>,
+}
+
+impl JobRunner for LocalJobs {
+    fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
+        let merger = self.compactor.merger();
+        match job {
+            JobSpec::Merge { inputs } => Box::pin(async move { merger.merge(&inputs).await }),
+            JobSpec::Index { tenant, old, blocks } => {
+                Box::pin(async move { self.indexer.build(&tenant, old, &blocks).await })
+            }
+            JobSpec::Delete { objects } => {
+                let Indexer { store, catalog, .. } = &self.indexer;
+                Box::pin(async move { deletion::work(store, &catalog.view(), &objects).await })
+            }
+            JobSpec::Thin { .. } | JobSpec::Erase { .. } | JobSpec::Probe { .. } => self.rewrites.work(merger, job),
+        }
+    }
+}
+
+/// The nodes that take jobs.
+pub(super) struct ClusterWorkers {
+    pub(super) ring: Arc<RingClient>,
+    /// `None` on a standalone node.
+    pub(super) peers: Option<PeerTransport>,
+    pub(super) local: Arc<Worker>,
+}
+
+impl Workers for ClusterWorkers {
+    fn available(&self) -> Vec<NodeId> {
+        let mut nodes = Vec::new();
+        if self.peers.is_some() && self.ring.is_scaled_out() {
+            let view = self.ring.ring_view();
+            let restarting = restarting_nodes(&view);
+            let active = view.state.nodes.values().filter(|node| node.state == NodeState::Active);
+            nodes.extend(active.map(|node| node.id).filter(|node| !restarting.contains(node)));
+        }
+        if nodes.is_empty() {
+            nodes.push(self.ring.node());
+        }
+        nodes
+    }
+
+    fn send(&self, node: NodeId, request: LeaseRequest) -> BoxFuture<'_, Option<LeaseResponse>> {
+        Box::pin(async move {
+            if node == self.ring.node() {
+                return Some(self.local.handle(request).await);
+            }
+            let request = PeerRequest::Job(request.encode().into()).encode();
+            let response = self.peers.as_ref()?.ask(node, request, LEASE).await.ok()?;
+            match PeerResponse::decode(response) {
+                Ok(PeerResponse::Job(response)) => LeaseResponse::decode(&response).ok(),
+                _ => None,
+            }
+        })
+    }
+}
+
+/// The kinds of jobs. Each has a loop of its own, and the loops take turns at free slots.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum JobKind {
+    Merge,
+    Index,
+    Rewrite,
+}
+
+/// The leader's loops.
+pub(super) struct Dispatcher {
+    pub(super) jobs: Arc<LocalJobs>,
+    pub(super) scheduler: Arc<Scheduler>,
+    pub(super) is_leader: IsLeader,
+    /// Whether this node leads, and the store has a catalog checkpoint.
+    pub(super) may_merge: IsLeader,
+    /// `compaction.interval`
+    pub(super) interval: Duration,
+}
+
+impl Dispatcher {
+    /// Plans once an interval, and at once when all jobs have ended and more may be due. A plan visits every
+    /// block, so it is not made for each job. Jobs that are running when leadership is lost go on.
+    pub(super) async fn run(self: Arc<Self>, kind: JobKind, stop: CancellationToken) {
+        let (mut reserving, mut running) = (JoinSet::new(), JoinSet::new());
+        let rounds = async {
+            loop {
+                self.plan(kind).await;
+                let dispatching = self.dispatch(kind, &mut reserving, &mut running);
+                let _ = tokio::time::timeout(self.interval, dispatching).await;
+            }
+        };
+        stop.run_until_cancelled(rounds).await;
+        reserving.shutdown().await;
+        running.shutdown().await;
+    }
+
+    /// Starts the planned jobs as slots become free. Returns when all have ended, if more may be due. The wait for a
+    /// slot is a task, so that it keeps its turn from one plan to the next.
+    async fn dispatch(&self, kind: JobKind, reserving: &mut JoinSet<Slot>, running: &mut JoinSet<bool>) {
+        let mut may_be_due = false;
+        while !may_be_due || !running.is_empty() || self.has_planned(kind) {
+            if reserving.is_empty() && self.has_planned(kind) {
+                let scheduler = Arc::clone(&self.scheduler);
+                reserving.spawn(async move { scheduler.reserve().await });
+            }
+            tokio::select! {
+                biased;
+                Some(slot) = reserving.join_next() => {
+                    let runner = self.scheduler.runner(slot.ok());
+                    if self.has_planned(kind) && let Some(job) = self.start_next(kind, runner) {
+                        running.spawn(job);
+                    }
+                }
+                Some(done) = running.join_next() => may_be_due |= done.unwrap_or(false),
+                else => std::future::pending().await,
+            }
+        }
+    }
+
+    async fn plan(&self, kind: JobKind) {
+        let LocalJobs { compactor, indexer, .. } = &*self.jobs;
+        match (kind, (self.is_leader)()) {
+            (JobKind::Merge, true) => {
+                let compactor = Arc::clone(compactor);
+                let planning = tokio::task::spawn_blocking(move || compactor.plan());
+                planning.await.expect("planning does not panic");
+            }
+            (JobKind::Merge, false) => compactor.on_leadership_lost(),
+            (JobKind::Index, true) => {
+                if let Err(error) = indexer.plan().await {
+                    indexing_failed(indexer, &error);
+                }
+            }
+            (JobKind::Index, false) => indexer.on_leadership_lost(),
+            (JobKind::Rewrite, _) => {}
+        }
+    }
+
+    fn has_planned(&self, kind: JobKind) -> bool {
+        match kind {
+            JobKind::Merge => self.jobs.compactor.has_planned() && (self.may_merge)(),
+            JobKind::Index => self.jobs.indexer.has_planned() && (self.is_leader)(),
+            JobKind::Rewrite => self.jobs.rewrites.has_planned() && (self.may_merge)(),
+        }
+    }
+
+    fn start_next(&self, kind: JobKind, runner: LeasedRunner) -> Option<Running> {
+        let compactor = Arc::clone(&self.jobs.compactor);
+        match kind {
+            JobKind::Merge => start_merge(compactor, runner),
+            JobKind::Index => start_index(self.jobs.indexer.clone(), runner),
+            JobKind::Rewrite => Arc::clone(&self.jobs.rewrites).start_next(compactor, runner),
+        }
+    }
+}
+
+fn start_merge(compactor: Arc<Compactor>, runner: LeasedRunner) -> Option<Running> {
+    let claim = compactor.next_planned()?;
+    let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
+    Some(Box::pin(async move {
+        let outcome = compactor.merge(claim, &runner).await;
+        match &outcome {
+            Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
+            Ok(_) => tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog"),
+            Err(error) => tracing::warn!(%tenant, inputs, error = error as &dyn std::error::Error, "a merge failed"),
+        }
+        matches!(outcome, Ok(Outcome::Merged(_)))
+    }))
+}
+
+fn start_index(indexer: Indexer, runner: LeasedRunner) -> Option<Running> {
+    let claim = indexer.next_planned()?;
+    let tenant = claim.tenant.clone();
+    Some(Box::pin(async move {
+        match indexer.index(claim, &runner).await {
+            Ok(trace_index::Outcome::Indexed { blocks, replaced }) => {
+                tracing::info!(%tenant, blocks, replaced, "indexed the traces of blocks");
+                return true;
+            }
+            Ok(_) => {}
+            Err(error) => tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&indexer, &error)),
+        }
+        false
+    }))
+}
+
+fn indexing_failed(indexer: &Indexer, error: &shard::Error) {
+    let failed = &indexer.metrics.runs_failed;
+    failed.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+    tracing::warn!(error = error as &dyn std::error::Error, "trace-id indexing failed");
+}

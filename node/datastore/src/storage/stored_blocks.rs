@@ -1,0 +1,113 @@
+//! The blocks of the cluster in the object store, with this node's memory and disk caches of them.
+//!
+//! ```text
+//! blocks ─► columns (memory) ─► on_disk, where the store is not a folder ─► joined reads ─► reads (watched) ─► store
+//! ```
+
+use std::path::Path;
+use std::sync::Arc;
+
+use block::{JoiningReader, RangeReader};
+use catalog::CatalogView;
+use object_store::ObjectStore;
+use search::caches::QueryCaches;
+use settings::storage::StorageType;
+use shard::blocks::Blocks;
+use shard::catalog_client::CatalogClient as _;
+use shard::circuit_breaker::CircuitBreakerReader;
+use shard::column_cache::ColumnCache;
+use shard::disk_cache::DiskCache;
+use shard::range_cache::Objects;
+use shard::store::Store;
+
+use super::disk;
+use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
+use crate::membership::ring::RingClient;
+use context::NodeContext;
+
+#[derive(Clone)]
+pub(crate) struct StoredBlocks {
+    pub(crate) store: Store,
+    pub(crate) reads: Arc<CircuitBreakerReader>,
+    pub(crate) columns: Arc<ColumnCache>,
+    /// `None` if the disk cache is disabled, as it is by default for a file system store.
+    pub(crate) on_disk: Option<Arc<DiskCache>>,
+    pub(crate) query_caches: Arc<QueryCaches>,
+    pub(crate) blocks: Arc<Blocks>,
+}
+
+impl StoredBlocks {
+    /// Errors: the prefix belongs to another cluster, or a cache cannot be opened.
+    pub(crate) async fn open(
+        context: &NodeContext,
+        ring: &Arc<RingClient>,
+        objects: Arc<dyn ObjectStore>,
+        spool_dir: &Path,
+    ) -> anyhow::Result<Self> {
+        let settings = &context.settings;
+        let store = open_store(context, ring, &objects).await?;
+        let reads = Arc::new(CircuitBreakerReader::new(
+            object_store_client::for_reads(settings, objects)?,
+            Arc::clone(&context.clock),
+        ));
+        let joining: Arc<dyn RangeReader> = Arc::new(JoiningReader::new(Arc::clone(&reads) as _));
+        let on_disk = disk::cache(settings, Arc::clone(&joining))?;
+        // Half for each cache: decoded columns are several times larger, but the hot set is small and no longer needs
+        // its stored form.
+        let columns_max = context.budgets.column_cache.bytes();
+        let (stored_max, decoded_max) = (columns_max / 2, columns_max - columns_max / 2);
+        let columns = Arc::new(ColumnCache::new(
+            on_disk.clone().map_or(joining, |cache| cache as _),
+            stored_max,
+        ));
+        let blocks = Arc::new(Blocks::new(
+            store.clone(),
+            Arc::clone(&columns) as _,
+            spool_dir,
+            context.budgets.block_cache.bytes(),
+        ));
+        Ok(Self {
+            store,
+            reads,
+            columns,
+            on_disk,
+            query_caches: Arc::new(QueryCaches::new(decoded_max, context.budgets.block_cache.bytes())),
+            blocks,
+        })
+    }
+
+    /// Evicts from the caches the objects that have left the catalog, whichever node deleted them.
+    pub(super) async fn evict(&self, view: Arc<CatalogView>) {
+        let store = self.store.clone();
+        let listing = tokio::task::spawn_blocking(move || Objects::named(&view, &store));
+        let named = listing.await.expect("listing a catalog does not panic");
+        self.columns.keep_only(&named);
+        if let Some(on_disk) = &self.on_disk {
+            let files = on_disk.keep_only(named).await;
+            if files > 0 {
+                tracing::info!(files, "evicted deleted objects from the disk cache");
+            }
+        }
+    }
+}
+
+/// The part of the object store that belongs to this cluster.
+async fn open_store(
+    context: &NodeContext,
+    ring: &Arc<RingClient>,
+    objects: &Arc<dyn ObjectStore>,
+) -> anyhow::Result<Store> {
+    let settings = &context.settings;
+    let prefix = object_store_client::prefix(settings);
+    let catalog = Arc::clone(ring);
+    let claim = PrefixClaim {
+        cluster: ring.ring_view().state.cluster,
+        name: settings.node.cluster.clone(),
+        has_objects: Box::new(move || catalog.view().names_objects()),
+        may_vanish: settings.storage.r#type == StorageType::Filesystem,
+    };
+    let owned = OwnedStore::new(Arc::clone(objects), &prefix, claim);
+    prefix_owner::confirm_at_start(&owned).await?;
+    let uploads = object_store_client::unfinished(settings)?;
+    Ok(Store::new(Arc::new(Owned(owned)), prefix).with_uploads(uploads))
+}

@@ -1,0 +1,183 @@
+//! Classifies object store errors and gives the remedy for each, in one sentence for the operator.
+//!
+//! Invariant: the classification uses only the HTTP status, the error code in the body and the kind of network failure.
+//! Names, ports and durations appear in the same error text, but are never matched.
+
+use std::error::Error;
+
+use admin_protocol::StorageProblem;
+use object_store::client::{HttpError, HttpErrorKind};
+use object_store::path::Path as ObjectPath;
+
+use telemetry::error_chain;
+
+const NO_BUCKET: &str = "the bucket does not exist: create it, or correct its name";
+const NOT_ALLOWED: &str = "the credentials are not allowed to: grant put, get, delete and list";
+const LIST_DENIED: &str = "the credentials are not allowed to list, which the store requires for reads of \
+     missing objects: grant s3:ListBucket on the bucket itself, without a condition";
+const WRONG_CREDENTIALS: &str = "the credentials are missing, wrong or expired: correct them";
+const NO_CREDENTIALS: &str = "there are no credentials: name key files, or give this machine a role";
+const WRONG_CLOCK: &str = "the clock of this machine is wrong";
+const OTHER_REGION: &str = "the bucket is in another region: set storage.s3.region";
+pub(super) const NO_CONDITIONS: &str = "use a store that honours If-None-Match";
+const NOT_IMPLEMENTED: &str =
+    "the store does not implement this request: use one that can put, get, list and delete objects as S3 does";
+const UNREACHABLE: &str = "it cannot be reached: check endpoint and network";
+const OTHER: &str = "it answered with an error";
+
+/// The client's wording of a refusal. Its error type is private, so only the text can be matched; it is matched at the
+/// start of a cause, where no key or name of ours can appear.
+const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
+const REDIRECT_PREFIX: &str = "Received redirect without LOCATION";
+/// Markers in the client's errors: the text before the request line, and the metadata services that the client contacts
+/// if it has no credentials.
+const REQUEST_PREFIX: &str = "Error performing ";
+const METADATA: [&str; 2] = ["http://169.254.169.254/", "http://metadata.google.internal/"];
+
+/// A store operation, as messages name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Read,
+    Write,
+    ReadBack,
+    ConditionalWrite,
+    Delete,
+    List,
+    /// A read of an object that does not exist.
+    ReadMissing,
+}
+
+impl Step {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::ReadBack => "read back",
+            Self::ConditionalWrite => "write on a condition",
+            Self::Delete => "delete",
+            Self::List => "list below",
+            Self::ReadMissing => "check the existence of",
+        }
+    }
+}
+
+pub(super) fn explain(step: Step, key: &ObjectPath, error: &object_store::Error) -> anyhow::Error {
+    anyhow::anyhow!(
+        "object store: cannot {} {key}: {} ({})",
+        step.name(),
+        at(step, error),
+        error_chain(error)
+    )
+}
+
+/// Whether the store refused the request, so that a retry is useless.
+pub(super) fn is_refusal(error: &object_store::Error) -> bool {
+    ![UNREACHABLE, OTHER].contains(&of(error))
+}
+
+/// The problem whose advice appears in `text`.
+pub(super) fn problem(text: &str) -> StorageProblem {
+    let has = |advices: &[&str]| advices.iter().any(|advice| text.contains(advice));
+    if has(&[NO_BUCKET]) {
+        StorageProblem::BucketNotFound
+    } else if has(&[NOT_ALLOWED, LIST_DENIED, WRONG_CREDENTIALS, NO_CREDENTIALS, WRONG_CLOCK]) {
+        StorageProblem::AccessDenied
+    } else {
+        StorageProblem::Unreachable
+    }
+}
+
+/// The remedy for a failure of `step`.
+pub(super) fn at(step: Step, error: &object_store::Error) -> &'static str {
+    match of(error) {
+        // Stores return the same code for every unimplemented feature, not only for conditional writes.
+        NO_CONDITIONS if step != Step::ConditionalWrite => NOT_IMPLEMENTED,
+        NOT_ALLOWED if matches!(step, Step::List | Step::ReadMissing) => LIST_DENIED,
+        advice => advice,
+    }
+}
+
+fn of(error: &(dyn Error + 'static)) -> &'static str {
+    let causes = || std::iter::successors(Some(error), |&cause| cause.source());
+    for cause in causes() {
+        let message = cause.to_string();
+        if message.starts_with(REDIRECT_PREFIX) {
+            return OTHER_REGION;
+        }
+        if let Some((status, body)) = message.strip_prefix(STATUS_PREFIX).and_then(status_and_body) {
+            return of_code(code(body)).unwrap_or_else(|| of_status(status, body));
+        }
+    }
+    // The request's URL follows the method.
+    let is_metadata_request = causes().any(|cause| {
+        let message = cause.to_string();
+        let requested_url = message
+            .strip_prefix(REQUEST_PREFIX)
+            .and_then(|rest| rest.split(' ').nth(1));
+        requested_url.is_some_and(|url| METADATA.iter().any(|host| url.starts_with(host)))
+    });
+    let is_network_error = causes()
+        .filter_map(|cause| cause.downcast_ref())
+        .any(|error: &HttpError| {
+            use HttpErrorKind::{Connect, Interrupted, Request, Timeout};
+            matches!(error.kind(), Connect | Interrupted | Request | Timeout)
+        });
+    match (is_metadata_request, is_network_error) {
+        (true, _) => NO_CREDENTIALS,
+        (_, true) => UNREACHABLE,
+        _ => OTHER,
+    }
+}
+
+/// Splits text of the form "403 Forbidden: body".
+fn status_and_body(message: &str) -> Option<(u16, &str)> {
+    let (status, rest) = message.split_at_checked(3)?;
+    let body = rest.split_once(": ").map_or("", |(_, body)| body);
+    Some((status.parse().ok()?, body))
+}
+
+/// The error code in a response body; S3, Google and Azure use the same XML element.
+fn code(body: &str) -> &str {
+    let after = body.split_once("<Code>").map_or("", |(_, after)| after);
+    after.split_once("</Code>").map_or("", |(code, _)| code.trim())
+}
+
+fn of_code(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "NoSuchBucket" | "ContainerNotFound" | "ContainerBeingDeleted" => NO_BUCKET,
+        "InvalidAccessKeyId"
+        | "SignatureDoesNotMatch"
+        | "AuthenticationFailed"
+        | "AuthenticationRequired"
+        | "NoAuthenticationInformation"
+        | "InvalidAuthenticationInfo"
+        | "InvalidClientTokenId"
+        | "InvalidIdentityToken"
+        | "ExpiredTokenException"
+        | "InvalidToken"
+        | "ExpiredToken" => WRONG_CREDENTIALS,
+        "RequestTimeTooSkewed" => WRONG_CLOCK,
+        "AccessDenied"
+        | "AllAccessDisabled"
+        | "AuthorizationFailure"
+        | "AuthorizationPermissionMismatch"
+        | "InsufficientAccountPermissions" => NOT_ALLOWED,
+        "PermanentRedirect" | "TemporaryRedirect" | "AuthorizationHeaderMalformed" => OTHER_REGION,
+        "NotImplemented" => NO_CONDITIONS,
+        _ => return None,
+    })
+}
+
+fn of_status(status: u16, body: &str) -> &'static str {
+    match status {
+        301 | 307 | 308 => OTHER_REGION,
+        401 => WRONG_CREDENTIALS,
+        403 => NOT_ALLOWED,
+        404 if body.contains("bucket does not exist") => NO_BUCKET,
+        501 => NO_CONDITIONS,
+        _ => OTHER,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! Tests of the advice for each error response of a store. They use the real client, because its error messages are
+//! parsed.
+
+use std::sync::Arc;
+
+use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// Starts a mock store that sends this response to every request, and returns its URL. It runs as long as the test's
+/// runtime.
+async fn mock_store(head: &str, body: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let response = format!(
+        "HTTP/1.1 {head}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{body}",
+        body.len()
+    );
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = vec![0; 64 << 10];
+            let mut held = 0;
+            // Read the whole request, whose body may arrive separately: closing with unread data would reset the
+            // connection and discard the response.
+            while !request[..held].windows(8).any(|bytes| bytes == b"the body") {
+                match stream.read(&mut request[held..]).await {
+                    Ok(0) | Err(_) => break,
+                    Ok(read) => held += read,
+                }
+            }
+            let _ = stream.write_all(response.as_bytes()).await;
+        }
+    });
+    address
+}
+
+/// The error message for writing `key` to the store at this address.
+async fn write_error(endpoint: &str, key: &str) -> String {
+    step_error(Step::Write, endpoint, key).await
+}
+
+async fn step_error(step: Step, endpoint: &str, key: &str) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("key");
+    std::fs::write(&file, "k").unwrap();
+    let text = format!(
+        "storage: {{type: S3, retries_max: 0, s3: {{bucket: b, endpoint: '{endpoint}', allow_http: true, \
+         access_key_id_file: '{0}', secret_access_key_file: '{0}'}}}}",
+        file.display()
+    );
+    let store: Arc<dyn ObjectStore> = crate::open(&settings::parse(&text).unwrap()).unwrap();
+    let key = ObjectPath::from(key);
+    let error = store.put(&key, PutPayload::from("the body")).await.unwrap_err();
+    explain(step, &key, &error).to_string()
+}
+
+#[tokio::test]
+async fn each_error_response_gets_its_advice() {
+    for (head, body, expected) in [
+        ("404 Not Found", "<Error><Code>NoSuchBucket</Code></Error>", NO_BUCKET),
+        (
+            "404 Not Found",
+            r#"{"message": "The specified bucket does not exist."}"#,
+            NO_BUCKET,
+        ),
+        (
+            "403 Forbidden",
+            "<Error><Code>InvalidAccessKeyId</Code></Error>",
+            WRONG_CREDENTIALS,
+        ),
+        (
+            "400 Bad Request",
+            "<Error><Code>ExpiredToken</Code></Error>",
+            WRONG_CREDENTIALS,
+        ),
+        ("401 Unauthorized", "", WRONG_CREDENTIALS),
+        ("403 Forbidden", "", NOT_ALLOWED),
+        ("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>", NOT_ALLOWED),
+        (
+            "403 Forbidden",
+            "<Error><Code>RequestTimeTooSkewed</Code></Error>",
+            WRONG_CLOCK,
+        ),
+        (
+            "301 Moved Permanently",
+            "<Error><Code>PermanentRedirect</Code></Error>",
+            OTHER_REGION,
+        ),
+        (
+            "400 Bad Request",
+            "<Error><Code>AuthorizationHeaderMalformed</Code></Error>",
+            OTHER_REGION,
+        ),
+        (
+            "501 Not Implemented",
+            "<Error><Code>NotImplemented</Code></Error>",
+            NOT_IMPLEMENTED,
+        ),
+        ("500 Internal Server Error", "", OTHER),
+        (
+            "400 Bad Request",
+            "<Error><Code>301</Code><Message>403 in 301ms</Message></Error>",
+            OTHER,
+        ),
+    ] {
+        let endpoint = mock_store(head, body).await;
+        let message = write_error(&endpoint, "probe").await;
+        let start = format!("object store: cannot write probe: {expected} (");
+        assert!(message.starts_with(&start), "{head} {body}: {message}");
+    }
+}
+
+/// Regression test: a store that cannot delete used to get the advice about conditional writes.
+#[tokio::test]
+async fn the_advice_for_not_implemented_depends_on_the_step() {
+    let endpoint = mock_store("501 Not Implemented", "<Error><Code>NotImplemented</Code></Error>").await;
+    for (step, expected) in [
+        (
+            Step::ConditionalWrite,
+            format!("cannot write on a condition k: {NO_CONDITIONS} ("),
+        ),
+        (Step::Delete, format!("cannot delete k: {NOT_IMPLEMENTED} (")),
+    ] {
+        let message = step_error(step, &endpoint, "k").await;
+        assert!(message.starts_with(&format!("object store: {expected}")), "{message}");
+    }
+    // A denied listing names only the list permission.
+    let endpoint = mock_store("403 Forbidden", "<Error><Code>AccessDenied</Code></Error>").await;
+    for step in [Step::List, Step::ReadMissing] {
+        let message = step_error(step, &endpoint, "k").await;
+        assert!(message.contains(&format!("k: {LIST_DENIED} (")), "{message}");
+        assert_eq!(problem(&message), StorageProblem::AccessDenied);
+    }
+}
+
+#[tokio::test]
+async fn names_and_ports_do_not_affect_the_advice() {
+    // Nothing listens on the lowest ports of loopback; the digits are those of a redirect and of a refusal.
+    for endpoint in ["http://127.0.0.1:301", "http://127.0.0.1:403"] {
+        for key in [
+            "probe-301",
+            "probe-403",
+            "AccessDenied/<Code>NoSuchBucket<",
+            "NoSuchBucket",
+        ] {
+            let message = write_error(endpoint, key).await;
+            assert!(message.contains(&format!(": {UNREACHABLE} (")), "{message}");
+        }
+    }
+    let endpoint = mock_store("500 Internal Server Error", "").await;
+    for key in ["probe-301", "403 Forbidden", "NoSuchBucket", "connect timed out dns"] {
+        let message = write_error(&endpoint, key).await;
+        assert!(message.contains(&format!(": {OTHER} (")), "{message}");
+    }
+}
+
+#[test]
+fn durations_do_not_affect_the_advice() {
+    for text in [
+        "in 301.403ms - nothing",
+        "after 403 retries in 301s",
+        "Server at 301 said 403",
+    ] {
+        assert_eq!(of(&std::io::Error::other(text)), OTHER, "{text}");
+    }
+}
+
+#[test]
+fn an_unreachable_metadata_service_means_missing_credentials() {
+    let text = "Error performing PUT http://169.254.169.254/latest/api/token in 1s - error sending request";
+    assert_eq!(of(&std::io::Error::other(text)), NO_CREDENTIALS);
+    let text = "Error performing PUT http://s3/b/http://169.254.169.254/ in 1s - error sending request";
+    assert_eq!(of(&std::io::Error::other(text)), OTHER);
+}

@@ -1,0 +1,147 @@
+//! Mutual TLS (mTLS) between nodes: TLS 1.3, both sides present a certificate, and it must be for the name that all
+//! peers share.
+//!
+//! Invariants: a certificate from an unknown authority, or for another name, is refused before any byte of
+//! [`super::hello`] is read. A reload does not affect open connections.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use rustls::pki_types::ServerName;
+use rustls::server::WebPkiClientVerifier;
+use rustls::{ClientConfig, ServerConfig};
+use settings::PeerTlsSettings;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::Duplex;
+use net::certificates::{FromFiles, TlsError, authorities, identity};
+
+/// The ALPN protocol id, which keeps other TLS clients out.
+const ALPN: &[u8] = b"vivace-peer/1";
+
+/// The certificates in effect.
+pub struct PeerTls {
+    settings: PeerTlsSettings,
+    name: ServerName<'static>,
+    loaded: FromFiles<Loaded, 3>,
+}
+
+struct Loaded {
+    client: Arc<ClientConfig>,
+    server: Arc<ServerConfig>,
+    /// The admin port's configuration, without [`ALPN`].
+    admin: Arc<ServerConfig>,
+}
+
+impl std::fmt::Debug for PeerTls {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PeerTls")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Hashes by which a certificate manager can tell which files are in effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileHashes {
+    pub certificate: String,
+    pub authorities: String,
+}
+
+impl PeerTls {
+    /// Loads the certificate, its key and the CA file.
+    pub fn load(settings: &PeerTlsSettings) -> Result<Self, TlsError> {
+        let name = ServerName::try_from(settings.peer_name.clone());
+        Ok(Self {
+            name: name.map_err(|_| TlsError::Name(settings.peer_name.clone()))?,
+            loaded: FromFiles::load(paths(settings), |files| build(settings, files))?,
+            settings: settings.clone(),
+        })
+    }
+
+    /// Reloads the files; returns whether the configuration changed.
+    ///
+    /// Errors: a file is unreadable or invalid; the previous configuration stays in effect.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        self.loaded.reload(|files| build(&self.settings, files))
+    }
+
+    /// The hashes of the loaded files' raw contents.
+    pub fn hashes(&self) -> FileHashes {
+        let loaded = self.loaded.current();
+        let [certificate, _, authorities] = &loaded.files;
+        let hash = |file: &[u8]| format!("{:016x}", twox_hash::XxHash3_64::oneshot(file));
+        FileHashes {
+            certificate: hash(certificate),
+            authorities: hash(authorities),
+        }
+    }
+
+    pub(super) async fn connect(&self, socket: Box<dyn Duplex>) -> Result<Box<dyn Duplex>, TlsError> {
+        let connector = TlsConnector::from(Arc::clone(&self.loaded.current().value.client));
+        let stream = connector.connect(self.name.clone(), socket).await;
+        Ok(Box::new(stream.map_err(TlsError::Handshake)?))
+    }
+
+    /// Accepts a connection to the admin port. As between peers, the client must present a node's certificate; other
+    /// certificates of the same authority are refused.
+    pub async fn accept_admin(&self, socket: impl Duplex + 'static) -> Result<Box<dyn Duplex>, TlsError> {
+        let config = Arc::clone(&self.loaded.current().value.admin);
+        self.accept_as(config, socket).await
+    }
+
+    pub(super) async fn accept(&self, socket: Box<dyn Duplex>) -> Result<Box<dyn Duplex>, TlsError> {
+        let config = Arc::clone(&self.loaded.current().value.server);
+        self.accept_as(config, socket).await
+    }
+
+    async fn accept_as(
+        &self,
+        config: Arc<ServerConfig>,
+        socket: impl Duplex + 'static,
+    ) -> Result<Box<dyn Duplex>, TlsError> {
+        let stream = TlsAcceptor::from(config).accept(socket).await;
+        let stream = stream.map_err(TlsError::Handshake)?;
+        // The verifier checks a client certificate's issuer, not its name.
+        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let is_peer = certificates.first().is_some_and(|leaf| {
+            webpki::EndEntityCert::try_from(leaf)
+                .is_ok_and(|leaf| leaf.verify_is_valid_for_subject_name(&self.name).is_ok())
+        });
+        if !is_peer {
+            return Err(TlsError::OtherName(self.settings.peer_name.clone()));
+        }
+        Ok(Box::new(stream))
+    }
+}
+
+/// The TLS files, in the order that [`build`] expects.
+fn paths(settings: &PeerTlsSettings) -> [PathBuf; 3] {
+    [&settings.certificate_file, &settings.key_file, &settings.ca_file].map(Clone::clone)
+}
+
+fn build(settings: &PeerTlsSettings, [certificate, key, ca]: &[Vec<u8>; 3]) -> Result<Loaded, TlsError> {
+    let (chain, key) = identity((&settings.certificate_file, certificate), (&settings.key_file, key))?;
+    let roots = authorities(&settings.ca_file, ca)?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let versions = &[&rustls::version::TLS13];
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
+        .build()
+        .map_err(TlsError::Verifier)?;
+    let mut server = ServerConfig::builder_with_provider(Arc::clone(&provider))
+        .with_protocol_versions(versions)?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain.clone(), key.clone_key())?;
+    let admin = server.clone();
+    server.alpn_protocols = vec![ALPN.to_vec()];
+    let mut client = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(versions)?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)?;
+    client.alpn_protocols = vec![ALPN.to_vec()];
+    Ok(Loaded {
+        client: Arc::new(client),
+        server: Arc::new(server),
+        admin: Arc::new(admin),
+    })
+}

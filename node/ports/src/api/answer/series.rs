@@ -1,0 +1,149 @@
+//! Responses of metrics queries in Tempo's format.
+//!
+//! A label keeps the type of its group-by value, except that lists become text, because no client shows them. An
+//! incomplete result has the status PARTIAL and the reason in its body.
+
+use http::{HeaderName, HeaderValue};
+use query::metrics::{Series, SeriesExemplar};
+use query::value::Static;
+use settings::ByteSize;
+use wire::tempopb::common::v1::KeyValue;
+use wire::tempopb::{
+    Exemplar, InstantSeries, PartialStatus, QueryInstantResponse, QueryRangeResponse, Sample, TimeSeries, table,
+};
+
+use super::{
+    EncodedAnswer, ResponseFormat, any_value, columns, encode_body, encode_bounded, search_metrics, too_large,
+};
+use backend::api_error::ApiError;
+use backend::querier::MetricsAnswer;
+
+/// The step of a range response, in seconds. Tempo's message has no field for it.
+const STEP_HEADER: HeaderName = HeaderName::from_static("x-vivace-step");
+const NANOS_PER_MILLI: u64 = 1_000_000;
+/// The minimum size of an encoded sample: tag, length, and the tag and varint of a present-day timestamp, with no
+/// value.
+const SAMPLE_BYTES_MIN: u64 = 9;
+
+/// `tempopb.QueryRangeResponse`.
+pub(crate) fn range(
+    answer: &MetricsAnswer,
+    series_max: u32,
+    format: ResponseFormat,
+    bytes_max: ByteSize,
+) -> Result<EncodedAnswer, ApiError> {
+    let samples: usize = answer.series.iter().map(|series| series.samples.len()).sum();
+    if samples as u64 * SAMPLE_BYTES_MIN > bytes_max.bytes() {
+        return Err(too_large(bytes_max));
+    }
+    let message = encode_bounded(range_message(answer, series_max), bytes_max)?;
+    let mut encoded = encode_body(&table::QUERY_RANGE_RESPONSE, message, format, &answer.stats.missing)?;
+    let step = HeaderValue::try_from((answer.step_nanos as f64 / 1e9).to_string());
+    encoded.headers.extend(step.ok().map(|step| (STEP_HEADER, step)));
+    Ok(encoded)
+}
+
+/// `tempopb.QueryInstantResponse`, always JSON.
+pub(crate) fn instant(
+    answer: &MetricsAnswer,
+    series_max: u32,
+    format: ResponseFormat,
+    bytes_max: ByteSize,
+) -> Result<EncodedAnswer, ApiError> {
+    let format = if format == ResponseFormat::Protobuf {
+        ResponseFormat::Json
+    } else {
+        format
+    };
+    let message = encode_bounded(instant_message(answer, series_max), bytes_max)?;
+    encode_body(&table::QUERY_INSTANT_RESPONSE, message, format, &answer.stats.missing)
+}
+
+pub(crate) fn range_message(answer: &MetricsAnswer, series_max: u32) -> QueryRangeResponse {
+    let (status, message) = completeness(answer, series_max);
+    QueryRangeResponse {
+        series: answer.series.iter().map(time_series).collect(),
+        metrics: Some(search_metrics(&answer.stats)),
+        status,
+        message,
+    }
+}
+
+pub(crate) fn instant_message(answer: &MetricsAnswer, series_max: u32) -> QueryInstantResponse {
+    let (status, message) = completeness(answer, series_max);
+    QueryInstantResponse {
+        series: answer.series.iter().filter_map(instant_series).collect(),
+        metrics: Some(search_metrics(&answer.stats)),
+        status,
+        message,
+    }
+}
+
+pub(crate) fn completeness(answer: &MetricsAnswer, series_max: u32) -> (i32, String) {
+    let mut reasons = answer.stats.missing.clone();
+    if answer.is_cut {
+        reasons.push(format!(
+            "more than {series_max} series (metrics_series_max); those with the smallest labels are returned"
+        ));
+    }
+    let status = if reasons.is_empty() {
+        PartialStatus::Complete
+    } else {
+        PartialStatus::Partial
+    };
+    (status as i32, reasons.join("; "))
+}
+
+pub(crate) fn time_series(series: &Series) -> TimeSeries {
+    let sample = |(unix_nanos, value): &(u64, f64)| Sample {
+        value: *value,
+        timestamp_ms: millis(*unix_nanos),
+    };
+    TimeSeries {
+        labels: labels(&series.labels),
+        samples: series.samples.iter().map(sample).collect(),
+        exemplars: series
+            .exemplars
+            .iter()
+            .map(|found| exemplar(found, &series.labels))
+            .collect(),
+    }
+}
+
+fn instant_series(series: &Series) -> Option<InstantSeries> {
+    Some(InstantSeries {
+        labels: labels(&series.labels),
+        value: series.samples.last()?.1,
+    })
+}
+
+fn exemplar(found: &SeriesExemplar, of: &[(String, Static)]) -> Exemplar {
+    let groups = of.iter().filter(|(key, _)| key != "__name__");
+    let mut labels: Vec<KeyValue> = groups.map(label).collect();
+    let trace_id = Static::str(&found.trace_id.to_string());
+    labels.push(label(&("trace:id".to_owned(), trace_id)));
+    Exemplar {
+        labels,
+        value: found.value,
+        timestamp_ms: millis(found.unix_nanos),
+    }
+}
+
+fn labels(pairs: &[(String, Static)]) -> Vec<KeyValue> {
+    pairs.iter().map(label).collect()
+}
+
+fn label((key, value): &(String, Static)) -> KeyValue {
+    let typed = any_value(value);
+    KeyValue {
+        key: key.clone(),
+        value: Some(match value {
+            Static::List(_) => columns::as_text(&typed),
+            _ => typed,
+        }),
+    }
+}
+
+fn millis(unix_nanos: u64) -> i64 {
+    i64::try_from(unix_nanos / NANOS_PER_MILLI).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,346 @@
+//! The MCP tools. Names and arguments match Tempo's MCP server, so that its clients work unchanged.
+
+use ::http::HeaderMap;
+use model::TraceId;
+use query::ast::Body;
+use serde_json::{Map, Value, json};
+use wire::tempopb::to_json;
+
+use super::page;
+use crate::api::answer::{self, ResponseFormat, llm, series};
+use crate::api::params::{self, Params, Shape, refuse};
+use crate::api::{Api, field_v2, ids};
+use backend::api_error::ApiError;
+
+/// A call of a known tool, with its arguments.
+pub(super) struct Arguments<'a> {
+    tool: &'static str,
+    given: Option<&'a Map<String, Value>>,
+}
+
+/// Name, description, and arguments as (name, required, description).
+type Tool = (
+    &'static str,
+    &'static str,
+    &'static [(&'static str, bool, &'static str)],
+);
+
+const START: (&str, bool, &str) = (
+    "start",
+    false,
+    "Start of the time range: RFC 3339 or unix seconds. An hour before the end if not given.",
+);
+const END: (&str, bool, &str) = (
+    "end",
+    false,
+    "End of the time range: RFC 3339 or unix seconds. Now if not given.",
+);
+
+/// The arguments of `compare-requests`, named like the parameters of `/api/compare`. Tempo has no such tool.
+const COMPARE: &[(&str, bool, &str)] = &[
+    ("service", false, "The service whose rollout is judged"),
+    (
+        "new",
+        false,
+        "A version, image tag, pod-template hash or Deployment; the newest pods if not given",
+    ),
+    (
+        "old",
+        false,
+        "The baseline, in the same forms as new; all other pods if not given",
+    ),
+    ("ago", false, "Compare with the same service this long ago, such as 7d"),
+    (
+        "q",
+        false,
+        "Instead of all these, a TraceQL search whose traces are compared with the others",
+    ),
+    START,
+    END,
+];
+
+/// The arguments of `what-changed`, named like the parameters of `/api/changes`.
+const CHANGES: &[(&str, bool, &str)] = &[
+    (
+        "start",
+        false,
+        "Start of the window: RFC 3339 or unix seconds. If not given, the moment of the change is found in the last hour.",
+    ),
+    END,
+    ("q", false, "A TraceQL search; only its traces are compared"),
+    ("ago", false, "Compare with the same time this long ago, such as 1d"),
+];
+
+const TOOLS: [Tool; 11] = [
+    (
+        "traceql-search",
+        "Finds traces by a TraceQL query, newest first (slowest first if it ends in `with(slowest=true)`), and shows the spans that match.",
+        &[("query", true, "TraceQL without a metrics function"), START, END],
+    ),
+    (
+        "traceql-metrics-instant",
+        "One number per series over the whole time range, by a TraceQL metrics query.",
+        &[("query", true, "TraceQL that ends in a metrics function"), START, END],
+    ),
+    (
+        "traceql-metrics-range",
+        "Series over time by a TraceQL metrics query.",
+        &[("query", true, "TraceQL that ends in a metrics function"), START, END],
+    ),
+    (
+        "get-trace",
+        "All spans of one trace.",
+        &[("trace_id", true, "Up to 32 hexadecimal digits")],
+    ),
+    (
+        "trace-diff",
+        "What differs between two traces: a summary, and every change if that is not too much.",
+        &[
+            ("base_trace_id", true, "The trace to compare with"),
+            ("compare_trace_id", true, "The trace that is compared"),
+            ("base_start", false, "RFC 3339; only together with base_end"),
+            ("base_end", false, "RFC 3339"),
+            ("compare_start", false, "RFC 3339; only together with compare_end"),
+            ("compare_end", false, "RFC 3339"),
+            (
+                "format",
+                false,
+                "trace-summary-v0-composed (the default), trace-summary-v0-native or trace-patch-v0",
+            ),
+        ],
+    ),
+    (
+        "compare-requests",
+        "Whether a service's new version fails more, calls more or waits longer than the old one; or what is different in the traces of a search. Gives a verdict, and findings with an example trace of each side.",
+        COMPARE,
+    ),
+    (
+        "what-changed",
+        "Start here in an incident. Compares a window with the time before it and ranks the services that cause added time or errors, each with since when, its pod or version, and an example trace of each side.",
+        CHANGES,
+    ),
+    (
+        "get-attribute-names",
+        "Names of attributes, to be used in queries.",
+        &[(
+            "scope",
+            false,
+            "span, resource, event, link or instrumentation; all if not given",
+        )],
+    ),
+    (
+        "get-attribute-values",
+        "Values of one attribute.",
+        &[
+            (
+                "name",
+                true,
+                "With its scope: resource.service.name, span.http.route, name",
+            ),
+            (
+                "filter-query",
+                false,
+                "Only values of spans that satisfy this filter: { status = error }",
+            ),
+        ],
+    ),
+    (
+        "docs-traceql",
+        "How TraceQL is written.",
+        &[("name", true, "basic, aggregates, structural or metrics")],
+    ),
+    (
+        "docs-config",
+        "How the server is configured.",
+        &[("name", true, "overview or reference")],
+    ),
+];
+
+pub(super) fn list() -> Vec<Value> {
+    let tool = |(name, description, arguments): &Tool| {
+        let properties: Map<String, Value> = arguments
+            .iter()
+            .map(|(name, _, what)| ((*name).to_owned(), json!({"type": "string", "description": what})))
+            .collect();
+        let required: Vec<&str> = arguments
+            .iter()
+            .filter(|(_, must, _)| *must)
+            .map(|(name, ..)| *name)
+            .collect();
+        json!({
+            "name": name,
+            "description": description,
+            "inputSchema": {"type": "object", "properties": properties, "required": required},
+            "annotations": {"readOnlyHint": true, "openWorldHint": false},
+        })
+    };
+    TOOLS.iter().map(tool).collect()
+}
+
+impl<'a> Arguments<'a> {
+    /// `None`: there is no such tool.
+    pub(super) fn of(name: &str, given: &'a Value) -> Option<Self> {
+        let (tool, ..) = TOOLS.iter().find(|(known, ..)| *known == name)?;
+        Some(Self {
+            tool,
+            given: given.as_object(),
+        })
+    }
+
+    /// An empty string counts as absent.
+    fn get(&self, name: &str) -> Option<String> {
+        match self.given?.get(name)? {
+            Value::String(text) if !text.is_empty() => Some(text.clone()),
+            Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        }
+    }
+
+    /// The given arguments among `names`, as query parameters.
+    fn params(&self, names: &[(&'static str, bool, &str)]) -> Params {
+        let given = names.iter().filter_map(|(name, ..)| Some((*name, self.get(name)?)));
+        Params::from_pairs(given.collect())
+    }
+
+    fn required(&self, name: &str) -> Result<String, ApiError> {
+        self.get(name).ok_or_else(|| refuse(format!("{name} is missing")))
+    }
+}
+
+impl Api {
+    pub(super) async fn run_tool(&self, headers: &HeaderMap, arguments: Arguments<'_>) -> Result<String, ApiError> {
+        match arguments.tool {
+            "traceql-search" => self.tool_search(headers, &arguments).await,
+            "traceql-metrics-instant" => self.tool_metrics(headers, &arguments, Shape::Instant).await,
+            "traceql-metrics-range" => self.tool_metrics(headers, &arguments, Shape::Range).await,
+            "get-trace" => self.tool_trace(headers, &arguments).await,
+            "trace-diff" => self.tool_diff(headers, &arguments).await,
+            "compare-requests" => text(self.compare(headers, &arguments.params(COMPARE), &[]).await?.body, &[]),
+            "what-changed" => text(self.changes(headers, &arguments.params(CHANGES)).await?.body, &[]),
+            "get-attribute-names" => self.tool_names(headers, &arguments).await,
+            "get-attribute-values" => self.tool_values(headers, &arguments).await,
+            _ => {
+                let (folder, pages) = match arguments.tool {
+                    "docs-traceql" => ("traceql", "basic, aggregates, structural or metrics"),
+                    _ => ("config", "overview or reference"),
+                };
+                let name = arguments.required("name")?;
+                page(&format!("docs://{folder}/{name}"))
+                    .map(str::to_owned)
+                    .ok_or_else(|| refuse(format!("no page {}; there is {pages}", params::excerpt(&name))))
+            }
+        }
+    }
+
+    async fn tool_search(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let query = arguments.required("query")?;
+        if query::parse(&query).is_ok_and(|query| matches!(query.body, Body::Metrics(_))) {
+            return Err(refuse(
+                "this is a metrics query; use traceql-metrics-range or traceql-metrics-instant",
+            ));
+        }
+        let caller = self.caller(headers)?;
+        let rules = self.rules(&caller.limits);
+        let (start, end) = (arguments.get("start"), arguments.get("end"));
+        let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
+        let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
+        let plan = params::parse_search(&pairs, &rules)?.plan()?;
+        let found = self.run_search(&caller, plan, None).await?;
+        let body = to_json(&answer::search_message(&found, ids(&caller.limits)));
+        text(body, &found.stats.missing)
+    }
+
+    async fn tool_metrics(
+        &self,
+        headers: &HeaderMap,
+        arguments: &Arguments<'_>,
+        shape: Shape,
+    ) -> Result<String, ApiError> {
+        let mut pairs = vec![("q", arguments.required("query")?)];
+        pairs.extend(arguments.get("start").map(|start| ("start", start)));
+        pairs.extend(arguments.get("end").map(|end| ("end", end)));
+        let caller = self.caller(headers)?;
+        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller.limits))?;
+        let plan = params.plan()?;
+        let series_max = params.series_max;
+        let found = self.run_metrics(&caller, plan, series_max, None).await?;
+        let body = match shape {
+            Shape::Range => to_json(&series::range_message(&found, series_max)),
+            Shape::Instant => to_json(&series::instant_message(&found, series_max)),
+        };
+        text(body, &[])
+    }
+
+    async fn tool_trace(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let id = arguments.required("trace_id")?;
+        let trace_id = TraceId::parse_hex(&id).ok_or_else(|| refuse("trace_id: up to 32 hexadecimal digits"))?;
+        let caller = self.caller(headers)?;
+        let found = self
+            .run_trace(&caller, trace_id, params::TraceParams::anywhere())
+            .await?;
+        if found.trace.is_empty() {
+            let mut message = format!("there is no trace {trace_id}");
+            if !found.stats.missing.is_empty() {
+                message.push_str(&format!(
+                    " in what could be read; incomplete: {}",
+                    found.stats.missing.join("; ")
+                ));
+            }
+            return Err(refuse(message));
+        }
+        text(llm::trace(&found)?, &found.stats.missing)
+    }
+
+    async fn tool_diff(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let side = |id: &str, start: &str, end: &str| {
+            let seconds = |name: &str| {
+                let text = arguments.get(name);
+                text.map(|text| {
+                    params::unix_seconds(&text).ok_or_else(|| refuse(format!("{name} is not a valid time")))
+                })
+                .transpose()
+            };
+            Ok::<_, ApiError>(json!({
+                "traceId": arguments.required(id)?, "start": seconds(start)?, "end": seconds(end)?,
+            }))
+        };
+        let format = arguments
+            .get("format")
+            .unwrap_or_else(|| "trace-summary-v0-composed".to_owned());
+        let body = json!({
+            "base": side("base_trace_id", "base_start", "base_end")?,
+            "compare": side("compare_trace_id", "compare_start", "compare_end")?,
+            "format": format,
+        });
+        let document = self.trace_diff(headers, body.to_string().as_bytes()).await?;
+        text(document.body, &[])
+    }
+
+    async fn tool_names(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let caller = self.caller(headers)?;
+        let scope = arguments.get("scope").unwrap_or_default();
+        let params = params::parse_tags(&Params::from_pairs(vec![("scope", scope)]), &self.rules(&caller.limits))?;
+        let with_intrinsics = !matches!(params.scope, params::TagScope::Only(_));
+        let found = self.run_tags(&caller, params, None).await?;
+        text(llm::names(&found, with_intrinsics), &found.stats.missing)
+    }
+
+    async fn tool_values(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
+        let field = field_v2(&arguments.required("name")?)?;
+        let caller = self.caller(headers)?;
+        let filter = arguments.get("filter-query").unwrap_or_default();
+        let params = params::parse_values(&Params::from_pairs(vec![("q", filter)]), &self.rules(&caller.limits))?;
+        let found = self.run_values(&caller, field, params, None).await?;
+        let encoded = answer::values_v2(&found, ResponseFormat::Llm)?;
+        text(encoded.body, &found.stats.missing)
+    }
+}
+
+/// A body as text, with a note on missing data.
+fn text(body: Vec<u8>, missing: &[String]) -> Result<String, ApiError> {
+    let mut text = String::from_utf8(body).map_err(|_| refuse("the answer is not text"))?;
+    if !missing.is_empty() {
+        text.push_str(&format!("\nincomplete: {}", missing.join("; ")));
+    }
+    Ok(text)
+}

@@ -1,0 +1,58 @@
+//! Adapts partial metrics results for clients that do not show the status PARTIAL, such as Grafana's Tempo data source.
+
+use ::http::{HeaderMap, HeaderValue, header};
+use query::metrics::Series;
+use query::value::Static;
+
+use super::answer::series::completeness;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::MetricsAnswer;
+
+/// The kind of client that reads a metrics result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// Reads the status PARTIAL itself.
+    Program,
+    /// Shows only series, so the reason becomes the name of a series without samples.
+    Dashboard,
+    /// Must not evaluate values that are too low, and cannot reduce exemplars.
+    AlertRule,
+}
+
+impl Audience {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let agent = headers
+            .get(header::USER_AGENT)
+            .map(HeaderValue::as_bytes)
+            .unwrap_or_default();
+        // The data source runs in its own process, where Go's libraries send their names in place of Grafana's.
+        let names = ["Grafana/", "grpc-go/", "Go-http-client/"];
+        let is_grafana = names.iter().any(|name| agent.starts_with(name.as_bytes()));
+        match headers.get("fromalert") {
+            Some(value) if value == "true" => Self::AlertRule,
+            _ if is_grafana => Self::Dashboard,
+            _ => Self::Program,
+        }
+    }
+
+    /// Errors: [`Kind::Unavailable`] for a partial answer to an alert rule.
+    pub(super) fn adapt(self, mut answer: MetricsAnswer, series_max: u32) -> Result<MetricsAnswer, ApiError> {
+        let (_, reason) = completeness(&answer, series_max);
+        match (self, reason.is_empty()) {
+            (Self::Program, _) | (Self::Dashboard, true) => {}
+            (Self::Dashboard, false) => answer.series.push(Series {
+                labels: vec![("warning".to_owned(), Static::str(&format!("PARTIAL: {reason}")))],
+                samples: Vec::new(),
+                exemplars: Vec::new(),
+            }),
+            (Self::AlertRule, true) => answer.series.iter_mut().for_each(|series| series.exemplars.clear()),
+            (Self::AlertRule, false) => {
+                return Err(ApiError::new(
+                    Kind::Unavailable,
+                    format!("the answer would be partial: {reason}"),
+                ));
+            }
+        }
+        Ok(answer)
+    }
+}

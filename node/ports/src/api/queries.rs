@@ -1,0 +1,373 @@
+//! Runs parsed queries on the querier: resolves tenants and limits, waits in the query queue, and enforces timeouts.
+
+use std::sync::Arc;
+
+use http::HeaderMap;
+use model::TraceId;
+use prost::Message as _;
+use query::SearchPlan;
+use query::field::{Field, Name, scope_from_word};
+use query::metrics::MetricsPlan;
+use settings::Limits;
+use wire::tempopb::Trace;
+
+use super::Api;
+use super::answer::{fixed_values, service};
+use super::params::{self, Params, Rules, TagScope, TagsParams, TraceParams, ValuesParams, refuse};
+use super::partial::Audience;
+use super::query_log::{Asked, Requester};
+use super::{consistency, running, trace_size};
+use crate::api::pruning::{Pruned, Pruning};
+use backend::api_error::{ApiError, Kind};
+use backend::progress::OnProgress;
+use backend::querier::{
+    Consistency, MetricsAnswer, MetricsQuery, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, Tenants, TraceAnswer,
+    TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
+};
+
+/// The version of Tempo's trace-by-id API.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TraceApi {
+    V1,
+    V2,
+}
+
+/// A trace, with the size limit and pruning applied to it.
+#[derive(Debug)]
+pub(super) struct FoundTrace {
+    pub(super) answer: TraceAnswer,
+    /// The size limit at which the trace is truncated.
+    pub(super) bytes_max: u64,
+    pub(super) pruned: Pruned,
+}
+
+/// A query's tenants, limits and consistency level.
+#[derive(Debug, Clone)]
+pub(super) struct Caller {
+    pub(super) tenants: Tenants,
+    /// A federated read has the limits of its first tenant.
+    pub(super) limits: Limits,
+    pub(super) consistency: Consistency,
+    pub(super) audience: Audience,
+    pub(super) requester: Requester,
+}
+
+/// Which of the settings' timeouts applies to a query.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Timeout {
+    Trace,
+    Search,
+    Metrics,
+}
+
+impl Api {
+    /// Identifies the caller from the headers of a request or the metadata of a call.
+    pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
+        let tenants = self.tenancy.of_read(headers)?;
+        let first = tenants.first().map_or("", |tenant| tenant.as_str());
+        let limits = self.limits.load().of(first);
+        Ok(Caller {
+            tenants,
+            limits,
+            consistency: consistency::of(headers)?,
+            audience: Audience::of(headers),
+            requester: Requester::of(headers),
+        })
+    }
+
+    pub(super) async fn trace_by_id(
+        &self,
+        api: TraceApi,
+        id: &str,
+        headers: &HeaderMap,
+        query: Option<&str>,
+    ) -> Result<FoundTrace, ApiError> {
+        let caller = self.caller(headers)?;
+        let trace_id = TraceId::parse_hex(id)
+            .or_else(|| compat::xray::parse_trace_id(id))
+            .ok_or_else(|| refuse("trace IDs can only contain hex characters: 1 to 32 of 0-9 and a-f"))?;
+        let pairs = Params::parse(query)?;
+        let mut params = params::parse_trace(&pairs, self.clock.unix_nanos())?;
+        let mut pruning = None;
+        if api == TraceApi::V2 {
+            params.pick = params::parse_pick(&pairs, &self.rules(&caller.limits))?;
+            pruning = params::parse_pruning(&pairs)?;
+        }
+        let bytes_max = caller.limits.trace_bytes_max.bytes();
+        let mut answer = self.run_trace(&caller, trace_id, params).await?;
+        if !answer.is_cut && !answer.is_picked {
+            answer
+                .stats
+                .missing
+                .extend(trace_size::limit_warning(trace_id, &answer.trace, &caller.limits));
+        }
+        if Audience::of(headers) == Audience::Dashboard {
+            let (trace, now) = (std::mem::take(&mut answer.trace), self.clock.unix_nanos());
+            answer.trace = self.cpu.run(move || running::with_provisional_ends(trace, now)).await?;
+        }
+        let found = FoundTrace {
+            answer,
+            bytes_max,
+            pruned: Pruned::Unchanged,
+        };
+        match pruning {
+            Some(pruning) => self.prune(found, pruning).await,
+            None => Ok(found),
+        }
+    }
+
+    /// Prunes the trace last, so that filters see spans and not summaries.
+    async fn prune(&self, mut found: FoundTrace, pruning: Pruning) -> Result<FoundTrace, ApiError> {
+        let bytes = std::mem::take(&mut found.answer.trace);
+        let prune = move || {
+            let mut trace = Trace::decode(bytes.clone())
+                .map_err(|error| ApiError::new(Kind::Internal, format!("cannot prune the trace: {error}")))?;
+            let pruned = pruning.apply(&mut trace);
+            let bytes = match pruned {
+                Pruned::Here => trace.encode_to_vec().into(),
+                // The stored bytes are kept, which preserves unknown fields.
+                Pruned::Unchanged | Pruned::BySender => bytes,
+            };
+            Ok::<_, ApiError>((bytes, pruned))
+        };
+        (found.answer.trace, found.pruned) = self.cpu.run(prune).await??;
+        Ok(found)
+    }
+
+    pub(super) async fn run_trace(
+        &self,
+        caller: &Caller,
+        trace_id: TraceId,
+        params: TraceParams,
+    ) -> Result<TraceAnswer, ApiError> {
+        let asked = Asked::new("trace", Some(trace_id.to_string()), params.window);
+        let asked = asked.with_stats(|answer: &TraceAnswer| &answer.stats);
+        let query = TraceQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            trace_id,
+            window: params.window,
+            sources: params.sources,
+            bytes_max: caller.limits.trace_bytes_max.bytes(),
+            pick: params.pick,
+        };
+        let mut answer = self
+            .run_queued(caller, Timeout::Trace, asked, self.querier.trace_by_id(query))
+            .await?;
+        answer.trace = service::named(answer.trace)
+            .map_err(|error| ApiError::new(Kind::Internal, format!("cannot read the trace: {error}")))?;
+        Ok(answer)
+    }
+
+    pub(super) async fn run_search(
+        &self,
+        caller: &Caller,
+        mut plan: Arc<SearchPlan>,
+        on_progress: OnProgress<SearchAnswer>,
+    ) -> Result<SearchAnswer, ApiError> {
+        let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
+        let asked = asked.with_stats(|answer: &SearchAnswer| &answer.stats);
+        let window = plan.request().window;
+        let end_unix_nanos = window.end_unix_nanos.min(self.clock.unix_nanos());
+        if end_unix_nanos.saturating_sub(window.start_unix_nanos) > params::nanos(settings::limits::WEEK) {
+            let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
+            plan = Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration()));
+        }
+        let query = SearchQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            plan,
+        };
+        self.run_queued(caller, Timeout::Search, asked, self.querier.search(query, on_progress))
+            .await
+    }
+
+    pub(super) async fn run_metrics(
+        &self,
+        caller: &Caller,
+        plan: Arc<MetricsPlan>,
+        series_max: u32,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> Result<MetricsAnswer, ApiError> {
+        let mut limits = budget_limits(&caller.limits);
+        limits.series_max = series_max as usize;
+        let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
+        let asked = asked.with_stats(|answer: &MetricsAnswer| &answer.stats);
+        let advice = params::long_scan_advice(&plan);
+        let query = MetricsQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits,
+            plan,
+        };
+        let answer = self
+            .run_queued(
+                caller,
+                Timeout::Metrics,
+                asked,
+                self.querier.metrics(query, on_progress),
+            )
+            .await
+            .map_err(|refusal| match (advice, refusal.kind) {
+                (Some(advice), Kind::AnswerTooLarge | Kind::TimedOut) => {
+                    ApiError::new(refusal.kind, format!("{}. {advice}", refusal.message))
+                }
+                _ => refusal,
+            })?;
+        caller.audience.adapt(answer, series_max)
+    }
+
+    pub(super) async fn tags(
+        &self,
+        headers: &HeaderMap,
+        query: Option<&str>,
+    ) -> Result<(TagsAnswer, TagScope), ApiError> {
+        let caller = self.caller(headers)?;
+        let params = params::parse_tags(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let scope = params.scope;
+        Ok((self.run_tags(&caller, params, None).await?, scope))
+    }
+
+    pub(super) async fn run_tags(
+        &self,
+        caller: &Caller,
+        params: TagsParams,
+        on_progress: OnProgress<TagsAnswer>,
+    ) -> Result<TagsAnswer, ApiError> {
+        let scope = match params.scope {
+            // Intrinsics are fixed, so no data is read.
+            TagScope::Intrinsic => return Ok(TagsAnswer::default()),
+            TagScope::All => None,
+            TagScope::Only(scope) => Some(scope),
+        };
+        let asked = Asked::new("tags", Some(params.query.clone()), params.window);
+        let asked = asked.with_stats(|answer: &TagsAnswer| &answer.stats);
+        let query = TagsQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            scope,
+            filter: query::parse_lenient(&params.query),
+            window: params.window,
+            names_max: params.names_max,
+            time_max: self.settings.query.tag_timeout.duration(),
+        };
+        self.run_queued(caller, Timeout::Search, asked, self.querier.tags(query, on_progress))
+            .await
+    }
+
+    pub(super) async fn run_values(
+        &self,
+        caller: &Caller,
+        field: Field,
+        params: ValuesParams,
+        on_progress: OnProgress<ValuesAnswer>,
+    ) -> Result<ValuesAnswer, ApiError> {
+        if let Name::Intrinsic(which, _) = field.name
+            && let Some(mut values) = fixed_values(which)
+        {
+            values.truncate(params.values_max);
+            return Ok(ValuesAnswer {
+                values,
+                ..ValuesAnswer::default()
+            });
+        }
+        let text = format!("{field} {}", params.query).trim_end().to_owned();
+        let asked = Asked::new("tag-values", Some(text), params.window);
+        let asked = asked.with_stats(|answer: &ValuesAnswer| &answer.stats);
+        let query = ValuesQuery {
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            field,
+            filter: query::parse_lenient(&params.query),
+            window: params.window,
+            values_max: params.values_max,
+            bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
+            time_max: self.settings.query.tag_timeout.duration(),
+        };
+        self.run_queued(
+            caller,
+            Timeout::Search,
+            asked,
+            self.querier.tag_values(query, on_progress),
+        )
+        .await
+    }
+
+    /// Waits for a permit and then for the result. `timeout`, or the tenant's `query_time_max` if shorter, covers both.
+    pub(super) async fn run_queued<T>(
+        &self,
+        caller: &Caller,
+        timeout: Timeout,
+        asked: Asked<T>,
+        work: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let Some(tenant) = caller.tenants.first() else {
+            return Err(ApiError::new(Kind::Internal, "the query names no tenant"));
+        };
+        let query = &self.settings.query;
+        let (mut name, mut time) = match timeout {
+            Timeout::Trace => ("query.trace_timeout", query.trace_timeout.duration()),
+            Timeout::Search => ("query.search_timeout", query.search_timeout.duration()),
+            Timeout::Metrics => ("query.metrics_timeout", query.metrics_timeout.duration()),
+        };
+        if caller.limits.query_time_max.duration() < time {
+            (name, time) = ("query_time_max", caller.limits.query_time_max.duration());
+        }
+        let served = async {
+            let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
+            let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
+            work.await
+        };
+        let entry = self.begin_entry(caller, asked);
+        let result = tokio::time::timeout(time, served)
+            .await
+            .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))));
+        if let Some(entry) = entry {
+            entry.finish(&result);
+        }
+        result
+    }
+
+    pub(super) fn rules<'a>(&'a self, limits: &'a Limits) -> Rules<'a> {
+        Rules {
+            query: &self.settings.query,
+            limits,
+            now_unix_nanos: self.clock.unix_nanos(),
+        }
+    }
+}
+
+/// Parses a tag name of the v1 API, which has unscoped attributes and its own names for a few intrinsics.
+pub(super) fn field_v1(name: &str) -> Field {
+    let intrinsic = match name {
+        "root.name" => Some("rootName"),
+        "root.service.name" => Some("rootServiceName"),
+        "status.code" => Some("status"),
+        "name" | "status" | "kind" | "duration" | "rootName" | "rootServiceName" | "traceDuration"
+        | "statusMessage" => Some(name),
+        _ => None,
+    };
+    match intrinsic.and_then(query::field::Intrinsic::from_bare) {
+        Some(which) => Field::intrinsic(which),
+        None => Field::attribute(None, name),
+    }
+}
+
+/// Parses a tag name of the v2 API: a TraceQL field, or a scope and an unquoted key that TraceQL would need in quotes,
+/// as clients assemble it from a tags response.
+pub(super) fn field_v2(name: &str) -> Result<Field, ApiError> {
+    query::parse_field(name).or_else(|error| {
+        if let Some((word, key)) = name.split_once('.')
+            && (scope_from_word(word).is_some() || (word.is_empty() && !key.is_empty()))
+        {
+            return Ok(Field::attribute(scope_from_word(word), key));
+        }
+        let name = params::excerpt(name);
+        Err(refuse(format!(
+            "tag name is not valid intrinsic or scoped attribute: {name}: {error}"
+        )))
+    })
+}

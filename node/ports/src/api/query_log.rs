@@ -1,0 +1,177 @@
+//! The query log: one JSON line on stdout for each query that takes `log.queries_slower_than` or more.
+//!
+//! Every protocol reaches the querier through [`Api::run_queued`], which writes the line when the query ends or its
+//! client leaves. The requester travels there in a header that [`Api::note_requester`] always overwrites, as the
+//! tenant does.
+//!
+//! Invariants: a line holds no credential and no result; unlike the node's log, it is never rate-limited.
+
+use std::io::Write as _;
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use http::{HeaderMap, HeaderValue};
+use jiff::Timestamp;
+use model::TenantId;
+use query::source::TimeRange;
+use serde::{Deserialize, Serialize};
+use settings::Role;
+
+use super::Api;
+use super::queries::Caller;
+use backend::api_error::{ApiError, Kind};
+use backend::querier::ScanStats;
+use net::client_identity::Client;
+
+const REQUESTER_HEADER: &str = "x-vivace-requester";
+
+/// The sender of a query, as far as it is known.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Requester {
+    grant: Option<String>,
+    subject: Option<String>,
+    address: Option<IpAddr>,
+}
+
+impl Requester {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let noted = headers.get(REQUESTER_HEADER).map(HeaderValue::as_bytes);
+        let requester = noted.and_then(|json| serde_json::from_slice(json).ok());
+        requester.unwrap_or_default()
+    }
+}
+
+/// The description of a query whose answer is a `T`.
+#[derive(Debug)]
+pub(super) struct Asked<T> {
+    kind: &'static str,
+    text: Option<String>,
+    window: Option<TimeRange>,
+    stats: Option<fn(&T) -> &ScanStats>,
+}
+
+impl<T> Asked<T> {
+    pub(super) fn new(kind: &'static str, text: Option<String>, window: Option<TimeRange>) -> Self {
+        let stats = None;
+        Self {
+            kind,
+            text,
+            window,
+            stats,
+        }
+    }
+
+    pub(super) fn with_stats(self, stats: fn(&T) -> &ScanStats) -> Self {
+        let stats = Some(stats);
+        Self { stats, ..self }
+    }
+}
+
+#[derive(Serialize)]
+struct Line<'a> {
+    time: Option<String>,
+    #[serde(flatten)]
+    requester: &'a Requester,
+    tenants: Vec<&'a str>,
+    kind: &'static str,
+    query: Option<&'a str>,
+    start: Option<String>,
+    end: Option<String>,
+    seconds: f64,
+    bytes_read: Option<u64>,
+    outcome: &'static str,
+    error: Option<&'a str>,
+}
+
+/// A running query. Its line is written on drop, so that a cancelled query has one too.
+pub(super) struct Entry<'a, T> {
+    caller: &'a Caller,
+    asked: Asked<T>,
+    slower_than: Duration,
+    began: (u64, Instant),
+    bytes_read: Option<u64>,
+    outcome: &'static str,
+    error: Option<String>,
+}
+
+impl<T> Entry<'_, T> {
+    pub(super) fn finish(mut self, result: &Result<T, ApiError>) {
+        let stats = result.as_ref().ok().zip(self.asked.stats);
+        let stats = stats.map(|(answer, stats)| stats(answer));
+        self.bytes_read = stats.map(|stats| stats.bytes);
+        self.error = result.as_ref().err().map(|error| error.message.to_string());
+        self.outcome = match result.as_ref().map_err(|error| error.kind) {
+            Ok(_) if stats.is_some_and(|stats| !stats.missing.is_empty()) => "partial",
+            Ok(_) => "ok",
+            Err(Kind::TimedOut) => "timeout",
+            Err(Kind::Cancelled) => "cancelled",
+            Err(Kind::Unavailable | Kind::Internal) => "failed",
+            Err(_) => "refused",
+        };
+    }
+}
+
+fn rfc3339(unix_nanos: u64) -> Option<String> {
+    Some(Timestamp::from_nanosecond(unix_nanos.into()).ok()?.to_string())
+}
+
+impl<T> Drop for Entry<'_, T> {
+    fn drop(&mut self) {
+        let took = self.began.1.elapsed();
+        if took < self.slower_than {
+            return;
+        }
+        let line = Line {
+            time: rfc3339(self.began.0),
+            requester: &self.caller.requester,
+            tenants: self.caller.tenants.iter().map(TenantId::as_str).collect(),
+            kind: self.asked.kind,
+            query: self.asked.text.as_deref(),
+            start: self.asked.window.and_then(|window| rfc3339(window.start_unix_nanos)),
+            end: self.asked.window.and_then(|window| rfc3339(window.end_unix_nanos)),
+            seconds: took.as_micros() as f64 / 1e6,
+            bytes_read: self.bytes_read,
+            outcome: self.outcome,
+            error: self.error.as_deref(),
+        };
+        let written = serde_json::to_string(&line).map(|line| writeln!(std::io::stdout().lock(), "{line}"));
+        if !matches!(written, Ok(Ok(()))) {
+            tracing::warn!("cannot write the query log to stdout");
+        }
+    }
+}
+
+impl Api {
+    /// Records the sender of an authorized request in its headers, if queries are logged.
+    pub(super) async fn note_requester(&self, roles: &[Role], headers: &mut HeaderMap, client: &Client) {
+        headers.remove(REQUESTER_HEADER);
+        if self.settings.log.queries_slower_than.is_none() {
+            return;
+        }
+        let (grant, subject) = self.access.identify(roles, headers, client).await.unzip();
+        let requester = Requester {
+            grant,
+            subject: subject.flatten(),
+            address: client.peer.map(|peer| peer.ip()),
+        };
+        // DEL is the one character that JSON leaves as it is and a header may not hold.
+        let json = serde_json::to_string(&requester).unwrap_or_default();
+        if let Ok(value) = HeaderValue::from_bytes(json.replace('\x7f', "\\u007f").as_bytes()) {
+            headers.insert(REQUESTER_HEADER, value);
+        }
+    }
+
+    /// `None` if queries are not logged.
+    pub(super) fn begin_entry<'a, T>(&self, caller: &'a Caller, asked: Asked<T>) -> Option<Entry<'a, T>> {
+        let slower_than = self.settings.log.queries_slower_than?.duration();
+        Some(Entry {
+            caller,
+            asked,
+            slower_than,
+            began: (self.clock.unix_nanos(), Instant::now()),
+            bytes_read: None,
+            outcome: "cancelled",
+            error: None,
+        })
+    }
+}

@@ -1,0 +1,284 @@
+//! The query concurrency limit and fair queue, per tenant and per node.
+//!
+//! Owns [`QueryQueue`]. A permit is granted to the waiting tenant with the fewest running queries, with ties going to
+//! the least recently served; within a tenant the order is FIFO. So one tenant's backlog never blocks another tenant,
+//! whether at its own limit or at the node's. A query that finds its tenant's queue full gets a retryable error.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+use model::TenantId;
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::oneshot;
+
+use backend::api_error::{ApiError, Kind};
+
+/// Grants permits to run queries. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct QueryQueue {
+    state: Arc<Mutex<State>>,
+    waiting: Gauge,
+}
+
+#[derive(Debug)]
+struct State {
+    concurrent_max: usize,
+    running: usize,
+    /// Only tenants that have a query running or waiting.
+    queues: HashMap<TenantId, TenantQueue>,
+    /// A logical clock that orders permits and identifies waiters.
+    clock: u64,
+}
+
+#[derive(Debug, Default)]
+struct TenantQueue {
+    concurrent_max: usize,
+    running: usize,
+    waiting: VecDeque<(u64, oneshot::Sender<QueryPermit>)>,
+    served_at: u64,
+}
+
+/// A permit to run one query; released on drop.
+#[derive(Debug)]
+pub(crate) struct QueryPermit {
+    owner: QueryQueue,
+    tenant: TenantId,
+}
+
+impl Drop for QueryPermit {
+    fn drop(&mut self) {
+        {
+            let mut state = self.owner.state.lock();
+            state.running -= 1;
+            if let Some(queue) = state.queues.get_mut(&self.tenant) {
+                queue.running -= 1;
+            }
+            state.remove_if_idle(&self.tenant);
+        }
+        self.owner.admit();
+    }
+}
+
+/// A place in the queue; released on drop, also if the client disconnects.
+struct Waiting<'a> {
+    owner: &'a QueryQueue,
+    tenant: &'a TenantId,
+    id: u64,
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.owner.waiting.dec();
+        let mut state = self.owner.state.lock();
+        if let Some(queue) = state.queues.get_mut(self.tenant) {
+            queue.waiting.retain(|(id, _)| *id != self.id);
+        }
+        state.remove_if_idle(self.tenant);
+    }
+}
+
+impl State {
+    /// The tenant that gets the next permit.
+    fn next(&self) -> Option<TenantId> {
+        if self.running >= self.concurrent_max {
+            return None;
+        }
+        let is_eligible = |queue: &TenantQueue| !queue.waiting.is_empty() && queue.running < queue.concurrent_max;
+        let next = self.queues.iter().filter(|(_, queue)| is_eligible(queue));
+        next.min_by_key(|(_, queue)| (queue.running, queue.served_at))
+            .map(|(tenant, _)| tenant.clone())
+    }
+
+    fn remove_if_idle(&mut self, tenant: &TenantId) {
+        if self
+            .queues
+            .get(tenant)
+            .is_some_and(|queue| queue.running == 0 && queue.waiting.is_empty())
+        {
+            self.queues.remove(tenant);
+        }
+    }
+}
+
+impl QueryQueue {
+    /// `waiting` counts the queries that wait for a permit.
+    pub(crate) fn new(concurrent_max: u32, waiting: Gauge) -> Self {
+        let state = State {
+            concurrent_max: concurrent_max as usize,
+            running: 0,
+            queues: HashMap::new(),
+            clock: 0,
+        };
+        Self {
+            state: Arc::new(Mutex::new(state)),
+            waiting,
+        }
+    }
+
+    /// Waits for a permit of this tenant.
+    pub(crate) async fn acquire(
+        &self,
+        tenant: &TenantId,
+        concurrent: u32,
+        queued: u32,
+    ) -> Result<QueryPermit, ApiError> {
+        let (mut granted, id) = {
+            let mut state = self.state.lock();
+            state.clock += 1;
+            let id = state.clock;
+            let has_capacity = state.running < state.concurrent_max;
+            let queue = state.queues.entry(tenant.clone()).or_default();
+            queue.concurrent_max = concurrent as usize;
+            let waits = !has_capacity || queue.running >= queue.concurrent_max;
+            if waits && queue.waiting.len() >= queued as usize {
+                state.remove_if_idle(tenant);
+                return Err(ApiError::over_limit(
+                    Kind::Throttled,
+                    "too many outstanding requests of this tenant",
+                    ("queries_queued_max", queued),
+                    "send it again",
+                ));
+            }
+            let (grant, granted) = oneshot::channel();
+            queue.waiting.push_back((id, grant));
+            (granted, id)
+        };
+        self.admit();
+        self.waiting.inc();
+        // A permit granted after cancellation is released when it is dropped.
+        let _waiting = Waiting {
+            owner: self,
+            tenant,
+            id,
+        };
+        (&mut granted)
+            .await
+            .map_err(|_| ApiError::new(Kind::Unavailable, "the node is stopping"))
+    }
+
+    fn admit(&self) {
+        loop {
+            let (permit, grant) = {
+                let mut state = self.state.lock();
+                let Some(tenant) = state.next() else { return };
+                state.clock += 1;
+                let served_at = state.clock;
+                let Some(queue) = state.queues.get_mut(&tenant) else {
+                    return;
+                };
+                let Some((_, grant)) = queue.waiting.pop_front() else {
+                    return;
+                };
+                queue.running += 1;
+                queue.served_at = served_at;
+                state.running += 1;
+                let permit = QueryPermit {
+                    owner: self.clone(),
+                    tenant,
+                };
+                (permit, grant)
+            };
+            // If the waiter is gone, `send` returns the permit, and dropping it passes it on.
+            drop(grant.send(permit));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests the limits and the fairness of the queue.
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn running_and_queued_queries_of_a_tenant_are_limited() {
+        let queue = QueryQueue::new(100, Gauge::default());
+        let tenant = TenantId::single();
+        let first = queue.acquire(&tenant, 2, 1).await.unwrap();
+        let _second = queue.acquire(&tenant, 2, 1).await.unwrap();
+        let mut third = Box::pin(queue.acquire(&tenant, 2, 1));
+        assert!((&mut third).now_or_never().is_none(), "waits");
+        let fourth = queue.acquire(&tenant, 2, 1).await.unwrap_err();
+        let words = "too many outstanding requests of this tenant; queries_queued_max is 1: send it again";
+        assert_eq!((fourth.kind, &*fourth.message), (Kind::Throttled, words));
+        assert_eq!(queue.waiting.get(), 1);
+        drop(first);
+        let third = third.await.unwrap();
+        assert_eq!(queue.waiting.get(), 0);
+        let other = TenantId::new("other").unwrap();
+        assert!(queue.acquire(&other, 2, 1).await.is_ok(), "tenants do not share");
+        drop(third);
+    }
+
+    #[tokio::test]
+    async fn a_cancelled_query_releases_its_place_in_the_queue() {
+        let queue = QueryQueue::new(100, Gauge::default());
+        let tenant = TenantId::single();
+        let _first = queue.acquire(&tenant, 1, 1).await.unwrap();
+        for _ in 0..10 {
+            let mut waiting = Box::pin(queue.acquire(&tenant, 1, 1));
+            assert!(
+                (&mut waiting).now_or_never().is_none(),
+                "waits instead of being refused"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn running_queries_of_the_node_are_limited() {
+        let queue = QueryQueue::new(1, Gauge::default());
+        let (one, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
+        let first = queue.acquire(&one, 5, 5).await.unwrap();
+        let mut second = Box::pin(queue.acquire(&other, 5, 5));
+        assert!((&mut second).now_or_never().is_none());
+        drop(first);
+        assert!(second.await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_backlog_of_one_tenant_does_not_block_another() {
+        let queue = QueryQueue::new(2, Gauge::default());
+        let (noisy, other) = (TenantId::new("a").unwrap(), TenantId::new("b").unwrap());
+        let first = queue.acquire(&noisy, 20, 100).await.unwrap();
+        let _second = queue.acquire(&noisy, 20, 100).await.unwrap();
+        let mut waiting: Vec<_> = (0..50).map(|_| Box::pin(queue.acquire(&noisy, 20, 100))).collect();
+        for one in &mut waiting {
+            assert!(one.now_or_never().is_none());
+        }
+        let mut late = Box::pin(queue.acquire(&other, 20, 100));
+        assert!((&mut late).now_or_never().is_none());
+        drop(first);
+        // The first released permit is granted to the other tenant, although fifty queries were queued earlier.
+        let late = late.await.unwrap();
+        assert!(waiting.iter_mut().all(|one| one.now_or_never().is_none()));
+        drop(late);
+        assert!(waiting.remove(0).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_permit_granted_to_a_cancelled_query_is_released() {
+        let queue = QueryQueue::new(1, Gauge::default());
+        let tenant = TenantId::single();
+        let first = queue.acquire(&tenant, 5, 5).await.unwrap();
+        let mut cancelled = Box::pin(queue.acquire(&tenant, 5, 5));
+        assert!((&mut cancelled).now_or_never().is_none());
+        drop(first);
+        drop(cancelled);
+        assert!(queue.acquire(&tenant, 5, 5).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn idle_tenants_are_removed() {
+        let queue = QueryQueue::new(10, Gauge::default());
+        for number in 0..100 {
+            let tenant = TenantId::new(&format!("t{number}")).unwrap();
+            let permit = queue.acquire(&tenant, 1, 0).await.unwrap();
+            assert!(queue.acquire(&tenant, 1, 0).await.is_err());
+            drop(permit);
+        }
+        assert!(queue.state.lock().queues.is_empty());
+    }
+}

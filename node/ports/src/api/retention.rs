@@ -1,0 +1,42 @@
+//! `POST /api/retention/try`: a dry run of `keep` and `erase` rules, which reports their effect on the newest blocks.
+
+use ::http::HeaderMap;
+use settings::NodeSettings;
+use settings::retention_rules::RetentionRules;
+
+use super::answer::EncodedAnswer;
+use super::params::refuse;
+use super::queries::Timeout;
+use super::query_log::Asked;
+use super::{Api, status};
+use backend::api_error::ApiError;
+use context::reload::check_rules;
+
+impl Api {
+    pub(super) async fn try_rules(&self, headers: &HeaderMap, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        let [tenant] = &caller.tenants[..] else {
+            return Err(refuse("rules are tried for one tenant at a time"));
+        };
+        let rules: RetentionRules =
+            serde_json::from_slice(body).map_err(|error| refuse(format!("invalid rules: {error}")))?;
+        // Validated as settings, so that rules which pass here are also accepted in the settings.
+        let mut settings = NodeSettings::default();
+        let limits = &mut settings.limits.defaults;
+        (limits.keep, limits.keep_percent, limits.erase) =
+            (rules.keep.clone(), rules.keep_percent, rules.erase.clone());
+        let checked = settings.validate().and_then(|()| check_rules(&settings));
+        checked.map_err(|problems| refuse(problems.to_string().replace("limits.defaults.", "")))?;
+        // The rules are left out: one for `erase` may quote a secret.
+        let asked = Asked::new("retention-trial", None, None);
+        let trial = self
+            .run_queued(
+                &caller,
+                Timeout::Metrics,
+                asked,
+                self.querier.try_rules(tenant.clone(), rules),
+            )
+            .await?;
+        Ok(status::text(&trial.to_string()))
+    }
+}

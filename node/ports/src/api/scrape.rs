@@ -1,0 +1,67 @@
+//! `/metrics/query`: a TraceQL metrics query as gauges that Prometheus scrapes, for alerts and recording rules.
+//!
+//! Invariant: the page is complete or the scrape fails, so that Prometheus never stores a sample that is too low.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use ::http::HeaderMap;
+use query::metrics::Series;
+use span_metrics::{Labels, Value};
+
+use super::Api;
+use super::answer::EncodedAnswer;
+use super::params::{Params, parse_scrape, refuse};
+use super::partial::Audience;
+use super::status::open_metrics;
+use crate::api::span_metrics::page;
+use backend::api_error::ApiError;
+
+impl Api {
+    pub(super) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
+        let mut caller = self.caller(headers)?;
+        caller.audience = Audience::AlertRule;
+        let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let answer = self
+            .run_metrics(&caller, params.plan()?, params.series_max, None)
+            .await?;
+        let held_bytes = answer.series.iter().map(Series::held_bytes).sum();
+        let held = answer.held.clone();
+        let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));
+        self.encode_counted(held_bytes, held, write).await
+    }
+}
+
+/// Errors: two series would have the same labels, of which Prometheus would silently keep one.
+fn gauges(name: &Arc<str>, series: &[Series]) -> Result<Vec<span_metrics::Series>, ApiError> {
+    let (mut gauges, mut seen) = (Vec::new(), HashSet::new());
+    for one in series {
+        let Some((_, value)) = one.samples.last() else { continue };
+        let pairs = one.labels.iter().filter(|(label, _)| label != "__name__");
+        let labels = Labels::new(
+            pairs
+                .map(|(label, value)| (label_name(label), value.display().into()))
+                .collect(),
+        );
+        if !seen.insert(labels.clone()) {
+            let labels: Vec<_> = labels.iter().collect();
+            return Err(refuse(format!(
+                "two series have the labels {labels:?} as text, as a number and a string may: select one of them in the query"
+            )));
+        }
+        gauges.push(span_metrics::Series {
+            name: Arc::clone(name),
+            labels,
+            started_ms: 0,
+            value: Value::Gauge(*value),
+        });
+    }
+    Ok(gauges)
+}
+
+/// Fields never begin with a digit, so the result is a valid name.
+fn label_name(field: &str) -> Arc<str> {
+    field
+        .replace(|letter: char| !letter.is_ascii_alphanumeric(), "_")
+        .into()
+}

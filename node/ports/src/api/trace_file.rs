@@ -1,0 +1,125 @@
+//! `POST /api/file`: converts a file of saved traces for the web UI, and stores nothing.
+//!
+//! The response is `{"traces":[…]}`, each as `trace` of `/api/v2/traces`; with the status `PARTIAL` and a message if a part
+//! of the file was left out. A node works on one file at a time, which bounds the memory.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use migrate::saved::{self, Item};
+use model::proto::Malformed;
+use model::{ShardId, TenantId, otlp};
+use prost::Message as _;
+use wire::assemble::{TraceAssembler, separate_shared_ids};
+use wire::frame::BatchHash;
+use wire::ingest::{IngestLimits, scan};
+use wire::tempopb::{self, Trace};
+
+use super::Api;
+use super::answer::EncodedAnswer;
+use super::params::refuse;
+use backend::api_error::{ApiError, Kind};
+use net::Received;
+use net::small_body::read_bounded;
+
+const FILE_BYTES_MAX: usize = 16 << 20;
+const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
+const INFLATED_BYTES_MAX: u64 = 64 << 20;
+/// The default of `trace_bytes_max`, so that a file with any stored trace opens.
+const OTLP_BYTES_MAX: usize = 10 << 20;
+const TRACES_MAX: usize = 1_000;
+const PROBLEMS_SHOWN: usize = 3;
+const TOO_MUCH: &str = "only the first 1,000 traces and 10 MiB of spans are shown: `vivace import file` takes all";
+
+impl Api {
+    pub(super) async fn trace_file(&self, body: Received) -> Result<EncodedAnswer, ApiError> {
+        let turn = tokio::time::timeout(UPLOAD_TIME_MAX, Arc::clone(&self.file_turn).acquire_owned()).await;
+        let turn = turn.map_err(|_| ApiError::new(Kind::Throttled, "this node is busy with other files"))?;
+        let file = read_bounded(body, FILE_BYTES_MAX, UPLOAD_TIME_MAX).await?;
+        // The turn lasts as long as the work, even if the client leaves.
+        let (json, _turn) = self.encoding_pool.run(move || (convert(&file), turn)).await?;
+        Ok(EncodedAnswer::json(json?))
+    }
+}
+
+fn convert(mut file: &[u8]) -> Result<Vec<u8>, ApiError> {
+    let (mut request, mut problems) = (Vec::new(), Vec::new());
+    saved::read(&mut file, INFLATED_BYTES_MAX, &mut |item| {
+        match item {
+            Item::Problem(problem) => problems.push(problem),
+            Item::Spans(spans) if request.len() + spans.len() <= OTLP_BYTES_MAX => request.extend(spans),
+            Item::Spans(_) => {
+                problems.insert(0, TOO_MUCH.to_owned());
+                return false;
+            }
+        }
+        true
+    });
+    let traces = assemble(&request, &mut problems)?;
+    problems.truncate(PROBLEMS_SHOWN);
+    let message = problems.join("; ");
+    if traces.is_empty() {
+        return Err(refuse(format!("the file cannot be shown: {message}")));
+    }
+    let mut json = br#"{"traces":["#.to_vec();
+    for trace in traces {
+        let mut trace = Trace::decode(trace.finish().bytes.as_slice()).map_err(|error| refuse(error.to_string()))?;
+        separate_shared_ids(&mut trace);
+        json.extend(tempopb::to_json(&trace));
+        json.push(b',');
+    }
+    json.pop();
+    let status = if message.is_empty() { "COMPLETE" } else { "PARTIAL" };
+    json.extend(
+        format!(
+            r#"],"status":"{status}","message":{}}}"#,
+            serde_json::Value::from(message)
+        )
+        .bytes(),
+    );
+    Ok(json)
+}
+
+/// Validates and repairs the spans as ingest does, whatever their age, and groups them by trace.
+fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssembler>, ApiError> {
+    let limits = IngestLimits::default();
+    let scan = scan(request, &limits, |_| ShardId(0))?;
+    let rejected = scan
+        .outcome()
+        .partial_success(&limits)
+        .filter(|(rejected, _)| *rejected > 0);
+    problems.extend(rejected.map(|(_, message)| message));
+    let tenant = TenantId::new("file").expect("a valid name");
+    let (mut traces, mut places, mut bytes) = (Vec::new(), HashMap::new(), 0);
+    let mut is_cut = false;
+    for routed in scan.into_sub_batches(&tenant, BatchHash::of_request(&tenant, request)) {
+        let contents = routed.sub_batch.contents()?;
+        for span in contents.spans() {
+            let span = span?;
+            let invalid = |error: Malformed| refuse(format!("invalid OTLP: {error}"));
+            let id = otlp::read_span(span.span, |_| Ok(())).map_err(invalid)?.trace_id;
+            // Each trace repeats its resources, so the traces may be larger than the request.
+            if bytes > 2 * OTLP_BYTES_MAX || (traces.len() == TRACES_MAX && !places.contains_key(id)) {
+                is_cut = true;
+                continue;
+            }
+            let place = *places.entry(id.to_vec()).or_insert_with(|| {
+                traces.push(TraceAssembler::for_answer(usize::MAX));
+                traces.len() - 1
+            });
+            let (trace, resource, scope) = (
+                &mut traces[place],
+                contents.resource(span.resource),
+                contents.scope(span.scope),
+            );
+            let before = trace.bytes();
+            trace.push(resource, scope, span.span).map_err(invalid)?;
+            bytes += trace.bytes() - before;
+        }
+    }
+    if is_cut && problems.first().is_none_or(|first| first != TOO_MUCH) {
+        problems.insert(0, TOO_MUCH.to_owned());
+    }
+    Ok(traces)
+}

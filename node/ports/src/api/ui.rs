@@ -1,0 +1,82 @@
+//! Serves the web UI: the HTML document at `/`, its files at `/ui/REVISION/FILE`, its settings at `/api/status/ui`, and
+//! its sign-in at `/api/sign-in`. The files are in the crate `ui`.
+
+use ::http::header::CACHE_CONTROL;
+use ::http::{HeaderMap, HeaderValue};
+
+use super::Api;
+use super::answer::EncodedAnswer;
+use super::params::{Params, refuse};
+use super::status::json_page;
+use backend::api_error::{ApiError, Kind};
+
+/// A file never changes under its revision.
+const IMMUTABLE: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
+/// The document names the revision, so browsers must revalidate it on every load.
+const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+
+impl Api {
+    pub(super) fn ui_document(&self) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        Ok(encode(ui::document(), NO_CACHE))
+    }
+
+    /// During a rolling upgrade, one node's document may request its files from another. That node serves its own
+    /// files, which must not be cached under the requested revision.
+    pub(super) fn ui_file(&self, revision: &str, name: &str) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        let file = ui::file(name).ok_or_else(|| ApiError::new(Kind::NotFound, "the web UI has no such file"))?;
+        let is_immutable = revision == ui::revision() && !ui::is_from_disk();
+        Ok(encode(file, if is_immutable { IMMUTABLE } else { NO_STORE }))
+    }
+
+    /// The settings that the page needs, with the limits of the caller's tenant.
+    pub(super) fn ui_settings(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
+        let limits = self.caller(headers)?.limits;
+        Ok(json_page(&serde_json::json!({
+            "logs_url": self.settings.query.ui_logs_url,
+            "search_range_max_seconds": limits.searched_range().duration().as_secs(),
+            "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),
+        })))
+    }
+
+    /// With `issuer`, the URL at which a user signs in; without, the issuers that offer it.
+    pub(super) async fn sign_in(&self, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        Ok(json_page(&match Params::parse(query)?.get("issuer") {
+            Some(name) => serde_json::json!({"url": self.access.authorization_url(name).await?}),
+            None => {
+                let issuers = self.access.sign_in_issuers().into_iter();
+                let issuers = issuers.map(|(name, issuer)| serde_json::json!({"name": name, "issuer": issuer}));
+                serde_json::json!({"issuers": issuers.collect::<Vec<_>>()})
+            }
+        }))
+    }
+
+    pub(super) async fn sign_in_token(&self, body: &[u8]) -> Result<EncodedAnswer, ApiError> {
+        self.check_ui()?;
+        let code = serde_json::from_slice(body)
+            .map_err(|_| refuse("the body must have the strings issuer, code, code_verifier and redirect_uri"))?;
+        Ok(json_page(
+            &serde_json::json!({"id_token": self.access.redeem(&code).await?}),
+        ))
+    }
+
+    fn check_ui(&self) -> Result<(), ApiError> {
+        if self.settings.query.ui_enabled {
+            return Ok(());
+        }
+        let message = "the web UI is disabled: query.ui_enabled is false";
+        Err(ApiError::new(Kind::NotFound, message))
+    }
+}
+
+fn encode(file: ui::File, caching: HeaderValue) -> EncodedAnswer {
+    let mut encoded = EncodedAnswer::new(file.bytes, file.content_type);
+    for &(name, value) in ui::HEADERS {
+        encoded.headers.insert(name, HeaderValue::from_static(value));
+    }
+    encoded.headers.insert(CACHE_CONTROL, caching);
+    encoded
+}

@@ -1,0 +1,277 @@
+//! A node's startup and graceful shutdown: build, announce, run, drain.
+//!
+//! Owns [`App`]. The order matters: settings are checked before anything is opened, the object store is probed and the
+//! sockets are bound before anything is announced, addresses are printed before `ready`, and at shutdown the listeners
+//! close before the backend. Only span metrics scrapes are served until the end.
+//!
+//! The caller of [`App::bind`] provides the components behind the listeners as a [`Backend`]: the node itself, or the
+//! tests' fakes.
+//!
+//! | task | owns | starts | ends |
+//! |---|---|---|---|
+//! | one accept loop per port | its listener | [`App::run`] | stop token |
+//! | one per connection | its socket | accept | request served after stop, or grace over |
+//! | accept loop for scrapers (`last_scrape`) | the query port's listener | stop token, if there are any | their next scrape |
+//! | housekeeping | nothing | [`App::run`] | stop token |
+//! | watching certificates | nothing | [`App::run`] | stop token |
+//! | fetching keys of issuers | nothing | [`App::run`] | stop token |
+//! | one per UDP port | its socket and queue | [`App::run`] | stop token, once the queue is stored |
+//! | watching sampling strategies | nothing | [`App::run`] | stop token |
+
+mod last_scrape;
+mod optional_ports;
+
+use std::io::Write;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::api::{Api, Readiness};
+use crate::receiver::Receiver;
+use access::exposure::Exposure;
+use backend::Backend;
+use context::NodeContext;
+use last_scrape::LastScrape;
+use net::tls::ClientTls;
+use net::{ConnectionLimits, Listener, serve};
+use optional_ports::OptionalPorts;
+use process::cores;
+use process::cpu::CpuPool;
+use telemetry::error_chain;
+use telemetry::logging::RepeatGuard;
+use telemetry::metrics::Metrics;
+
+/// How often gauges are updated and suppressed log lines are summarized.
+const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A node with its sockets bound.
+#[derive(Debug)]
+pub struct App {
+    context: NodeContext,
+    listeners: Listeners,
+    optional_ports: OptionalPorts,
+    tls: Option<Arc<ClientTls>>,
+    limits: ConnectionLimits,
+    readiness: Arc<Readiness>,
+    repeats: Option<Arc<RepeatGuard>>,
+}
+
+#[derive(Debug)]
+struct Listeners {
+    otlp_grpc: Listener,
+    otlp_http: Listener,
+    http: Listener,
+}
+
+impl App {
+    /// Binds the ports. Connections wait in the kernel's backlog until [`App::run`].
+    ///
+    /// Errors: an address cannot be bound; the message names it and the cause.
+    pub async fn bind(mut context: NodeContext, repeats: Option<Arc<RepeatGuard>>) -> anyhow::Result<Self> {
+        let listen = &context.settings.listen;
+        let of_clients = Exposure::of(&context.settings, context.settings.access.as_ref());
+        for exposure in of_clients.into_iter().chain(Exposure::of_admin_port(&context.settings)) {
+            exposure.log();
+        }
+        let tls = match &listen.tls {
+            Some(settings) => {
+                Some(Arc::new(ClientTls::load(settings).map_err(|error| {
+                    anyhow::anyhow!("listen.tls: {}", error_chain(&error))
+                })?))
+            }
+            None => None,
+        };
+        let bind = |field: &'static str, address: SocketAddr| async move {
+            Listener::bind(address)
+                .await
+                .map_err(|error| anyhow::anyhow!("{field}: cannot listen on {address}: {error}"))
+        };
+        let listeners = Listeners {
+            otlp_grpc: bind("listen.otlp_grpc", listen.otlp_grpc).await?.with_tls(tls.clone()),
+            otlp_http: bind("listen.otlp_http", listen.otlp_http).await?.with_tls(tls.clone()),
+            http: bind("listen.http", listen.http).await?.with_tls(tls.clone()),
+        };
+        let limits = ConnectionLimits::new(listen, context.metrics.refused_connections.clone());
+        // Replace port 0 with the bound port, which is announced and shown at `/status/config`.
+        let listen = &mut Arc::make_mut(&mut context.settings).listen;
+        listen.otlp_grpc = listeners.otlp_grpc.address();
+        listen.otlp_http = listeners.otlp_http.address();
+        listen.http = listeners.http.address();
+        let optional_ports = OptionalPorts::bind(Arc::make_mut(&mut context.settings), tls.as_ref()).await?;
+        Ok(Self {
+            context,
+            listeners,
+            optional_ports,
+            tls,
+            limits,
+            readiness: Arc::new(Readiness::default()),
+            repeats,
+        })
+    }
+
+    /// Name and address of each port.
+    pub fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+        let settings = &self.context.settings;
+        let fixed = settings.listen.addresses().map(|(_, name, address)| (name, address));
+        let optional = settings
+            .optional_ports()
+            .into_iter()
+            .map(|(port, address)| (port.name(), address));
+        fixed.into_iter().chain(optional).collect()
+    }
+
+    /// Serves until `stop` is cancelled, then drains requests in flight for at most the grace period, and closes the
+    /// backend. Writes one line per address to `out`, then `ready`.
+    pub fn run(
+        self,
+        backend: Backend,
+        stop: CancellationToken,
+        out: &mut (dyn Write + Send),
+    ) -> BoxFuture<'_, anyhow::Result<()>> {
+        // Boxed like `Node::open_on`, so that the server is compiled here and not in each calling crate.
+        Box::pin(self.serve(backend, stop, out))
+    }
+
+    async fn serve(
+        self,
+        backend: Backend,
+        stop: CancellationToken,
+        out: &mut (dyn Write + Send),
+    ) -> anyhow::Result<()> {
+        let addresses = self.addresses();
+        let Self {
+            context,
+            listeners,
+            optional_ports,
+            tls,
+            limits,
+            readiness,
+            repeats,
+        } = self;
+        let Backend {
+            ingest,
+            querier,
+            admin,
+            warm_up,
+            close,
+        } = backend;
+        let grace = context.settings.listen.shutdown_grace.duration();
+        let receiver = Arc::new(Receiver::new(&context, ingest));
+        let query_pool = CpuPool::on(context.query_runtime.clone(), cores());
+        let mut api = Api::new(&context, querier, Arc::clone(&readiness), query_pool);
+        api.admin = Some(admin);
+        let api = Arc::new(api);
+        let tasks = TaskTracker::new();
+        optional_ports.spawn(&receiver, &api, &limits, &stop, &tasks);
+        let Listeners {
+            otlp_grpc,
+            otlp_http,
+            http,
+        } = listeners;
+        let shared = Arc::clone(&receiver);
+        let service = move |request| crate::receiver::otlp_grpc::serve(Arc::clone(&shared), request);
+        tasks.spawn(serve(otlp_grpc, limits.clone(), service, stop.clone(), tasks.clone()));
+        let shared = Arc::clone(&receiver);
+        let service = move |request| crate::receiver::otlp_http::serve(Arc::clone(&shared), request);
+        tasks.spawn(serve(otlp_http, limits.clone(), service, stop.clone(), tasks.clone()));
+        let (last_http, last_api) = (http.clone(), Arc::clone(&api));
+        let service = move |request| crate::api::serve(Arc::clone(&api), request);
+        tasks.spawn(serve(http, limits.clone(), service, stop.clone(), tasks.clone()));
+        if let Some(tls) = tls {
+            tasks.spawn(net::certificates::watch(
+                "listen.tls",
+                move || tls.reload(),
+                Arc::clone(&context.metrics),
+                Arc::clone(&context.notices),
+                stop.clone(),
+            ));
+        }
+        tasks.spawn(access::keys::refresh_keys(Arc::clone(&context.access), stop.clone()));
+        tasks.spawn(housekeeping(
+            Arc::clone(&context.metrics),
+            receiver,
+            limits.clone(),
+            repeats,
+            stop.clone(),
+        ));
+        tasks.close();
+
+        // The listeners already serve clients that know the address.
+        stop.run_until_cancelled(warm_up).await;
+        readiness.set(true);
+        for (name, address) in addresses {
+            writeln!(out, "listening {name} {address}")?;
+        }
+        writeln!(out, "ready")?;
+        out.flush()?;
+
+        stop.cancelled().await;
+        readiness.set(false);
+        let last_scrape = LastScrape::begin(&context, last_http, limits, last_api);
+        tracing::info!("stopping: waiting for requests in flight");
+        if tokio::time::timeout(grace, tasks.wait()).await.is_err() {
+            tracing::warn!(
+                connections = tasks.len(),
+                "stopping without waiting any longer for clients"
+            );
+        }
+        close().await;
+        if let Some(last_scrape) = last_scrape {
+            last_scrape.finish().await;
+        }
+        Ok(())
+    }
+}
+
+async fn housekeeping(
+    metrics: Arc<Metrics>,
+    receiver: Arc<Receiver>,
+    limits: ConnectionLimits,
+    repeats: Option<Arc<RepeatGuard>>,
+    stop: CancellationToken,
+) {
+    let mut tick = tokio::time::interval(HOUSEKEEPING_INTERVAL);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            _ = tick.tick() => {}
+        }
+        metrics
+            .open_connections
+            .set(i64::try_from(limits.open()).unwrap_or(i64::MAX));
+        metrics
+            .in_flight_bytes
+            .set(i64::try_from(receiver.in_flight_bytes()).unwrap_or(i64::MAX));
+        for dropped in repeats.iter().flat_map(|repeats| repeats.take_dropped()) {
+            metrics.dropped_log_lines.inc_by(dropped.lines);
+            tracing::info!(
+                lines = dropped.lines,
+                place = dropped.place,
+                "log lines were dropped because they repeated"
+            );
+        }
+    }
+}
+
+/// A token that is cancelled by SIGTERM or SIGINT.
+///
+/// Errors: the handlers cannot be installed.
+pub fn stop_on_signal() -> std::io::Result<CancellationToken> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let stop = CancellationToken::new();
+    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let token = stop.clone();
+    // Ends with the process; not awaited, because a signal may never come.
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        token.cancel();
+    });
+    Ok(stop)
+}

@@ -1,0 +1,301 @@
+//! Span receivers: the ingest path from a request on the wire to [`Ingest::ingest`].
+//!
+//! Owns [`Receiver`], the steps that both OTLP transports share: tenant, size limits, decompression, rate limit. The
+//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). This module does not
+//! inspect spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same
+//! path.
+//!
+//! The cheapest checks run first, so that a refused request costs little: credential and tenant, admission, size as
+//! sent, decompressed size, rate.
+
+mod converted;
+pub(crate) mod cors;
+pub mod datagram;
+mod import;
+pub(crate) mod jaeger;
+mod logs;
+pub mod otlp_grpc;
+pub mod otlp_http;
+pub mod sampling;
+mod signals;
+pub(crate) mod xray;
+pub(crate) mod zipkin;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use compat::Converted;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use model::{Clock, TenantId};
+use settings::{ByteSize, LimitSettings, Role};
+use wire::inflate::{Encoding, InflateLimits, inflate};
+
+use crate::api::ports::Ports;
+use access::tenant::Tenancy;
+use access::{Access, AccessRequest};
+use backend::api_error::{ApiError, Kind};
+use backend::ingest::{Ingest, IngestOutcome};
+use context::NodeContext;
+use net::Received;
+use net::admission::{InFlight, Permit, RateLimiter};
+use net::body::{BodyLimits, collect};
+use net::client_identity::Client;
+use net::otlp_response::BodyFormat;
+use process::cpu::CpuPool;
+use telemetry::metrics::Metrics;
+
+/// Bodies up to this size (about 0.5 ms of gzip on one core) are inflated inline; larger bodies are worth the handoff
+/// to the CPU pool.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
+const JSON: &str = "application/json";
+const TEXT: &str = "text/plain; charset=utf-8";
+
+/// State shared by both transports. One per node.
+pub struct Receiver {
+    pub(crate) ingest: Arc<dyn Ingest>,
+    pub(crate) tenancy: Arc<Tenancy>,
+    pub(crate) access: Arc<Access>,
+    pub(crate) limits: Arc<ArcSwap<LimitSettings>>,
+    pub(crate) in_flight: Arc<InFlight>,
+    pub(crate) rates: RateLimiter,
+    pub(crate) body_limits: BodyLimits,
+    pub(crate) inflate_limits: InflateLimits,
+    pub(crate) cors: cors::Cors,
+    pub(crate) ports: Ports,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) cpu: CpuPool,
+    /// `receivers.log_events`
+    pub(crate) takes_logs: bool,
+}
+
+impl std::fmt::Debug for Receiver {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Receiver")
+            .field("in_flight", &self.in_flight)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Receiver {
+    /// The settings must hold the bound addresses, because the error for a client on the wrong port names the right
+    /// port.
+    pub fn new(context: &NodeContext, ingest: Arc<dyn Ingest>) -> Self {
+        let listen = &context.settings.listen;
+        let inflate_limits = InflateLimits {
+            bytes_max: listen.request_bytes_max.as_usize(),
+            ratio_max: usize::try_from(listen.inflate_ratio_max).unwrap_or(usize::MAX),
+            ..InflateLimits::default()
+        };
+        Self {
+            ingest,
+            tenancy: Arc::clone(&context.tenancy),
+            access: Arc::clone(&context.access),
+            limits: Arc::clone(&context.limits),
+            in_flight: InFlight::new(context.budgets.in_flight.bytes()),
+            rates: RateLimiter::default(),
+            body_limits: BodyLimits::from(listen),
+            inflate_limits,
+            cors: cors::Cors::new(&listen.allowed_origins),
+            ports: Ports::new(listen),
+            clock: Arc::clone(&context.clock),
+            metrics: Arc::clone(&context.metrics),
+            cpu: context.cpu.clone(),
+            takes_logs: context.settings.receivers.log_events,
+        }
+    }
+
+    /// Bytes held by requests in flight.
+    pub fn in_flight_bytes(&self) -> u64 {
+        self.in_flight.held()
+    }
+
+    /// The tenant that a request names, unless credentials are required. Lets a refusal before authorization appear on
+    /// that tenant's page.
+    pub(crate) fn unverified_tenant(&self, headers: &HeaderMap) -> Option<TenantId> {
+        if self.access.is_required() {
+            return None;
+        }
+        self.tenancy.of_write(headers).ok()
+    }
+
+    /// Authorizes a write and returns its tenant.
+    pub(crate) async fn tenant(
+        &self,
+        port: &'static str,
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Result<TenantId, ApiError> {
+        self.tenant_with_cors(&self.cors, port, headers, client).await
+    }
+
+    /// As [`Receiver::tenant`], for a port with its own allowed origins.
+    async fn tenant_with_cors(
+        &self,
+        cors: &cors::Cors,
+        port: &'static str,
+        headers: &HeaderMap,
+        client: &Client,
+    ) -> Result<TenantId, ApiError> {
+        let request = AccessRequest {
+            roles: &[Role::Write],
+            port,
+            client,
+            headers,
+        };
+        let (tenant, is_ambient) = self.access.authorize_write(&self.tenancy, request).await?;
+        if is_ambient {
+            cors.check_named(headers)?;
+        }
+        Ok(tenant)
+    }
+
+    /// Decompresses, converts and stores an OTLP body. `permit` covers `body` and grows by its decompressed size.
+    pub(crate) async fn ingest_otlp(
+        &self,
+        transport: &'static str,
+        tenant: TenantId,
+        encoding: Encoding,
+        format: BodyFormat,
+        body: Bytes,
+        permit: &mut Permit,
+    ) -> Result<IngestOutcome, ApiError> {
+        let sent = body.len();
+        let (message, note) = self.message(encoding, format, body).await?;
+        permit
+            .grow(message.len().saturating_sub(sent))
+            .inspect_err(|refusal| self.count_shed(refusal))?;
+        Ok(self.store(transport, tenant, message).await?.with_note(note))
+    }
+
+    /// Stores the spans of another protocol. `permit` grows by their size as OTLP.
+    pub(crate) async fn ingest_converted(
+        &self,
+        transport: &'static str,
+        tenant: TenantId,
+        converted: Converted,
+        permit: &mut Permit,
+    ) -> Result<IngestOutcome, ApiError> {
+        let Converted { request, cut, skipped } = converted;
+        permit
+            .grow(request.len())
+            .inspect_err(|refusal| self.count_shed(refusal))?;
+        let outcome = self.store(transport, tenant.clone(), request.into()).await?;
+        self.metrics.count_left_out(&tenant, &skipped, &cut);
+        Ok(outcome)
+    }
+
+    /// Applies the tenant's rate limit to an OTLP request, stores it and counts it.
+    async fn store(
+        &self,
+        transport: &'static str,
+        tenant: TenantId,
+        message: Bytes,
+    ) -> Result<IngestOutcome, ApiError> {
+        if message.is_empty() {
+            return Ok(IngestOutcome::default());
+        }
+        let bytes = message.len();
+        let (rate, burst) = {
+            let limits = self.limits.load().of(tenant.as_str());
+            let rate = limits.ingest_rate_where(self.tenancy.is_multitenant());
+            (rate, limits.ingest_burst.bytes())
+        };
+        if let Some(rate) = rate {
+            // The burst is not divided among nodes, so a request that one node would accept is not refused in a
+            // cluster.
+            let part = rate.bytes().div_ceil(self.ingest.gateways() as u64);
+            self.rates.take(&tenant, bytes, part, burst, self.clock.monotonic())?;
+        }
+        let outcome = self.ingest.ingest(tenant.clone(), message).await;
+        let outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
+        self.metrics.refusals.accept(&tenant, self.clock.monotonic());
+        self.metrics.count_acknowledged(transport, &tenant, bytes, &outcome);
+        let ingest_stats = &self.metrics.ingest_stats;
+        ingest_stats.take(transport, &tenant, bytes, &outcome, self.unix_ms());
+        Ok(outcome)
+    }
+
+    /// Counts a refused request, and records the reason in its tenant's statistics if the tenant is known.
+    pub(crate) fn note_refused(&self, tenant: Option<&TenantId>, refusal: &ApiError) {
+        self.metrics.count_refused(refusal.kind);
+        if let Some(tenant) = tenant {
+            self.metrics.ingest_stats.refuse(tenant, refusal, self.unix_ms());
+            self.metrics
+                .refusals
+                .refuse_tenant(tenant, &refusal.message, self.clock.monotonic());
+        }
+    }
+
+    fn unix_ms(&self) -> u64 {
+        self.clock.unix_nanos() / 1_000_000
+    }
+
+    /// Reads a request's body under `permit`.
+    pub(crate) async fn read_body(&self, body: Received, permit: &mut Permit) -> Result<Bytes, ApiError> {
+        let body = collect(body, &self.body_limits, permit).await;
+        body.inspect_err(|refusal| self.count_shed(refusal))
+    }
+
+    /// Counts a request that the node or its cluster could not take, for the load signals and the notices.
+    fn count_shed(&self, refusal: &ApiError) {
+        if matches!(refusal.kind, Kind::Throttled | Kind::Unavailable | Kind::Internal) {
+            self.metrics
+                .refusals
+                .refuse_by_node(&refusal.message, self.clock.monotonic());
+        }
+        if refusal.kind == Kind::Throttled {
+            self.metrics.shed_requests.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Decompresses and converts the body to protobuf. Also returns warnings about its format for the sender.
+    async fn message(&self, encoding: Encoding, format: BodyFormat, body: Bytes) -> Result<(Bytes, String), ApiError> {
+        if encoding == Encoding::Identity && format == BodyFormat::Protobuf {
+            let message = inflate(encoding, body, &self.inflate_limits).map_err(refuse)?;
+            return Ok((message, String::new()));
+        }
+        let limits = self.inflate_limits;
+        let work = move |body: Bytes| -> Result<(Bytes, String), wire::Error> {
+            let message = inflate(encoding, body, &limits)?;
+            match format {
+                BodyFormat::Protobuf => Ok((message, String::new())),
+                BodyFormat::Json => wire::json::export(&message).map(|request| (request.message.into(), request.note)),
+            }
+        };
+        let message = if body.len() <= INLINE_BYTES_MAX {
+            work(body)
+        } else {
+            self.cpu.run(move || work(body)).await?
+        };
+        message.map_err(refuse)
+    }
+}
+
+fn respond<B: From<Bytes>>(status: StatusCode, content_type: &'static str, body: String) -> Response<B> {
+    let mut response = Response::new(Bytes::from(body).into());
+    *response.status_mut() = status;
+    let content_type = HeaderValue::from_static(content_type);
+    response.headers_mut().insert(CONTENT_TYPE, content_type);
+    response
+}
+
+/// As [`ApiError::from`], with the names of the settings, which `wire` does not know.
+fn refuse(error: wire::Error) -> ApiError {
+    let message = match error {
+        wire::Error::BodyTooLarge { limit } => format!(
+            "the request body has over {limit} bytes after decompression; listen.request_bytes_max is {}: send smaller batches",
+            ByteSize(limit as u64)
+        ),
+        wire::Error::Bomb { ratio } => format!(
+            "the request body has over {ratio} times its bytes after decompression; listen.inflate_ratio_max is {ratio}: send \
+             it uncompressed"
+        ),
+        error => return error.into(),
+    };
+    ApiError::new(Kind::TooLarge, message)
+}

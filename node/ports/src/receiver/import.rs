@@ -1,0 +1,40 @@
+//! `POST /v1/import` on the OTLP/HTTP port: takes uncompressed OTLP protobuf and returns a [`Receipt`] as JSON.
+
+use admin_protocol::receipt::Receipt;
+use bytes::Bytes;
+use http::header::CONTENT_ENCODING;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::Full;
+
+use super::{JSON, Receiver, respond};
+use backend::api_error::{ApiError, Kind};
+use net::Received;
+use net::body::collect;
+use net::otlp_response::{BodyFormat, body_format, failure};
+
+pub(super) async fn serve(receiver: &Receiver, request: Request<Received>) -> Response<Full<Bytes>> {
+    match import(receiver, request).await {
+        Ok(receipt) => respond(StatusCode::OK, JSON, serde_json::json!(receipt).to_string()),
+        Err(error) => failure(&error, BodyFormat::Json),
+    }
+}
+
+async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Receipt, ApiError> {
+    if request.method() != Method::POST {
+        return Err(ApiError::new(Kind::WrongMethod, "use POST"));
+    }
+    let (head, body) = request.into_parts();
+    let headers = &head.headers;
+    if body_format(headers) != Ok(BodyFormat::Protobuf) || headers.contains_key(CONTENT_ENCODING) {
+        return Err(ApiError::new(
+            Kind::UnknownEncoding,
+            "an import is uncompressed application/x-protobuf",
+        ));
+    }
+    let tenant = receiver.tenant("otlp-http", headers, &body.client()).await?;
+    let mut permit = receiver.in_flight.permit();
+    let body = collect(body, &receiver.body_limits, &mut permit).await?;
+    // The importer holds at most one request, so the in-flight budget is released for live traffic.
+    drop(permit);
+    receiver.ingest.import(tenant, body).await
+}

@@ -1,0 +1,110 @@
+//! A thread pool for CPU-bound work that would hold up the IO threads for more than about half a millisecond.
+//!
+//! Owns [`CpuPool`]: a bound on the number of concurrent jobs on the runtime's blocking threads. These threads sleep when
+//! idle, whereas a work-stealing pool spins between two jobs, which cost a thirtieth of the CPU of a node
+//! that is busy receiving. The queue is bounded by the in-flight budget of receivers and the concurrency limit of
+//! queries.
+
+use std::sync::Arc;
+
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+
+use backend::api_error::{ApiError, Kind};
+
+/// Bounds how many CPU-bound jobs run at once. Clones share the bound.
+#[derive(Debug, Clone)]
+pub struct CpuPool {
+    permits: Arc<Semaphore>,
+    /// The runtime whose blocking pool does the work; `None`: the caller's runtime.
+    threads: Option<Handle>,
+}
+
+/// The niceness of the query pool, above that of the process. A value of 2 gives two thirds of the weight, so a waking receiver
+/// thread usually runs first. A scan uses this pool only when queries have a thread for every CPU already
+/// ([`search::fair_scheduler::FairScheduler::on`]).
+///
+/// Niceness counts against other programs too. With 5 (a third of the weight) and four busy programs on two CPUs, queries took
+/// twice as long. Queries lock the live spans that they scan, so the p90 of writes rose from 60 ms to 2 s.
+const NICENESS: i32 = 2;
+const NICENESS_MAX: i32 = 19;
+
+/// The runtime whose threads do query work at a lower priority.
+pub fn query_runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    // Linux keeps a niceness for each thread, and a thread inherits that of its parent: so the value is computed once.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{getpriority_process, setpriority_process};
+        use rustix::thread::gettid;
+        let niceness = getpriority_process(Some(gettid())).map(|own| (own + NICENESS).min(NICENESS_MAX));
+        builder.on_thread_start(move || {
+            if let Err(error) = niceness.and_then(|niceness| setpriority_process(Some(gettid()), niceness)) {
+                tracing::debug!(%error, "cannot lower the priority of a query thread");
+            }
+        });
+    }
+    builder.worker_threads(1).thread_name("query").build()
+}
+
+impl CpuPool {
+    /// A pool that runs at most `at_once` jobs concurrently.
+    pub fn new(at_once: usize) -> Self {
+        Self::on(None, at_once)
+    }
+
+    /// A pool on a separate runtime's threads, such as those of [`query_runtime`] for query work.
+    pub fn on(threads: Option<Handle>, at_once: usize) -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(at_once.clamp(1, Semaphore::MAX_PERMITS))),
+            threads,
+        }
+    }
+
+    /// A pool with its own bound on the same threads.
+    pub fn with_own_limit(&self, at_once: usize) -> Self {
+        Self::on(self.threads.clone(), at_once)
+    }
+
+    /// Runs `work` and waits for it.
+    ///
+    /// Cancel safety: a job that has started runs to its end, and its result is dropped.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
+        let lost = || ApiError::new(Kind::Internal, "work was lost");
+        let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| lost())?;
+        let work = move || {
+            let done = work();
+            drop(permit);
+            done
+        };
+        let working = match &self.threads {
+            Some(threads) => threads.spawn_blocking(work),
+            None => tokio::task::spawn_blocking(work),
+        };
+        working.await.map_err(|_| lost())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rustix::process::getpriority_process;
+    use rustix::thread::gettid;
+
+    use super::*;
+
+    /// Each step of niceness takes a fifth of a thread's weight.
+    #[test]
+    fn queries_have_more_than_half_the_weight_of_writes() {
+        let niceness = || getpriority_process(Some(gettid())).unwrap();
+        let runtime = query_runtime().unwrap();
+        // A scan thread that waits for the object store starts the next one.
+        let nested = move || {
+            Handle::current()
+                .block_on(tokio::task::spawn_blocking(niceness))
+                .unwrap()
+        };
+        let of_queries = runtime.block_on(runtime.spawn_blocking(nested)).unwrap();
+        let nicer = of_queries - niceness();
+        assert!(nicer == NICENESS || of_queries == NICENESS_MAX, "{nicer}");
+    }
+}

@@ -1,0 +1,264 @@
+//! Logging: the node's own log lines on stderr, rate-limited.
+//!
+//! Owns the subscriber and [`RepeatGuard`], which limits the lines per call site and minute. A node that cannot reach
+//! its bucket would otherwise write the same line thousands of times a second, and fill the disk that it needs. Lines
+//! never contain request bodies, attribute values or credentials.
+
+use std::collections::HashMap;
+use std::io::IsTerminal as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use settings::node::{LogFormat, LogSettings};
+use tracing::callsite::Identifier;
+use tracing::{Event, Metadata, Subscriber};
+use tracing_subscriber::layer::{Context, Filter};
+use tracing_subscriber::{EnvFilter, Layer as _, layer::SubscriberExt as _, util::SubscriberInitExt as _};
+
+const WINDOW: Duration = Duration::from_secs(60);
+
+/// Installs the process's global subscriber. Call it once; tests do not call it.
+///
+/// Errors: an invalid level, or a second call.
+pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
+    let levels = levels(settings).map_err(|error| anyhow::anyhow!("log.level: {error}"))?;
+    let guard = Arc::new(RepeatGuard::new(settings.repeats_per_minute));
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let filter = RepeatFilter(Arc::clone(&guard));
+    let registry = tracing_subscriber::registry().with(levels);
+    match settings.format {
+        LogFormat::Text => {
+            registry
+                .with(lines.with_ansi(std::io::stderr().is_terminal()).with_filter(filter))
+                .try_init()?;
+        }
+        LogFormat::Json => registry.with(lines.json().with_filter(filter)).try_init()?,
+    }
+    Ok(guard)
+}
+
+/// The log filter, or why `level` is invalid. Used both to validate the settings and at startup.
+pub fn levels(settings: &LogSettings) -> Result<EnvFilter, String> {
+    EnvFilter::try_new(directives(&settings.level))
+        .map_err(|error| format!("{:?} is neither a level nor directives: {error}", settings.level))
+}
+
+/// A bare level applies to the workspace's crates. Libraries log only problems, and openraft would otherwise log every
+/// election of a single-member group.
+fn directives(level: &str) -> String {
+    if level.contains(['=', ',']) {
+        level
+            .split(',')
+            .flat_map(in_server_crates)
+            .collect::<Vec<_>>()
+            .join(",")
+    } else {
+        format!("warn,openraft=error,{}", own_crates(level))
+    }
+}
+
+/// The crates that a directive may name as `server`, or as modules of it.
+const SERVER_CRATES: [&str; 12] = [
+    "access",
+    "backend",
+    "commands",
+    "context",
+    "datastore",
+    "net",
+    "object_store_client",
+    "peer",
+    "ports",
+    "process",
+    "remote_write",
+    "telemetry",
+];
+/// The targets of version 0.1 below `server::`, and of 0.2.0 below `server_base::` or after `server_`, that have
+/// another name today. Any other one is a crate of its name or a module of `ports`.
+const FORMER_TARGETS: [(&str, &str); 4] = [
+    ("node", "datastore"),
+    ("api_error", "backend::api_error"),
+    ("span_metrics::remote_write", "remote_write"),
+    ("span_metrics", "remote_write"),
+];
+
+/// The directive, and its equivalents if it names the server or one of its modules by a former name.
+fn in_server_crates(directive: &str) -> Vec<String> {
+    let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+    let prefixes = ["server::", "server_base::", "server_api::", "server_"];
+    let is_base = |name: &&str| !["commands", "datastore", "ports"].contains(name);
+    let targets: Vec<String> = match (target, prefixes.iter().find_map(|prefix| target.strip_prefix(prefix))) {
+        ("server", _) => SERVER_CRATES.map(str::to_owned).into(),
+        ("server_base", _) => SERVER_CRATES.into_iter().filter(is_base).map(str::to_owned).collect(),
+        ("server_api", _) => vec!["ports".to_owned()],
+        (_, Some(path)) => {
+            let renamed = FORMER_TARGETS
+                .iter()
+                .find_map(|(former, today)| Some(format!("{today}{}", path.strip_prefix(former)?)));
+            vec![renamed.unwrap_or_else(|| path.to_owned()), format!("ports::{path}")]
+        }
+        (_, None) => Vec::new(),
+    };
+    let equivalents = targets.into_iter().map(|target| target + level);
+    equivalents.chain([directive.to_owned()]).collect()
+}
+
+fn own_crates(level: &str) -> String {
+    let below = [
+        "vivace",
+        "shard",
+        "lifecycle",
+        "consensus",
+        "block",
+        "query",
+        "wal",
+        "wire",
+    ];
+    let directives = below.iter().chain(&SERVER_CRATES).map(|name| format!("{name}={level}"));
+    directives.collect::<Vec<_>>().join(",")
+}
+
+/// Rate-limits log lines per call site.
+#[derive(Debug)]
+pub struct RepeatGuard {
+    per_window: u32,
+    call_sites: Mutex<HashMap<Identifier, CallSite>>,
+}
+
+#[derive(Debug)]
+struct CallSite {
+    name: &'static str,
+    window_began: Instant,
+    lines: u32,
+    dropped: u64,
+}
+
+/// The number of suppressed lines of one call site.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Dropped {
+    pub place: &'static str,
+    pub lines: u64,
+}
+
+impl RepeatGuard {
+    fn new(per_window: u32) -> Self {
+        Self {
+            per_window,
+            call_sites: Mutex::default(),
+        }
+    }
+
+    /// Whether this line may be printed. The map is bounded by the number of log calls in the program.
+    fn admit(&self, place: &'static Metadata<'static>, now: Instant) -> bool {
+        let mut call_sites = self.call_sites.lock();
+        let place = call_sites.entry(place.callsite()).or_insert_with(|| CallSite {
+            name: place.name(),
+            window_began: now,
+            lines: 0,
+            dropped: 0,
+        });
+        if now.duration_since(place.window_began) >= WINDOW {
+            place.window_began = now;
+            place.lines = 0;
+        }
+        if place.lines < self.per_window {
+            place.lines += 1;
+            return true;
+        }
+        place.dropped += 1;
+        false
+    }
+
+    /// The lines suppressed since the last call, for a summary line.
+    pub fn take_dropped(&self) -> Vec<Dropped> {
+        let mut call_sites = self.call_sites.lock();
+        let dropped = call_sites.values_mut().filter(|place| place.dropped > 0);
+        let mut dropped: Vec<_> = dropped
+            .map(|place| Dropped {
+                place: place.name,
+                lines: std::mem::take(&mut place.dropped),
+            })
+            .collect();
+        dropped.sort_by_key(|dropped| dropped.place);
+        dropped
+    }
+}
+
+struct RepeatFilter(Arc<RepeatGuard>);
+
+impl<S: Subscriber> Filter<S> for RepeatFilter {
+    fn enabled(&self, _: &Metadata<'_>, _: &Context<'_, S>) -> bool {
+        true
+    }
+
+    fn event_enabled(&self, event: &Event<'_>, _: &Context<'_, S>) -> bool {
+        self.0.admit(event.metadata(), Instant::now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    //! Tests of the rate limit and the directives, through a local subscriber.
+
+    use super::*;
+
+    #[test]
+    fn a_line_that_repeats_is_counted_instead_of_printed() {
+        let guard = Arc::new(RepeatGuard::new(3));
+        let written = Arc::new(Mutex::new(Vec::new()));
+        let sink = Arc::clone(&written);
+        let lines = tracing_subscriber::fmt::layer()
+            .with_ansi(false)
+            .with_writer(move || Sink(Arc::clone(&sink)));
+        let subscriber = tracing_subscriber::registry().with(lines.with_filter(RepeatFilter(Arc::clone(&guard))));
+        tracing::subscriber::with_default(subscriber, || {
+            for number in 0..10 {
+                tracing::warn!(number, "again");
+            }
+            tracing::warn!("another place");
+        });
+        let text = String::from_utf8(written.lock().clone()).unwrap();
+        assert_eq!(text.matches("again").count(), 3, "{text}");
+        assert_eq!(text.matches("another place").count(), 1, "{text}");
+        let dropped = guard.take_dropped();
+        assert_eq!(dropped.iter().map(|dropped| dropped.lines).collect::<Vec<_>>(), [7]);
+        assert_eq!(guard.take_dropped(), []);
+    }
+
+    #[test]
+    fn directives_reach_the_modules_of_server_in_all_its_crates() {
+        let enabled = |level: &str| {
+            let filter = EnvFilter::new(directives(level));
+            tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
+                [
+                    tracing::enabled!(target: "peer::hello", tracing::Level::DEBUG),
+                    tracing::enabled!(target: "ports::receiver", tracing::Level::DEBUG),
+                    tracing::enabled!(target: "datastore::read::reader", tracing::Level::DEBUG),
+                ]
+            })
+        };
+        assert_eq!(enabled("debug"), [true; 3]);
+        assert_eq!(enabled("server=debug"), [true; 3]);
+        assert_eq!(
+            enabled("server_base=debug,server_node::read=debug"),
+            [true, false, true]
+        );
+        assert_eq!(enabled("peer=debug,server_api::receiver=debug"), [true, true, false]);
+        assert_eq!(enabled("warn,server::peer=debug"), [true, false, false]);
+        assert_eq!(enabled("server::receiver=debug"), [false, true, false]);
+        assert_eq!(enabled("server::node::read=debug"), [false, false, true]);
+        assert_eq!(enabled("server=debug,server::node=info"), [true, true, false]);
+    }
+
+    struct Sink(Arc<Mutex<Vec<u8>>>);
+
+    impl std::io::Write for Sink {
+        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+            self.0.lock().extend_from_slice(bytes);
+            Ok(bytes.len())
+        }
+        fn flush(&mut self) -> std::io::Result<()> {
+            Ok(())
+        }
+    }
+}
