@@ -14,9 +14,6 @@ pub use admin_protocol::*;
 
 use crate::names;
 
-/// The feature level from which the ring's leader makes the number of shards follow the number of nodes.
-pub const SCALE_OUT_LEVEL: u32 = 2;
-
 /// Classifies the last words of a node that could not start, or the status page of one of version 0.1. Every other
 /// node names its problem itself.
 pub(crate) fn storage_problem_in(message: &str) -> Option<StorageProblem> {

@@ -7,6 +7,7 @@
 mod protocols;
 mod settings_of;
 
+use admin_protocol::feature_level;
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
 use crds::cluster::exposure::ZonePreference;
@@ -17,7 +18,6 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
 use settings::NodeSettings;
 
-use crate::admin::SCALE_OUT_LEVEL;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{Cluster, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
@@ -225,7 +225,7 @@ fn shards(resource: &TracingCluster, lookups: &Lookups) -> Option<u32> {
 fn prefers_same_zone(resource: &TracingCluster, shards: Option<u32>) -> bool {
     let topology = &resource.spec.topology;
     let level = resource.status.as_ref().and_then(|status| status.format_version);
-    let scales_out = shards.is_none() || level.is_some_and(|level| i64::from(level) >= SCALE_OUT_LEVEL.into());
+    let scales_out = shards.is_none() || level.is_some_and(|level| i64::from(level) >= feature_level::SCALE_OUT.into());
     match resource.spec.exposure.prefer_same_zone {
         ZonePreference::Auto => scales_out && topology.zones.len() > 1 && topology.zone_key == ZONE_LABEL,
         ZonePreference::Always => true,

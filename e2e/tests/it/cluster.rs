@@ -11,6 +11,7 @@ mod load;
 mod members;
 mod metrics;
 mod namespaces;
+mod oracle;
 mod reader;
 mod recover;
 mod upgrade;

@@ -36,7 +36,15 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "vivace-search",
-        &["block", "catalog", "comparison", "model", "query", "shard"],
+        &[
+            "block",
+            "catalog",
+            "comparison",
+            "model",
+            "query",
+            "seeded-bugs",
+            "shard",
+        ],
     ),
     // A client of nodes and of other tracing systems.
     ("vivace-migrate", &["admin-protocol", "compat", "model", "wire"]),
@@ -237,6 +245,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "context",
             "datastore",
             "model",
+            "oracle",
             "peer",
             "process",
             "query",
@@ -255,6 +264,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["admin-protocol", "crds", "query", "settings", "usage"],
     ),
     ("vivace-image", &[]),
+    // It judges the product, so it shares no code with it.
+    ("vivace-oracle", &[]),
     // The end-to-end tests run binaries only, some of them as containers.
     ("vivace-e2e", &["image"]),
 ];

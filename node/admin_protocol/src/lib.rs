@@ -6,6 +6,7 @@
 //! an older operator reads a newer node; a command names its node by ring id, so a late command is harmless.
 
 mod command;
+pub mod feature_level;
 pub mod receipt;
 mod ring;
 mod signals;

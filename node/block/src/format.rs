@@ -147,6 +147,10 @@ pub(crate) const HAS_SUMMARY: u16 = 16;
 pub(crate) const PARTS_ARE_FOLDED: u16 = 32;
 /// A flag of an index section: some row is a part.
 pub(crate) const HAS_PARTS: u16 = 64;
+/// A flag of an index section: no two rows are copies of one span. Readers check the ids of a block without it.
+pub(crate) const COPIES_ARE_FOLDED: u16 = 128;
+/// A flag of an index section: some span was folded from several rows that may have differed.
+pub(crate) const HAS_FOLDED_PARTS: u16 = 256;
 /// The magic bytes of a bloom section.
 pub(crate) const BLOOM_MAGIC: [u8; 4] = *b"VBLM";
 /// Bytes of an index section's head.

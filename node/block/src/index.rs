@@ -20,9 +20,9 @@ pub(crate) use self::parts::{IndexParts, put_chunks, put_list};
 use self::stats::StoredStats;
 use crate::error::{Error, Result};
 use crate::format::{
-    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY,
-    INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED, ROW_GROUPS_MAX, SECONDS_ARE_ROUNDED_UP,
-    SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
+    CATALOGUE_KEYS_MAX, CATALOGUE_VALUES_MAX, COLUMNS_MAX, COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_NESTED_KEYS,
+    HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PARTS_ARE_FOLDED, ROW_GROUPS_MAX,
+    SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, TRACE_ROWS_MAX, VERSION, part_is_sane,
 };
 use crate::nested::{self, Nested};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
@@ -441,6 +441,16 @@ impl BlockIndex {
     /// parts of one span.
     pub fn has_parts(&self) -> Option<bool> {
         (self.flags & PARTS_ARE_FOLDED != 0).then_some(self.flags & HAS_PARTS != 0)
+    }
+
+    /// Whether each span has one row. If not, the block is of an earlier release, and may hold copies of a resent span.
+    pub fn copies_are_folded(&self) -> bool {
+        self.flags & COPIES_ARE_FOLDED != 0
+    }
+
+    /// Whether a span may have values from parts, which its copy in another block lacks. Earlier releases did not record that.
+    pub fn has_folded_parts(&self) -> bool {
+        self.flags & HAS_FOLDED_PARTS != 0
     }
 
     /// Whether a row may add to a span in another block. Of a block of version 0.1, only nameless rows are known to.

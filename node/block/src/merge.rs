@@ -2,8 +2,8 @@
 //!
 //! A merge reads all inputs in trace order, in batches of a few row groups. Each batch takes the traces below a bound
 //! up to which all inputs have been read, sorts their rows again and appends them to the writer. Pieces of a trace from
-//! different inputs are joined, so subtrees and parent distances are recomputed. Identical spans are kept once, and
-//! parts of a span are folded. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
+//! different inputs are joined, so subtrees and parent distances are recomputed. The copies and parts of a span are
+//! folded into one row. The summaries of the inputs are added up, because they may count spans that the rows no longer hold.
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
@@ -18,7 +18,7 @@ use seeded_bugs::SeededBug;
 
 use crate::error::{Error, Result, check_limit};
 use crate::format::MERGED_ROW_GROUP_ROWS;
-use crate::order::{self, Duplicates};
+use crate::order;
 use crate::parts::Folded;
 use crate::reader::{Block, Columns, RowGroup};
 use crate::rows::{RowsView, SpanRows};
@@ -77,6 +77,7 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
         }
     }
     writer.begin(&tenant, summary);
+    writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
     // With many inputs a batch must span at least a page of each, or pages are decoded repeatedly.
     let target = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
     let mut inputs: Vec<Input<'_>> = inputs.iter().map(Input::new).collect();
@@ -195,8 +196,9 @@ fn write_batch<W: Write + Send>(
     }
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let folded = Folded::of(&views)?;
+    writer.note_folded_parts(folded.has_parts);
     let views = folded.after(&views);
-    let mut layout = order::lay_out(&views, &folded.replaced, Duplicates::Drop, MERGED_ROW_GROUP_ROWS);
+    let mut layout = order::lay_out(&views, &folded.replaced, MERGED_ROW_GROUP_ROWS);
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
     Ok(deferred.or(bound))

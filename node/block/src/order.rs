@@ -14,7 +14,6 @@ use model::TraceId;
 use model::tree::{Linker, Node};
 
 use crate::format::{ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
-use crate::parts::COPIES_MAX;
 use crate::rows::RowsView;
 
 /// The sentinel for "no row".
@@ -108,13 +107,6 @@ impl Layout {
     }
 }
 
-/// Whether exactly equal spans are kept or dropped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Duplicates {
-    Keep,
-    Drop,
-}
-
 #[derive(Default)]
 struct Scratch {
     nodes: Vec<Node>,
@@ -126,7 +118,7 @@ struct Scratch {
 }
 
 /// Sorts the rows of `sources`, except the ascending `left_out`, and divides them into row groups of `group_rows`.
-pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Duplicates, group_rows: u32) -> Layout {
+pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], group_rows: u32) -> Layout {
     let total: usize = sources.iter().map(RowsView::len).sum();
     let (ids, ranks) = rank_traces(sources);
     let (buckets, bounds) = bucket_rows(sources, &ranks, ids.len(), total);
@@ -149,9 +141,6 @@ pub(crate) fn lay_out(sources: &[RowsView<'_>], left_out: &[u32], duplicates: Du
         }
         if scratch.nodes.is_empty() {
             continue;
-        }
-        if duplicates == Duplicates::Drop {
-            drop_equal(sources, &bases, &mut scratch.nodes);
         }
         let kind = |node: &Node| {
             let (s, at) = locate(&bases, node.row);
@@ -249,42 +238,6 @@ fn gather(sources: &[RowsView<'_>], bases: &[u32], rows: &[u32], nodes: &mut Vec
         }
     }));
     nodes.sort_unstable_by_key(Node::order);
-}
-
-/// Drops every span that is identical to an earlier one, or a copy without its parts. Only spans with the same id and start are compared.
-fn drop_equal(sources: &[RowsView<'_>], bases: &[u32], nodes: &mut Vec<Node>) {
-    if nodes.windows(2).all(|w| (w[0].start, w[0].id) != (w[1].start, w[1].id)) {
-        return;
-    }
-    let canonical = |row: u32| {
-        let (s, at) = locate(bases, row);
-        let mut bytes = Vec::new();
-        sources[s].canonical(at as u32, &mut bytes);
-        bytes
-    };
-    let mut kept: Vec<Node> = Vec::with_capacity(nodes.len());
-    let mut seen: Vec<Vec<u8>> = Vec::new();
-    let mut key = None;
-    for node in nodes.drain(..) {
-        if key != Some((node.start, node.id)) {
-            key = Some((node.start, node.id));
-            seen.clear();
-        }
-        let bytes = canonical(node.row);
-        if !seen.contains(&bytes) {
-            seen.push(bytes);
-            kept.push(node);
-        }
-    }
-    for same in kept.chunk_by(|a, b| (a.start, a.id) == (b.start, b.id)) {
-        let is_earlier_copy = |node: &Node| {
-            let (s, at) = locate(bases, node.row);
-            let mut others = same.iter().map(|other| locate(bases, other.row));
-            others.any(|(other, other_at)| sources[s].is_earlier_copy(at, &sources[other], other_at))
-        };
-        let is_compared = (2..=COPIES_MAX).contains(&same.len());
-        nodes.extend(same.iter().filter(|node| !is_compared || !is_earlier_copy(node)));
-    }
 }
 
 /// Orders one trace's spans and appends them to the layout.

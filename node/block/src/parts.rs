@@ -1,18 +1,15 @@
-//! Folds the parts of spans ([`model::parts`]) row by row, before rows are written or returned as a trace.
+//! Folds the parts and copies of spans ([`model::parts`]) row by row, before rows are written or returned as a trace.
 
-use hashbrown::HashSet;
 use model::column::{DictView, Rows, Values, slice_at};
 use model::otlp::span_field;
 use model::parts::{self, Completion, Member};
 use model::table::read_owner;
 use model::{SpanTable, ValueRef};
+use seeded_bugs::SeededBug;
 
 use crate::error::Result;
 use crate::rows::RowsView;
 use crate::section::service_name;
-
-/// Rows with one id and start are compared pairwise only up to this many.
-pub(crate) const COPIES_MAX: usize = 8;
 
 /// The text at a position; `None` for a column of another type.
 pub(crate) fn text_at(values: Values<'_>, at: usize) -> Option<&[u8]> {
@@ -21,7 +18,7 @@ pub(crate) fn text_at(values: Values<'_>, at: usize) -> Option<&[u8]> {
         Values::Dict {
             ids,
             dict: DictView::Bytes { offsets, bytes },
-        } => Some(slice_at(offsets, bytes, ids[at] as usize)),
+        } => Some(slice_at(offsets, bytes, *ids.get(at)? as usize)),
         _ => None,
     }
 }
@@ -35,6 +32,30 @@ impl RowsView<'_> {
     pub(crate) fn span_key(&self, row: usize) -> (u128, u64) {
         let trace = self.traces[self.trace[row] as usize];
         (trace.to_u128(), u64::from_le_bytes(self.span_id[row]))
+    }
+
+    /// A hash of the row's trace id and span id, a third of their size.
+    fn fingerprint(&self, row: usize) -> u64 {
+        let (trace, id) = self.span_key(row);
+        id.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ trace as u64 ^ ((trace >> 64) as u64).rotate_left(32)
+    }
+
+    /// The identity of the span in `row`, under the caller's `number`.
+    ///
+    /// Errors: `Corrupt` if its resource is malformed.
+    pub fn member(&self, row: usize, number: u32) -> Result<Member<'_>> {
+        Ok(Member {
+            row: number,
+            trace: self.traces[self.trace[row] as usize].to_u128(),
+            id: self.span_id[row],
+            completion: self.completion(row),
+            kind: self.kind[row],
+            start_unix_nanos: self.start[row],
+            duration_nanos: self.duration[row],
+            name: self.names.get(self.name[row] as usize),
+            service: service_name(self.resources.get(self.resource[row] as usize))?.unwrap_or_default(),
+            address: self.address(row),
+        })
     }
 
     fn address(&self, row: usize) -> &[u8] {
@@ -59,18 +80,6 @@ impl RowsView<'_> {
         texts.next().or_else(in_tail).unwrap_or_default()
     }
 
-    /// Whether `row` is an earlier state of a row of `other`, which has the same ids.
-    pub(crate) fn is_earlier_copy(&self, row: usize, other: &RowsView<'_>, other_row: usize) -> bool {
-        let owners = |rows: &RowsView<'_>, row: usize| {
-            let resource = rows.resources.get(rows.resource[row] as usize);
-            [resource, rows.scopes.get(rows.scope[row] as usize)].map(<[u8]>::to_vec)
-        };
-        let (mut span, mut folded) = (Vec::new(), Vec::new());
-        self.write_span(row as u32, &mut span);
-        other.write_span(other_row as u32, &mut folded);
-        owners(self, row) == owners(other, other_row) && parts::is_earlier_copy(&span, &folded).unwrap_or(false)
-    }
-
     /// Appends `span` with the resource and scope of `row`.
     fn append_like(&self, row: usize, span: &[u8], table: &mut SpanTable) -> Result<()> {
         let (message, schema_url) = read_owner(self.resources.get(self.resource[row] as usize))?;
@@ -88,6 +97,8 @@ pub(crate) struct Folded {
     table: SpanTable,
     /// The rows that `table` replaces, numbered through all sources, ascending.
     pub(crate) replaced: Vec<u32>,
+    /// Whether one of those rows is a part.
+    pub(crate) has_parts: bool,
 }
 
 impl Folded {
@@ -97,30 +108,26 @@ impl Folded {
                 .iter()
                 .flat_map(|source| (0..source.len()).map(move |row| (source, row)))
         };
-        let parts = rows().filter(|(source, row)| source.completion(*row).is_part());
-        let keys: HashSet<_> = parts.map(|(source, row)| source.span_key(row)).collect();
+        let mut keys = parts::repeated(rows().map(|(source, row)| (source.fingerprint(row), source.kind[row])));
+        if seeded_bugs::is(SeededBug::KeepsCopies) {
+            let parts = rows().filter(|(source, row)| source.completion(*row).is_part());
+            keys = parts.map(|(source, row)| source.fingerprint(row)).collect();
+        }
         let mut folded = Self {
             table: SpanTable::new(),
             replaced: Vec::new(),
+            has_parts: false,
         };
         if keys.is_empty() {
             return Ok(folded);
         }
-        let has_key = |(_, (source, row)): &(u32, (&RowsView<'_>, usize))| keys.contains(&source.span_key(*row));
+        let has_key = |(_, (source, row)): &(u32, (&RowsView<'_>, usize))| keys.contains(&source.fingerprint(*row));
         let places: Vec<_> = (0u32..).zip(rows()).filter(has_key).collect();
-        let mut members = Vec::with_capacity(places.len());
-        for (number, (_, (source, row))) in (0..).zip(places.iter().copied()) {
-            members.push(Member {
-                row: number,
-                trace: source.span_key(row).0,
-                id: source.span_id[row],
-                completion: source.completion(row),
-                kind: source.kind[row],
-                address: source.address(row),
-                start_unix_nanos: source.start[row],
-                service: service_name(source.resources.get(source.resource[row] as usize))?.unwrap_or_default(),
-            });
-        }
+        let members = (0..)
+            .zip(&places)
+            .map(|(number, (_, (source, row)))| source.member(*row, number));
+        let members = members.collect::<Result<Vec<_>>>()?;
+        let is_part: Vec<bool> = members.iter().map(|member| member.completion.is_part()).collect();
         let message = |number: &u32| {
             let ((_, (source, row)), mut span) = (places[*number as usize], Vec::new());
             source.write_span(row as u32, &mut span);
@@ -131,6 +138,7 @@ impl Folded {
             parts::fold(&message(&group.main), of_parts.iter().map(Vec::as_slice), &mut span)?;
             let (_, (source, row)) = places[group.main as usize];
             source.append_like(row, &span, &mut folded.table)?;
+            folded.has_parts |= group.parts.iter().any(|number| is_part[*number as usize]);
             let numbers = group.parts.iter().chain([&group.main]);
             folded.replaced.extend(numbers.map(|number| places[*number as usize].0));
         }
@@ -152,20 +160,9 @@ pub fn fold_table(table: &SpanTable) -> Result<Option<SpanTable>> {
     let rows = RowsView::of_table(table);
     let Folded {
         table: mut whole,
-        mut replaced,
+        replaced,
+        ..
     } = Folded::of(std::slice::from_ref(&rows))?;
-    let (mut by_ids, key) = (Vec::from_iter(0..table.len()), |row: &usize| {
-        (rows.span_key(*row), rows.start[*row])
-    });
-    by_ids.sort_unstable_by_key(key);
-    for same in by_ids
-        .chunk_by(|a, b| key(a) == key(b))
-        .filter(|same| (2..=COPIES_MAX).contains(&same.len()))
-    {
-        let is_copy = |row: &&usize| same.iter().any(|other| rows.is_earlier_copy(**row, &rows, *other));
-        replaced.extend(same.iter().filter(is_copy).map(|row| *row as u32));
-    }
-    replaced.sort_unstable();
     if replaced.is_empty() {
         return Ok(None);
     }

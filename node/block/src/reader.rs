@@ -9,6 +9,7 @@
 mod assemble;
 mod attribute;
 mod former;
+mod identity;
 pub(crate) mod sizes;
 mod tail;
 

@@ -78,6 +78,7 @@ pub async fn rewrite_forgetting<W: Write + Send>(
     }
     let mut writer = output.append(tenant, &table)?;
     writer.set_summaries(summaries);
+    writer.note_folded_parts(input.index().has_folded_parts());
     writer.finish()
 }
 

@@ -225,41 +225,6 @@ impl<'a> RowsView<'a> {
             out.extend_from_slice(self.tail.get(row));
         });
     }
-
-    /// Writes a canonical encoding, which is equal for equal spans regardless of their columns: the span with its
-    /// attribute fields sorted, then resource and scope.
-    pub(crate) fn canonical(&self, row: u32, out: &mut Vec<u8>) {
-        otlp::write_span(out, &self.parts(row), |out| {
-            let mut fields: Vec<Vec<u8>> = Vec::new();
-            for attribute in &self.attributes {
-                if let Some(value) = attribute.value(row) {
-                    let mut field = Vec::new();
-                    model::table::write_attribute(&mut field, attribute.key, value);
-                    fields.push(field);
-                }
-            }
-            let mut walk = model::proto::Fields::new(self.tail.get(row));
-            while let Ok(Some(entry)) = walk.next_field() {
-                fields.push(reencode(&entry));
-            }
-            fields.sort_unstable();
-            fields.iter().for_each(|f| out.extend_from_slice(f));
-        });
-        let at = row as usize;
-        model::proto::write_sized(out, self.resources.get(self.resource[at] as usize));
-        model::proto::write_sized(out, self.scopes.get(self.scope[at] as usize));
-    }
-}
-
-/// Re-encodes an attribute field as [`model::table::write_attribute`] does, where that is lossless.
-fn reencode(entry: &model::proto::Entry<'_>) -> Vec<u8> {
-    let plain = || {
-        let pair = otlp::read_key_value(entry.bytes().ok()?).ok().filter(|p| p.is_plain)?;
-        let mut field = Vec::new();
-        model::table::write_attribute(&mut field, pair.key, ValueRef::from_any_value(pair.value).ok()?);
-        Some(field)
-    };
-    plain().unwrap_or_else(|| entry.raw.to_vec())
 }
 
 impl<'a> SparseView<'a> {

@@ -53,6 +53,8 @@ pub(crate) struct Section {
     pub summary: Summaries,
     /// Whether a row is a part of a span.
     pub has_parts: bool,
+    /// Whether a span was folded from parts, here or in the blocks that this one is made from.
+    pub has_folded_parts: bool,
 }
 
 impl Section {
@@ -80,6 +82,7 @@ impl Section {
             last_trace: None,
             summary,
             has_parts: false,
+            has_folded_parts: false,
         }
     }
 
@@ -171,6 +174,7 @@ impl Section {
             other_keys: other_keys.listed(),
             nested: &self.nested,
             has_parts: self.has_parts,
+            has_folded_parts: self.has_folded_parts,
             chunks: &self.chunk_lists,
         };
         Ok((parts.encode()?, totals, self.split_traces))

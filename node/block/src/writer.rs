@@ -42,7 +42,7 @@ use crate::encode::{Chunker, EncodedChunk};
 use crate::error::{Error, Result, check_limit};
 use crate::format::{FOOTER_KEY, PAGE_ROWS, ROW_GROUP_ROWS, ROW_GROUPS_MAX, VERSION, ZSTD_LEVEL};
 use crate::index::{Fence, Totals, put_chunks};
-use crate::order::{self, Duplicates, Group, Layout};
+use crate::order::{self, Group, Layout};
 use crate::page::{Compress, Encoding};
 use crate::parts::Folded;
 use crate::rows::RowsView;
@@ -122,6 +122,7 @@ impl<W: Write + Send> BlockWriter<W> {
         let folded = Folded::of(&sources)?;
         let sources = folded.after(&sources);
         self.begin(tenant, Summaries::of_rows(&sources, &folded.replaced)?);
+        self.note_folded_parts(folded.has_parts);
         self.append_except(&sources, &folded.replaced)?;
         self.end();
         Ok(())
@@ -140,9 +141,17 @@ impl<W: Write + Send> BlockWriter<W> {
         }
     }
 
+    /// Records for [`crate::BlockIndex::has_folded_parts`] whether rows of the open section have any.
+    pub(crate) fn note_folded_parts(&mut self, has_any: bool) {
+        if let Some(section) = &mut self.open {
+            section.has_folded_parts |= has_any;
+        }
+    }
+
     /// Appends rows to the open section. Every trace must sort after those appended before.
     pub(crate) fn append(&mut self, sources: &[RowsView<'_>]) -> Result<()> {
         let folded = Folded::of(sources)?;
+        self.note_folded_parts(folded.has_parts);
         self.append_except(&folded.after(sources), &folded.replaced)
     }
 
@@ -155,7 +164,7 @@ impl<W: Write + Send> BlockWriter<W> {
                 limit: u32::MAX.into(),
             });
         }
-        let layout = order::lay_out(sources, left_out, Duplicates::Keep, ROW_GROUP_ROWS);
+        let layout = order::lay_out(sources, left_out, ROW_GROUP_ROWS);
         self.append_laid_out(sources, &layout)
     }
 

@@ -116,13 +116,14 @@ fn keys_beyond_the_catalogue_are_still_found() {
     let key = |n: usize| format!("key-{n}");
     for keys in [4_095, 4_096, 4_097usize] {
         // Two tables, because a table's column limit equals the catalogue's capacity.
-        let halves = [(0, 3_000), (3_000, keys)].map(|(from, to)| {
-            spans_with(1_000, |i| {
-                (from..to)
-                    .filter(|k| k % 1_000 == i)
-                    .map(|k| text(&key(k), &format!("value-{k}")))
-                    .collect()
-            })
+        let mut spans = sample_spans(2_000);
+        let halves = [(0, 0..3_000), (1_000, 3_000..keys)].map(|(first, numbers)| {
+            let half = &mut spans[first..][..1_000];
+            for (i, owned) in half.iter_mut().enumerate() {
+                let own = numbers.clone().filter(|k| k % 1_000 == i);
+                owned.span.attributes = own.map(|k| text(&key(k), &format!("value-{k}"))).collect();
+            }
+            table(half)
         });
         let (bytes, block) = write(&[(&tenant("t"), &[&halves[0], &halves[1]])]);
         let opened = open(&bytes, &block, 0).unwrap();

@@ -78,7 +78,8 @@ fn check(path: &Path) {
         let read: Vec<String> = spans.iter().map(|s| digest(s)).collect();
         assert_eq!(read, wanted, "{}, section {section}", path.display());
         let stored = summarised_spans(bytes.clone(), location.index.start, &owner);
-        assert_eq!(stored, path.ends_with("summarised.block").then_some(spans.len()));
+        let has_summary = path.ends_with("summarised.block") || path.ends_with("copies.block");
+        assert_eq!(stored, has_summary.then_some(spans.len()));
         let (merged, block) = wait(block::merge(&[opened], Vec::new(), MergeOptions::default())).unwrap();
         let counted = summarised_spans(merged.into(), block.sections[0].index.start, &owner);
         let finished = spans.iter().filter(|span| is_finished(span)).count();

@@ -74,11 +74,6 @@ use remote_write::RemoteWrite;
 use storage::Storage;
 use write::WritePath;
 
-/// The newest feature level this program understands. Level 1 adds the catalog command `Adopt` and thinned blocks.
-pub const FEATURE_LEVEL: u32 = SCALE_OUT_LEVEL;
-/// The feature level from which a cluster divides its work: multiplexed peer connections, shards that follow the nodes, scans at the
-/// leaders, and background jobs on every node. Below it, nodes speak and store only what level 1 knows.
-pub(crate) const SCALE_OUT_LEVEL: u32 = peer::MULTIPLEX_LEVEL;
 /// Timeout for transferring leaderships at shutdown.
 const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long shutdown waits for locally proposed entries to be applied: no other node counts them in span metrics.
@@ -135,6 +130,9 @@ impl Node {
         let storage = Storage::open(&context, &membership, wal, objects, &background).await?;
         let write = WritePath::new(&context, &membership, &storage);
         let read = ReadPath::open(&context, &membership, &storage, &write.router, &background);
+        if let Some(delay) = platform.scan_delay.clone() {
+            read.reader.scheduler.delay_scans(delay);
+        }
         // A simulated node shares its process with others.
         if platform.wal_driver.is_none() {
             let (available, taken) = (memory::available(), context.budgets.taken());

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use search::fair_scheduler::ScanDelay;
 use tokio::sync::watch;
 use wal::{RealVfs, Vfs, Wal, WalError};
 
@@ -20,6 +21,7 @@ pub struct Platform {
     pub wal_driver: Option<Arc<dyn WalDriver>>,
     /// See [`consensus::GroupsOptions::apply_paused`].
     pub apply_paused: Option<watch::Receiver<bool>>,
+    pub scan_delay: Option<ScanDelay>,
 }
 
 /// Drives the writes of a log that runs no threads of its own.
@@ -38,6 +40,7 @@ impl Platform {
             network: Arc::new(Tcp),
             wal_driver: None,
             apply_paused: None,
+            scan_delay: None,
         }
     }
 }

@@ -7,6 +7,8 @@ mod erasure_status;
 mod links;
 mod live_scans;
 pub(crate) mod live_tails;
+mod pins;
+mod query_snapshot;
 pub(crate) mod reader;
 mod rule_host;
 mod scan_peers;
@@ -56,6 +58,7 @@ impl ReadPath {
             slots: Mutex::default(),
             losses: Default::default(),
             leaders: Default::default(),
+            pins: Default::default(),
             metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
         });

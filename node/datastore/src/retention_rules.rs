@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, RuleJobs, Scanner, Thinner};
 use model::backoff::Backoff;
@@ -33,8 +34,6 @@ const POLL: Duration = Duration::from_secs(1);
 const WIPE_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Maximum of hidden traces per tenant: 64 MB, and no more than a quarter of `memory.queries`.
 const HIDDEN_MAX: usize = 4_000_000;
-/// From this feature level on every node keeps `is_thinned` and summaries when it merges.
-const THINNING_LEVEL: u32 = 1;
 
 const THINNING_NOTICE: &str = "thinning";
 const ERASURE_NOTICE: &str = "erasure";
@@ -165,13 +164,13 @@ impl RuleTasks {
     /// releases refuse that setting anyway.
     async fn may_thin(&self) -> anyhow::Result<bool> {
         let (ring, limits) = (&self.reader.ring, self.reader.node_context.limits.load_full());
-        if ring.ring_view().state.feature_level >= THINNING_LEVEL {
+        if ring.ring_view().state.feature_level >= feature_level::IMPORTS_AND_THINNING {
             return Ok(true);
         }
         let is_wanted =
             limits.defaults.thin_after.is_some() || limits.tenants.values().any(|own| own.thin_after.is_some());
         if is_wanted {
-            ring.require_feature_level(THINNING_LEVEL).await?;
+            ring.require_feature_level(feature_level::IMPORTS_AND_THINNING).await?;
         }
         Ok(is_wanted)
     }

@@ -48,7 +48,7 @@ pub(crate) struct Findings {
 }
 
 /// The traces that one query hides.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Hiding {
     /// Ascending.
     pub traces: Arc<[TraceId]>,

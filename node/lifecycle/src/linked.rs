@@ -1,7 +1,8 @@
 //! The traces that thinning keeps because a kept trace links to them.
 //!
 //! A producer is older than its consumers, so its block is thinned first. Each block within an hour of it is therefore asked
-//! which traces its kept ones reach through links. A block's answer is cached, because all its neighbours need it.
+//! which traces its kept ones reach through links. All its neighbours need a block's answer, so it is cached until
+//! spans arrive near that block.
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -18,22 +19,24 @@ use crate::{HOUR_NANOS, Host, select, sorted};
 /// A chain of links is followed this far from a trace that the rules keep.
 const HOPS_MAX: usize = 4;
 
-/// The blocks with links within an hour of `record`, in any hash range.
+/// The blocks within an hour of `record`, in any hash range.
+fn neighbours<'a>(
+    snapshot: &'a Snapshot,
+    record: &BlockRecord,
+) -> impl Iterator<Item = &'a Arc<BlockRecord>> + use<'a> {
+    let (times, from) = (record.times(), record.min_unix_nanos.saturating_sub(HOUR_NANOS));
+    let later = snapshot.view.blocks_ending_from(&record.tenant, from);
+    later.filter(move |other| other.times().is_near(&times, HOUR_NANOS))
+}
+
+/// The [`neighbours`] that have links.
 async fn linking_blocks(
     host: &dyn Host,
     snapshot: &Snapshot,
     record: &BlockRecord,
 ) -> anyhow::Result<Vec<Arc<BlockRecord>>> {
     let (blocks, mut linking) = (host.background_context().blocks, Vec::new());
-    let times = record.times();
-    let later = snapshot
-        .view
-        .blocks_ending_from(&record.tenant, record.min_unix_nanos.saturating_sub(HOUR_NANOS));
-    let near: Vec<_> = later
-        .filter(|other| other.times().is_near(&times, HOUR_NANOS))
-        .cloned()
-        .collect();
-    for other in near {
+    for other in Vec::from_iter(neighbours(snapshot, record).cloned()) {
         let open = blocks.open(&snapshot.view, &other).await?;
         if (0..open.index().fences().len()).any(|group| open.index().may_have_links(group)) {
             linking.push(other);
@@ -73,9 +76,11 @@ pub(crate) async fn to_block(
     rules_key: (&[String], u64),
 ) -> anyhow::Result<Vec<TraceId>> {
     let (context, mut linked) = (host.background_context(), Vec::new());
-    let rules_hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(rules_key);
     for other in linking_blocks(host, snapshot, record).await? {
-        let (cache, key) = (&context.caches.linked_traces, (other.id, rules_hash));
+        // The answer also depends on the block's neighbours. Merging and thinning them keeps their time of arrival.
+        let arrived = neighbours(snapshot, &other).map(|near| near.arrived_unix_nanos()).max();
+        let inputs = BuildHasherDefault::<DefaultHasher>::default().hash_one((rules_key, arrived));
+        let (cache, key) = (&context.caches.linked_traces, (other.id, inputs));
         let reached = match cache.get(&key) {
             Some(reached) => reached,
             None => {

@@ -1,21 +1,24 @@
-//! Spans that arrive in parts: which rows are parts, which span each belongs to, and how they are folded into one.
+//! Span identity: the one rule that says when two rows are one span, and how such rows are folded into one.
 //!
 //! ```text
 //! running     id 7  "job"  start, no end     {attempt: 1}  ─┐
 //! addition    id 7         no name, no end   event, error  ─┼─►  id 7 "job" start end {attempt: 2} event error
-//! finished    id 7  "job"  start, end        {attempt: 2}  ─┘
+//! finished    id 7  "job"  start, end        {attempt: 2}  ─┤
+//! copy        id 7  "job"  start, end        {attempt: 2}  ─┘
 //! ```
-//! Receivers turn every protocol's form of a part into a span without an end. The block writer folds the parts that it
-//! has together, and queries fold the others, by the same rules:
+//! Receivers turn every protocol's form of a part into a span without an end. The block writer folds the rows that it
+//! has together, and queries and imports compare the others, all by [`groups`]:
+//! - rows of one span have its trace id and span id, and agree in kind, service and host;
+//! - two finished rows are *copies* if they also agree in name, start and duration ([`Member::is_copy_of`]). Folding
+//!   changes none of these fields but to fill an absent one, so the verdict is the same before and after a flush;
 //! - the finished version is the *main* row; without one it is the running version, and else the earliest addition;
-//! - the other parts add the attributes, events and links that it lacks, and an error. They also supply a missing name,
-//!   kind or parent;
-//! - two finished spans are never folded, nor are rows of different kinds, services or hosts. A finished span that is sent
-//!   again after it was folded is a duplicate ([`is_earlier_copy`]).
+//! - the other rows add the attributes, events and links that it lacks, and an error. They also supply a missing name,
+//!   kind or parent.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
+use std::hash::Hash;
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use crate::otlp::{self, Repeated, span_field};
 use crate::proto::{self, Fields, Malformed};
@@ -24,8 +27,10 @@ use crate::proto::{self, Fields, Malformed};
 pub const MESSAGES_MAX: usize = 1024;
 /// The attribute with the address of a Zipkin span's host.
 pub const ADDRESS_KEY: &str = "network.local.address";
-/// The number of spans with one id among which a part looks for its own.
+/// The number of spans with one id among which a row looks for its own.
 const MAINS_MAX: usize = 64;
+/// The times of copies differ by less than this: Zipkin and Jaeger round them to microseconds.
+const ROUNDING_NANOS: u64 = 1_000;
 /// `SPAN_KIND_CLIENT`
 const CLIENT: u8 = 3;
 /// `STATUS_CODE_ERROR`
@@ -63,7 +68,7 @@ impl Completion {
     }
 }
 
-/// A row that is a part, or has the ids of one.
+/// The fields of a row that decide which span it belongs to.
 #[derive(Debug, Clone, Copy)]
 pub struct Member<'a> {
     /// The caller's number for the row; later arrivals have higher numbers.
@@ -73,18 +78,85 @@ pub struct Member<'a> {
     pub completion: Completion,
     pub kind: u8,
     pub start_unix_nanos: u64,
+    pub duration_nanos: i64,
+    /// Empty if unknown.
+    pub name: &'a [u8],
     /// Empty if unknown.
     pub service: &'a [u8],
     /// The value of [`ADDRESS_KEY`]; empty if unknown.
     pub address: &'a [u8],
 }
 
-impl Member<'_> {
+/// Whether two texts may describe one span. Zipkin stores names in lower case.
+fn agree(own: &[u8], other: &[u8]) -> bool {
+    own.is_empty() || other.is_empty() || own.eq_ignore_ascii_case(other)
+}
+
+/// Whether rows of these kinds may be one span; 0 is the unspecified kind.
+pub fn kinds_agree(own: u8, other: u8) -> bool {
+    own == other || own == 0 || other == 0
+}
+
+/// The keys that occur twice with kinds that agree. A row with any other key, usually its ids, has no copy among `rows`.
+pub fn repeated<K: Hash + Eq + Copy>(rows: impl Iterator<Item = (K, u8)>) -> HashSet<K> {
+    let (mut kinds, mut repeated) = (HashMap::<K, u8>::with_capacity(rows.size_hint().0), HashSet::new());
+    for (key, kind) in rows {
+        let (seen, own) = (kinds.entry(key).or_default(), 1 << kind.min(7));
+        if *seen & (own | 1) != 0 || (kind == 0 && *seen != 0) {
+            repeated.insert(key);
+        }
+        *seen |= own;
+    }
+    repeated
+}
+
+impl<'a> Member<'a> {
+    /// Whether two rows with the same ids are the same version of one span: one was sent again, or through another system.
+    pub fn is_copy_of(&self, other: &Self) -> bool {
+        // Zipkin rounds a duration of zero up to a whole microsecond.
+        let has_duration =
+            self.completion.is_part() || self.duration_nanos.abs_diff(other.duration_nanos) <= ROUNDING_NANOS;
+        self.completion == other.completion
+            && self.start_unix_nanos.abs_diff(other.start_unix_nanos) < ROUNDING_NANOS
+            && has_duration
+            && agree(self.name, other.name)
+            && self.has_origin_of(other)
+    }
+
+    /// Whether kind, service and host agree.
+    pub fn has_origin_of(&self, other: &Self) -> bool {
+        kinds_agree(self.kind, other.kind) && agree(self.service, other.service) && agree(self.address, other.address)
+    }
+
+    /// Of several copies, the one with the highest rank is the main row: the most complete, then the least rounded.
+    fn rank(&self) -> impl Ord + use<'a> {
+        let texts = [self.service, self.address, self.name];
+        let present = (texts.map(|text| !text.is_empty()), self.kind != 0);
+        (
+            present,
+            self.start_unix_nanos,
+            self.duration_nanos,
+            Reverse(texts),
+            self.kind,
+        )
+    }
+
+    /// An order of the rows of one id in which finished ones come first, however they arrived.
+    fn order(&self, other: &Self) -> Ordering {
+        let by_content = || match self.completion {
+            Completion::Finished => other.rank().cmp(&self.rank()),
+            Completion::Running | Completion::Addition => Ordering::Equal,
+        };
+        let key = |one: &Self| (one.trace, one.id, one.completion, one.start_unix_nanos);
+        key(self)
+            .cmp(&key(other))
+            .then_with(by_content)
+            .then(other.row.cmp(&self.row))
+    }
+
     /// How well this part fits `main`, higher is better; `None` if they are different spans.
     fn fit(&self, main: &Self) -> Option<impl Ord + use<>> {
-        let has_kind = self.kind == main.kind || self.kind == 0 || main.kind == 0;
-        let agree = |own: &[u8], other: &[u8]| own == other || own.is_empty() || other.is_empty();
-        (has_kind && agree(self.service, main.service) && agree(self.address, main.address)).then(|| {
+        self.has_origin_of(main).then(|| {
             let has_started = main.start_unix_nanos <= self.start_unix_nanos;
             (
                 (self.kind == main.kind, self.service == main.service),
@@ -101,30 +173,31 @@ impl Member<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     pub main: u32,
-    /// Never empty. Of two parts with a value for one field, the first wins.
+    /// Its copies, then its parts; never empty. Of two with a value for one field, the first wins.
     pub parts: Vec<u32>,
 }
 
 /// The spans that have several rows among `members`, ascending by their main rows.
 pub fn groups(mut members: Vec<Member<'_>>) -> Vec<Group> {
-    members.sort_unstable_by_key(|one| {
-        (
-            one.trace,
-            one.id,
-            one.completion,
-            one.start_unix_nanos,
-            Reverse(one.row),
-        )
-    });
+    members.sort_unstable_by(Member::order);
     let mut groups = Vec::new();
     for same_id in members.chunk_by(|a, b| (a.trace, a.id) == (b.trace, b.id)) {
         let mut mains: Vec<(&Member<'_>, Vec<u32>)> = Vec::new();
         for member in same_id {
-            let tried = if member.completion.is_part() { MAINS_MAX } else { 0 };
-            let fits = mains.iter().take(tried).enumerate();
-            let fits = fits.filter_map(|(at, (main, _))| Some((member.fit(main)?, Reverse(at))));
-            match fits.max() {
-                Some((_, Reverse(at))) => mains[at].1.push(member.row),
+            let tried = mains.iter().enumerate();
+            let own = if member.completion.is_part() {
+                let fits = tried.take(MAINS_MAX);
+                let fits = fits.filter_map(|(at, (main, _))| Some((member.fit(main)?, Reverse(at))));
+                fits.max().map(|(_, Reverse(at))| at)
+            } else {
+                let mut nearest = tried.rev().take(MAINS_MAX);
+                nearest.find_map(|(at, (main, _))| member.is_copy_of(main).then_some(at))
+            };
+            match own.map(|at| &mut mains[at]) {
+                Some((main, others)) if !member.completion.is_part() && member.rank() > main.rank() => {
+                    others.push(std::mem::replace(main, member).row);
+                }
+                Some((_, others)) => others.push(member.row),
                 None => mains.push((member, Vec::new())),
             }
         }
@@ -192,6 +265,7 @@ impl<'a> Decoded<'a> {
 }
 
 /// Whether `span` is an earlier state of `folded`: a copy that was sent again, and lacks only what parts have added.
+#[deprecated(note = "copies may each have other parts: use `Member::is_copy_of`")]
 pub fn is_earlier_copy(span: &[u8], folded: &[u8]) -> Result<bool, Malformed> {
     let (own, other) = (Decoded::read(span)?, Decoded::read(folded)?);
     let identity = |row: &Decoded<'_>| {
@@ -306,7 +380,9 @@ mod tests {
             id: [7; 8],
             completion: *completion,
             kind: *kind,
-            start_unix_nanos: *start,
+            start_unix_nanos: *start * ROUNDING_NANOS,
+            duration_nanos: 5,
+            name: b"",
             service: service.as_bytes(),
             address: b"",
         });
@@ -338,6 +414,82 @@ mod tests {
             grouped(&[retries[0], retries[1], (Running, 2, 30, "db")]),
             [(1, vec![2])]
         );
+    }
+
+    const ORIGINAL: Member<'static> = Member {
+        row: 0,
+        trace: 1,
+        id: [7; 8],
+        completion: Finished,
+        kind: 1,
+        start_unix_nanos: START + 123,
+        duration_nanos: 4_567,
+        name: b"Charge",
+        service: b"Shop",
+        address: b"",
+    };
+
+    #[test]
+    fn copies_agree_in_all_that_folding_cannot_change() {
+        let through_zipkin = Member {
+            kind: 0,
+            start_unix_nanos: START,
+            duration_nanos: 4_000,
+            name: b"charge",
+            service: b"shop",
+            ..ORIGINAL
+        };
+        let streamed = Member {
+            service: b"",
+            ..ORIGINAL
+        };
+        for rows in [
+            [ORIGINAL, through_zipkin, streamed],
+            [streamed, through_zipkin, ORIGINAL],
+        ] {
+            let members = (0..).zip(rows).map(|(row, member)| Member { row, ..member });
+            let [Group { main, parts }] = &groups(members.collect())[..] else {
+                panic!("not one span")
+            };
+            assert_eq!((rows[*main as usize].service, parts.len()), (ORIGINAL.service, 2));
+        }
+        for other in [
+            Member { kind: 2, ..ORIGINAL },
+            Member {
+                start_unix_nanos: START + 1_123,
+                ..ORIGINAL
+            },
+            Member {
+                duration_nanos: 6_000,
+                ..ORIGINAL
+            },
+            Member {
+                name: b"Refund",
+                ..ORIGINAL
+            },
+            Member {
+                service: b"Bank",
+                ..ORIGINAL
+            },
+        ] {
+            assert_eq!(groups(vec![ORIGINAL, Member { row: 1, ..other }]), [], "{other:?}");
+        }
+    }
+
+    #[test]
+    fn the_two_sides_of_a_call_are_not_repeated() {
+        let rows = [
+            ('a', 2),
+            ('a', 3),
+            ('b', 2),
+            ('b', 2),
+            ('c', 0),
+            ('c', 3),
+            ('d', 3),
+            ('d', 0),
+            ('e', 1),
+        ];
+        assert_eq!(repeated(rows.into_iter()), HashSet::from(['b', 'c', 'd']));
     }
 
     fn span(name: &str, status: u8, attributes: &[(&str, i64)], events: std::ops::Range<u64>) -> Vec<u8> {

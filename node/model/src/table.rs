@@ -15,6 +15,7 @@
 mod append;
 pub mod attribute;
 pub mod interner;
+mod prefix;
 pub mod sparse;
 mod streamed;
 
@@ -27,6 +28,7 @@ use hashbrown::{DefaultHashBuilder, HashTable};
 
 pub use self::attribute::{AttributeColumn, AttributeData, ValueType};
 pub use self::interner::Interner;
+pub use self::prefix::{Extent, Prefix, RawRows};
 pub use self::sparse::{SparseBytes, SparseCounts};
 pub use self::streamed::STREAMED_KEY;
 use self::streamed::{STREAMED_RESOURCE, Streamed};
@@ -135,6 +137,8 @@ pub struct SpanTable {
     streamed: Streamed,
     /// The rows that are parts of spans, ascending.
     unfinished: Vec<u32>,
+    /// The rows of [`SpanTable::append_distinct`] that may be copies of earlier ones, ascending.
+    repeated: Vec<u32>,
 }
 
 impl SpanTable {
@@ -447,7 +451,7 @@ impl SpanTable {
             + self.resources.heap_bytes()
             + self.scopes.heap_bytes()
             + self.streamed.heap_bytes()
-            + 4 * (self.long_traces.capacity() + self.unfinished.capacity());
+            + 4 * (self.long_traces.capacity() + self.unfinished.capacity() + self.repeated.capacity());
         let sparse = [
             &self.trace_state,
             &self.status_message,

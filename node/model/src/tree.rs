@@ -214,13 +214,18 @@ pub fn distinct_ids(trace: TraceId, mut spans: Vec<Node>, kind: impl Fn(&Node) -
     shown
 }
 
-/// Finds an unused id and reserves it.
-fn free_id(trace: TraceId, id: u64, start: u64, taken: &mut HashSet<u64>) -> u64 {
+/// The id with which [`distinct_ids`] shows a server span that shares its client's `id`, unless another span has it.
+pub fn substitute_id(trace: TraceId, id: u64, start_unix_nanos: u64) -> u64 {
     let mut bytes = [0; 32];
     bytes[..16].copy_from_slice(&trace.0);
     bytes[16..24].copy_from_slice(&id.to_be_bytes());
-    bytes[24..].copy_from_slice(&start.to_be_bytes());
-    let mut new = XxHash3_64::oneshot(&bytes);
+    bytes[24..].copy_from_slice(&start_unix_nanos.to_be_bytes());
+    XxHash3_64::oneshot(&bytes)
+}
+
+/// Finds an unused id and reserves it.
+fn free_id(trace: TraceId, id: u64, start: u64, taken: &mut HashSet<u64>) -> u64 {
+    let mut new = substitute_id(trace, id, start);
     while !taken.insert(new) {
         new = new.wrapping_add(1);
     }

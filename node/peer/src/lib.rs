@@ -11,7 +11,7 @@
 //!   appends   entries, a connection for each group                                               │
 //!   data      Call: snapshots; Ask: all other requests ([`request`])                             └► gRPC
 //! ```
-//! Below [`MULTIPLEX_LEVEL`] all is gRPC: each control message is a `Call` on the connection `control`, each write an
+//! Below [`feature_level::SCALE_OUT`] all is gRPC: each control message is a `Call` on the connection `control`, each write an
 //! `Ask`, and a group's entries are a stream `Append`.
 //!
 //! Invariants:
@@ -44,6 +44,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use futures::future::BoxFuture;
@@ -72,9 +73,6 @@ use telemetry::error_chain;
 const CALL: &str = "/vivace.peer.v1.Peer/Call";
 const APPEND: &str = "/vivace.peer.v1.Peer/Append";
 const ASK: &str = "/vivace.peer.v1.Peer/Ask";
-
-/// The feature level from which every node serves framed streams.
-pub const MULTIPLEX_LEVEL: u32 = 2;
 
 /// Maximum size of a message of entries: the log reader caps a run of entries at 2 MiB or one entry.
 const APPEND_BYTES_MAX: usize = consensus::ENTRY_BYTES_MAX + (2 << 20);
@@ -240,7 +238,7 @@ impl PeerTransport {
     }
 
     fn may_multiplex(&self) -> bool {
-        self.inner.feature_level.load(Ordering::Relaxed) >= MULTIPLEX_LEVEL
+        self.inner.feature_level.load(Ordering::Relaxed) >= feature_level::SCALE_OUT
     }
 
     fn link(&self, node: NodeId) -> Arc<Link> {

@@ -186,7 +186,7 @@ impl TestNode {
         let identity = PeerIdentity {
             node: NodeId(id),
             address: listener.local_addr().unwrap().to_string().into(),
-            feature_level: MULTIPLEX_LEVEL,
+            feature_level: feature_level::SCALE_OUT,
         };
         let sent = Arc::new(Sent::default());
         let network = Arc::new(Arc::clone(&sent));
@@ -320,7 +320,7 @@ async fn multiplexing_nodes() -> Vec<TestNode> {
     let nodes = three_nodes(|_| Security::Plaintext).await;
     nodes
         .iter()
-        .for_each(|node| node.transport.set_feature_level(MULTIPLEX_LEVEL));
+        .for_each(|node| node.transport.set_feature_level(feature_level::SCALE_OUT));
     nodes
 }
 

@@ -240,7 +240,16 @@ impl Plan {
 
     /// False only if the chunk has no part of a span that can make a trace of another chunk a candidate.
     pub(crate) fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
-        chunk.may_add_to_spans() && self.first_filters().iter().any(|leaf| leaf.may_gain_from(chunk))
+        let has_part = chunk.may_add_to_spans() && self.first_filters().iter().any(|leaf| leaf.may_gain_from(chunk));
+        has_part || self.matches_of_folded_parts(chunk).next().is_some()
+    }
+
+    /// Filters for the spans of the chunk that may match together with their copy in another chunk, though neither does
+    /// alone.
+    pub(crate) fn matches_of_folded_parts(&self, chunk: &dyn Chunk) -> impl Iterator<Item = Predicate> {
+        let leaves = self.first_filters().iter().filter(|_| chunk.has_folded_parts());
+        let filters = leaves.filter_map(Predicate::matches_of_one_part);
+        filters.filter(|filter| filter.may_match(chunk))
     }
 
     /// Gives each link operator its spans.

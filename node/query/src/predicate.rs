@@ -120,6 +120,27 @@ impl Predicate {
         }
     }
 
+    /// If a span may match only by the values of two parts: a filter for the spans that have one of them.
+    pub(crate) fn matches_of_one_part(&self) -> Option<Predicate> {
+        /// Lists the conditions on fields that parts add, and returns how many of them have to hold at once.
+        fn list(predicate: &Predicate, conditions: &mut Vec<Predicate>) -> usize {
+            let mut fields = Vec::new();
+            predicate.fields(&mut fields);
+            match predicate {
+                _ if !fields.iter().any(Field::is_added_by_parts) => 0,
+                Predicate::And(parts) => parts.iter().map(|part| list(part, conditions)).sum(),
+                Predicate::Or(parts) => parts.iter().map(|part| list(part, conditions)).max().unwrap_or(0),
+                _ => {
+                    let is_single = fields.len() == 1 && !matches!(predicate, Predicate::PerSpan(_));
+                    conditions.push(if is_single { predicate.relaxed() } else { Predicate::All });
+                    if is_single { 1 } else { 2 }
+                }
+            }
+        }
+        let mut conditions = Vec::new();
+        (list(self, &mut conditions) > 1).then_some(Predicate::Or(conditions))
+    }
+
     /// [`Predicate::relaxed`] for a scan that does not follow links.
     pub(crate) fn relaxed_without_links(&self) -> Predicate {
         let mut fields = Vec::new();

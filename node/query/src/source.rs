@@ -6,8 +6,7 @@
 //!
 //! Invariants:
 //! - a chunk does not change while it is borrowed, and repeated reads return the same data;
-//! - a chunk holds one tenant and no duplicate spans (the same span id and kind in the same trace);
-//! - no two rows are parts of one span ([`model::parts`]);
+//! - a chunk holds one tenant, and no two rows are copies or parts of one span ([`model::parts`]);
 //! - every view has [`Chunk::row_count`] values, or ascending rows below it.
 
 use std::borrow::Cow;
@@ -212,6 +211,12 @@ pub trait Chunk: Send + Sync {
 
     /// False only if no row adds to a span in another chunk ([`model::parts`]). Must be cheap.
     fn may_add_to_spans(&self) -> bool {
+        false
+    }
+
+    /// False only if no span has values from parts that were folded into it. Its copy in another chunk may have those of
+    /// other parts. Must be cheap.
+    fn has_folded_parts(&self) -> bool {
         false
     }
 

@@ -18,11 +18,12 @@ use std::sync::Arc;
 
 use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, Rows, Values};
 use model::proto::Malformed;
-use model::{Scope, SpanTable, Value, ValueType};
+use model::table::Prefix;
+use model::{Scope, SpanTable, TraceId, Value, ValueType};
 use query::source::{Chunk, ColumnRef, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
-use self::nested::{Nested, RawRows, ResourceField};
+use self::nested::{Nested, ResourceField};
 
 /// The field number of `Resource.attributes`.
 const RESOURCE_ATTRIBUTES: u32 = 1;
@@ -42,12 +43,23 @@ const VALUE_TYPES: [ValueType; 5] = [
 /// A span table, adapted to the query engine's [`Chunk`] interface.
 #[derive(Debug, Clone, Copy)]
 pub struct TableChunk<'a> {
-    table: &'a SpanTable,
+    table: Prefix<'a>,
+}
+
+impl<'a> From<Prefix<'a>> for TableChunk<'a> {
+    fn from(table: Prefix<'a>) -> Self {
+        Self { table }
+    }
 }
 
 impl<'a> TableChunk<'a> {
     pub fn new(table: &'a SpanTable) -> Self {
-        Self { table }
+        Self::from(table.prefix(table.extent()))
+    }
+
+    /// The traces that may have copies of a span.
+    pub(crate) fn traces_with_copies(&self) -> impl Iterator<Item = TraceId> {
+        self.table.traces_with_copies()
     }
 
     fn gathered(&self, column: &ColumnRef) -> Result<Vec<Column>, Malformed> {
@@ -67,19 +79,17 @@ impl<'a> TableChunk<'a> {
             ColumnRef::Events
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
-            | ColumnRef::Attribute(Scope::Event, _) => nested::columns(raw_rows(table.events()), column, start)?,
+            | ColumnRef::Attribute(Scope::Event, _) => nested::columns(table.events(), column, start)?,
             ColumnRef::Links
             | ColumnRef::LinkTraceId
             | ColumnRef::LinkSpanId
-            | ColumnRef::Attribute(Scope::Link, _) => nested::columns(raw_rows(table.links()), column, start)?,
-            ColumnRef::Unfinished => {
-                folded::unfinished_column(table.unfinished_rows().iter().map(|row| (*row, table.completion(*row))))
-            }
+            | ColumnRef::Attribute(Scope::Link, _) => nested::columns(table.links(), column, start)?,
+            ColumnRef::Unfinished => folded::unfinished_column(table.unfinished_rows()),
             ColumnRef::InstrumentationName => self.scope_column(ResourceField::Text(SCOPE_NAME))?,
             ColumnRef::InstrumentationVersion => self.scope_column(ResourceField::Text(SCOPE_VERSION))?,
-            ColumnRef::Attribute(Scope::Span, key) => nested::tail_attribute(raw_rows(table.tail()), key.as_bytes())?,
+            ColumnRef::Attribute(Scope::Span, key) => nested::tail_attribute(table.tail(), key.as_bytes())?,
             ColumnRef::Attribute(Scope::Resource, key) => {
-                nested::resource_column(table.resource(), self.resource_values(key)?)
+                nested::resource_column(&table.resource(), self.resource_values(key)?)
             }
             ColumnRef::Attribute(Scope::Instrumentation, key) => self.scope_column(ResourceField::Attribute {
                 number: SCOPE_ATTRIBUTES,
@@ -107,10 +117,7 @@ impl<'a> TableChunk<'a> {
             }]
         };
         match column {
-            ColumnRef::Name => all(Values::Dict {
-                ids: table.name(),
-                dict: table.names().view(),
-            }),
+            ColumnRef::Name => all(table.name()),
             ColumnRef::Start => all(Values::Int(zerocopy::transmute_ref!(table.start_unix_nanos()))),
             ColumnRef::Duration => all(Values::Int(table.duration_nanos())),
             ColumnRef::SpanId => all(Values::Fixed8(table.span_id())),
@@ -121,19 +128,17 @@ impl<'a> TableChunk<'a> {
                     _ => table.status_message(),
                 };
                 let values = Values::Bytes {
-                    offsets: text.offsets(),
-                    bytes: text.bytes(),
+                    offsets: text.offsets,
+                    bytes: text.bytes,
                 };
                 vec![ColumnView {
-                    rows: Rows::Sparse(text.rows()),
+                    rows: Rows::Sparse(text.rows),
                     values,
                 }]
             }
             ColumnRef::Attribute(Scope::Span, key) => {
-                let columns = VALUE_TYPES
-                    .iter()
-                    .filter_map(|kind| table.attribute(key.as_bytes(), *kind));
-                columns.map(|column| column.view()).collect()
+                let column = |kind: &ValueType| table.attribute(key.as_bytes(), *kind);
+                VALUE_TYPES.iter().filter_map(column).collect()
             }
             _ => Vec::new(),
         }
@@ -154,19 +159,16 @@ impl<'a> TableChunk<'a> {
     }
 }
 
-fn raw_rows(column: &model::table::SparseBytes) -> RawRows<'_> {
-    RawRows {
-        rows: column.rows(),
-        offsets: column.offsets(),
-        bytes: column.bytes(),
-    }
+/// The blobs of a table's resources or scopes.
+fn interned(blobs: DictView<'_>) -> impl Iterator<Item = &[u8]> {
+    (0..blobs.len()).map(move |id| blob(blobs, id))
 }
 
-fn interned(interner: &model::table::Interner) -> impl Iterator<Item = &[u8]> {
-    let DictView::Bytes { offsets, bytes } = interner.view() else {
+pub(crate) fn blob(blobs: DictView<'_>, id: usize) -> &[u8] {
+    let DictView::Bytes { offsets, bytes } = blobs else {
         unreachable!("an interner's dictionary holds bytes")
     };
-    (0..interner.len()).map(move |id| model::column::slice_at(offsets, bytes, id))
+    model::column::slice_at(offsets, bytes, id)
 }
 
 /// The error for bytes that passed ingest and are malformed now: the log or a block is damaged.
@@ -180,13 +182,13 @@ pub(crate) fn corrupt(what: &str, error: Malformed) -> query::Error {
 
 impl Chunk for TableChunk<'_> {
     fn row_count(&self) -> usize {
-        self.table.len()
+        self.table.extent().rows
     }
 
     fn time_range(&self) -> TimeRange {
         TimeRange {
-            start_unix_nanos: self.table.min_start_unix_nanos(),
-            end_unix_nanos: self.table.max_end_unix_nanos(),
+            start_unix_nanos: self.table.extent().min_start_unix_nanos,
+            end_unix_nanos: self.table.extent().max_end_unix_nanos,
         }
     }
 
@@ -210,7 +212,7 @@ impl Chunk for TableChunk<'_> {
         let dict = |key: &Arc<str>| Ok(Some(Arc::new(Dict::Values(self.resource_values(key)?))));
         let values: Result<_, Malformed> = keys.iter().map(dict).collect();
         Ok(Some(Resources {
-            ids: self.table.resource().to_vec(),
+            ids: self.table.resource().into_owned(),
             values: values.map_err(|error| corrupt("live spans", error))?,
         }))
     }
@@ -218,40 +220,36 @@ impl Chunk for TableChunk<'_> {
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         match (column, value) {
             (ColumnRef::Unfinished, _) => self.may_add_to_spans(),
-            (ColumnRef::Links, _) => !self.table.links().rows().is_empty(),
-            (ColumnRef::Name, Static::Str(text)) => self.table.names().find(text.as_bytes()).is_some(),
+            (ColumnRef::Links, _) => !self.table.links().rows.is_empty(),
+            (ColumnRef::Name, Static::Str(text)) => self.table.has_name(text.as_bytes()),
             (ColumnRef::TraceId, Static::Str(text)) => {
-                model::TraceId::parse_hex(text).is_none_or(|id| self.table.find_trace(&id).is_some())
+                TraceId::parse_hex(text).is_none_or(|id| self.table.find_trace(&id).is_some())
             }
             _ => true,
         }
     }
 
-    fn may_hold_any(&self, traces: &[model::TraceId]) -> bool {
+    fn may_hold_any(&self, traces: &[TraceId]) -> bool {
         traces.iter().any(|trace| self.table.find_trace(trace).is_some())
     }
 
     fn may_add_to_spans(&self) -> bool {
-        !self.table.unfinished_rows().is_empty()
+        self.table.unfinished_rows().len() > 0
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let keys = match scope {
-            Scope::Span => nested::tail_keys(raw_rows(self.table.tail())).map(|mut keys| {
-                let columns = self
-                    .table
-                    .attributes()
-                    .iter()
-                    .filter(|column| !column.rows().is_empty());
-                keys.extend(columns.filter_map(|column| std::str::from_utf8(column.key()).ok().map(Arc::from)));
+            Scope::Span => nested::tail_keys(self.table.tail()).map(|mut keys| {
+                let of_columns = self.table.attribute_keys();
+                keys.extend(of_columns.filter_map(|key| std::str::from_utf8(key).ok().map(Arc::from)));
                 keys.sort_unstable();
                 keys.dedup();
                 keys
             }),
             Scope::Resource => nested::resource_keys(interned(self.table.resources()), RESOURCE_ATTRIBUTES),
             Scope::Instrumentation => nested::resource_keys(interned(self.table.scopes()), SCOPE_ATTRIBUTES),
-            Scope::Event => nested::nested_keys(raw_rows(self.table.events()), Nested::Events),
-            Scope::Link => nested::nested_keys(raw_rows(self.table.links()), Nested::Links),
+            Scope::Event => nested::nested_keys(self.table.events(), Nested::Events),
+            Scope::Link => nested::nested_keys(self.table.links(), Nested::Links),
         };
         keys.map_err(|error| corrupt("live spans", error))
     }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use query::Inspected;
 use query::budget::Budget;
 use query::source::Chunk;
+use seeded_bugs::SeededBug;
 use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
@@ -62,7 +63,7 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// One thread's partial result.
     type Part: Default + Send;
 
-    /// Whether the parts of a span have to be one row.
+    /// Whether the parts and copies of a span have to be one row.
     const FOLDS_PARTS: bool = true;
 
     /// Whether the job can no longer change the result.
@@ -202,6 +203,7 @@ pub(crate) async fn run<W: ScanOperator>(
     jobs: Vec<Job>,
     stats: &mut ScanStats,
 ) -> Result<()> {
+    context.scheduler.before_scan().await;
     stats.jobs = stats.jobs.saturating_add(u32::try_from(jobs.len()).unwrap_or(u32::MAX));
     let count = context.threads.max(1).min(jobs.len());
     let pending = PendingJobs::new(jobs.len());
@@ -423,12 +425,13 @@ impl<W: ScanOperator> Shared<W> {
         match job {
             Job::Live(chunk) => {
                 slot.take();
-                let table = chunk.table();
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
-                let (input, budget) = (InputChunk::Table(TableChunk::new(&table)), &self.context.budget);
+                let budget = &self.context.budget;
                 let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
-                let outcome = hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit);
-                drop(table);
+                let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
+                    let input = InputChunk::Table(TableChunk::from(table));
+                    hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit)
+                });
                 slot.release();
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
                     cost.inspected = inspected;
@@ -497,7 +500,8 @@ impl<W: ScanOperator> Shared<W> {
                 }
             }
             Job::Join { traces, places, .. } => {
-                let is_own = |trace: &TraceId| !self.snapshot.scanned.claimed.contains(trace);
+                let Snapshot { scanned, hidden, .. } = &*self.snapshot;
+                let is_own = |trace: &TraceId| !scanned.claimed.contains(trace) && hidden.binary_search(trace).is_err();
                 let traces: &Vec<TraceId> = &traces.iter().copied().filter(is_own).collect();
                 if traces.is_empty() {
                     return Ok(cost);

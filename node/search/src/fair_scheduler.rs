@@ -15,8 +15,8 @@
 //! time of the active tenants, so its past neither helps nor harms it.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
 
@@ -39,7 +39,12 @@ pub struct FairScheduler {
     clock: Arc<dyn Clock>,
     at_once: usize,
     state: Mutex<State>,
+    scan_delay: OnceLock<ScanDelay>,
 }
+
+/// Draws the time that a query waits before a scan. The simulation, in which computing takes no time, lets spans arrive,
+/// flush and merge between the scans of a query that way.
+pub type ScanDelay = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 impl std::fmt::Debug for FairScheduler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -150,6 +155,22 @@ impl State {
 }
 
 impl FairScheduler {
+    pub fn delay_scans(&self, delay: ScanDelay) {
+        self.scan_delay.get_or_init(|| delay);
+    }
+
+    /// Returns at once outside the simulation.
+    pub(crate) async fn before_scan(&self) {
+        if let Some(delay) = self
+            .scan_delay
+            .get()
+            .map(|draw| draw())
+            .filter(|delay| !delay.is_zero())
+        {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
     /// A scheduler with `at_once` CPU slots, at least one.
     pub fn new(at_once: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
         Self::on(None, at_once, clock)
@@ -164,6 +185,7 @@ impl FairScheduler {
             clock,
             at_once: at_once.max(1),
             state: Mutex::default(),
+            scan_delay: OnceLock::new(),
         })
     }
 

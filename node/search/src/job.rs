@@ -8,13 +8,13 @@ use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TraceId};
 use query::source::{Chunk as _, TimeRange};
 use shard::blocks::OpenBlock;
-use shard::head::HeadChunk;
+use shard::head::LiveTable;
 
 use crate::chunk::row_group::{FetchContext, RowGroupChunk};
 
 #[derive(Debug)]
 pub(crate) enum Job {
-    Live(Arc<HeadChunk>),
+    Live(LiveTable),
     RowGroup {
         block: Arc<OpenBlock>,
         group: usize,
@@ -38,7 +38,7 @@ impl Job {
     /// An upper bound on the start times of the job's spans and traces.
     pub(crate) fn latest_start(&self) -> u64 {
         match self {
-            Self::Live(chunk) => chunk.table().max_end_unix_nanos(),
+            Self::Live(chunk) => chunk.extent().max_end_unix_nanos,
             Self::RowGroup { block, group, .. } => block
                 .index()
                 .fences()
@@ -52,7 +52,7 @@ impl Job {
     /// Whether spans of the job may start in `window`.
     pub(crate) fn may_start_in(&self, window: TimeRange) -> bool {
         let earliest = match self {
-            Self::Live(chunk) => chunk.table().min_start_unix_nanos(),
+            Self::Live(chunk) => chunk.extent().min_start_unix_nanos,
             Self::RowGroup { block, group, .. } => {
                 block.index().fences().get(*group).map_or(0, |fence| fence.min_start)
             }

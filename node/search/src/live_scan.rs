@@ -12,11 +12,13 @@
 //! | the query | the leader | the coordinating node |
 //! |---|---|---|
 //! | joins traces | evaluates each live trace whole, and *claims* those that may also be in blocks | treats claimed traces as split, and never joins them |
-//! | counts each span once | counts the live spans of which no block has a copy | counts the blocks |
+//! | counts each span once | the same, but claims only the traces of which a span has a copy in a block | the same |
 //! | ignores duplicates | scans its tails | scans the blocks |
 //!
 //! Both sides need the same watermarks, not the same revision of the catalog: merges do not change which spans are in
 //! blocks. [`crate::live_worker`] is the leader's side.
+//!
+//! A query of several steps has each leader keep the snapshot of its first step for the later ones ([`Pin`]).
 //!
 //! Out of scope: finding and confirming the leaders, transport (`server`).
 
@@ -34,6 +36,31 @@ use crate::remote_plan::{Hidden, RemotePlan};
 use crate::stats::ScanStats;
 
 const FORMAT: u8 = 1;
+/// From feature level 3 on, a request may begin with one of these bytes and the id of a pin.
+const TAKE_PIN: u8 = 2;
+const USE_PIN: u8 = 3;
+const RELEASE_PIN: u8 = 4;
+
+/// A leader's snapshot that several steps of one query read. The coordinating node draws its id at random.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pin {
+    /// The leader keeps the snapshot of this request.
+    Take(u64),
+    /// The leader scans the snapshot that it has kept, and declines if it no longer has it.
+    Use(u64),
+}
+
+impl Pin {
+    /// The message that lets a leader drop a snapshot. Its response is [`LiveScanResponse::Declined`].
+    pub fn encode_release(id: u64) -> Bytes {
+        query::codec::encode(&(RELEASE_PIN, id)).into()
+    }
+
+    /// The id in such a message; `None` for any other.
+    pub fn decode_release(bytes: &[u8]) -> Option<u64> {
+        query::codec::decode(bytes.strip_prefix(&[RELEASE_PIN])?).ok()
+    }
+}
 
 /// The live spans that one node is to scan.
 #[derive(Debug, Clone)]
@@ -48,6 +75,8 @@ pub struct LiveScanRequest {
     pub limits: Limits,
     pub hidden: Hidden,
     pub plan: RemotePlan,
+    /// `None` for a query of one step.
+    pub pin: Option<Pin>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -77,7 +106,12 @@ pub struct LiveResult {
 
 impl LiveScanRequest {
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![FORMAT];
+        let mut out = Vec::new();
+        match self.pin {
+            Some(Pin::Take(id)) => (TAKE_PIN, id).write(&mut out),
+            Some(Pin::Use(id)) => (USE_PIN, id).write(&mut out),
+            None => out.push(FORMAT),
+        }
         self.tenant.as_str().to_owned().write(&mut out);
         (self.ring_index.0, self.needs_majority).write(&mut out);
         let generations = self.generations.iter();
@@ -89,8 +123,14 @@ impl LiveScanRequest {
         out.into()
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let from = &mut bytes.strip_prefix(&[FORMAT]).ok_or(Malformed)?;
+    pub fn decode(mut bytes: &[u8]) -> Result<Self, Malformed> {
+        let from = &mut bytes;
+        let pin = match u8::read(from)? {
+            FORMAT => None,
+            TAKE_PIN => Some(Pin::Take(Codec::read(from)?)),
+            USE_PIN => Some(Pin::Use(Codec::read(from)?)),
+            _ => return Err(Malformed),
+        };
         let tenant = TenantId::new(&String::read(from)?).map_err(|_| Malformed)?;
         let (ring_index, needs_majority) = Codec::read(from)?;
         let generations = Vec::<((u32, u64), u64)>::read(from)?.into_iter();
@@ -106,6 +146,7 @@ impl LiveScanRequest {
             limits: Codec::read(from)?,
             hidden: Codec::read(from)?,
             plan: Codec::read(from)?,
+            pin,
         };
         from.is_empty().then_some(request).ok_or(Malformed)
     }

@@ -12,16 +12,19 @@ use model::TraceId;
 use query::codec::{WithComparisons, encode};
 use query::source::TimeRange;
 use query::tags::{TagNames, TagValues};
+use seeded_bugs::SeededBug;
 
-use self::shared_traces::{Reach, shared_with_blocks};
+use self::shared_traces::shared_with_blocks;
 use crate::context::QueryContext;
+use crate::copies::CopyFinder;
 use crate::error::Result;
 use crate::live_scan::LiveResult;
 use crate::remote_plan::RemotePlan;
+use crate::scan_plan::{SplitTraceHandling, report};
 use crate::select::{Rules, Target};
 use crate::snapshot::Snapshot;
 use crate::stats::ScanStats;
-use crate::{compare, metrics_query, parts, search, select, tags, trace};
+use crate::{compare, metrics_query, search, select, tags, trace};
 
 /// Evaluates `plan` for the traces in the snapshot's tails.
 ///
@@ -31,29 +34,32 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
         has_spans: snapshot.has_live_spans(),
         ..LiveResult::default()
     };
-    let joins = match plan {
-        RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
-            plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(&snapshot, None, context).await)
-        }
-        _ => false,
-    };
+    let split_handling = split_handling(&snapshot, plan, context, &mut result.stats).await?;
     if let Some(mut traces) = plan.only_traces() {
         traces.retain(|trace| snapshot.is_in_ranges(trace));
         result.claimed = traces;
-    } else if let Some((window, reach)) = reach(plan, joins) {
-        let shared = shared_with_blocks(&snapshot, window, reach, context, &mut result.stats.missing).await;
-        result.stats.jobs += result.stats.missing.len() as u32;
-        if reach == Reach::WholeTraces {
-            result.claimed.clone_from(&shared.traces);
-            let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
-            result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
-        }
+    } else if let Some(window) = joined_window(plan, &split_handling) {
+        let only = match &split_handling {
+            SplitTraceHandling::JoinOnly(traces) => Some(&**traces),
+            SplitTraceHandling::Join | SplitTraceHandling::Ignore => None,
+        };
+        let mut missing = Vec::new();
+        let shared = shared_with_blocks(&snapshot, window, only, context, &mut missing).await;
+        report(missing, &mut result.stats);
+        result.claimed.clone_from(&shared.traces);
+        let starts = shared.blocks.iter().map(|record| record.min_unix_nanos);
+        result.claimed_from_unix_nanos = starts.min().unwrap_or(u64::MAX);
         snapshot.view = Arc::new(snapshot.view.only(&shared.blocks));
         snapshot.only_in_blocks = Some(shared.traces.into());
     } else {
         snapshot.view = Arc::default();
     }
-    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, joins, context).await?;
+    for table in snapshot.tails.iter_mut().flat_map(|(_, tail)| &mut tail.chunks) {
+        *table = table
+            .grown_by(SeededBug::ClaimsBeforeLaterSpans)
+            .grown_by(SeededBug::JoinsUnclaimed);
+    }
+    let (found, stats) = evaluate(&Arc::new(snapshot), plan, &result.claimed, split_handling, context).await?;
     result.found = found.into();
     // The coordinating node counts the blocks.
     result.stats.add(ScanStats {
@@ -65,16 +71,34 @@ pub async fn run(mut snapshot: Snapshot, plan: &RemotePlan, context: &QueryConte
     Ok(result)
 }
 
-/// The plan's window and the parts of live traces that it needs from blocks; `None` if it needs none. `joins` applies to metrics.
-fn reach(plan: &RemotePlan, joins: bool) -> Option<(TimeRange, Reach)> {
+/// The split traces that a metrics plan joins. Other plans choose for themselves.
+async fn split_handling(
+    snapshot: &Snapshot,
+    plan: &RemotePlan,
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) -> Result<SplitTraceHandling> {
+    let (metrics, snapshot) = match plan {
+        RemotePlan::Metrics(metrics) if metrics.only_traces().is_none() => (metrics, snapshot),
+        RemotePlan::LiveMetrics(metrics) => (metrics, &snapshot.without_blocks()),
+        _ => return Ok(SplitTraceHandling::Join),
+    };
+    if metrics_query::joins_all(snapshot, metrics, None, context).await {
+        return Ok(SplitTraceHandling::Join);
+    }
+    let copies = CopyFinder::new(snapshot, plan.window(), context);
+    Ok(SplitTraceHandling::JoinOnly(Arc::new(copies.of_tails(stats).await?)))
+}
+
+/// The window of a plan that joins live traces with their spans in blocks.
+fn joined_window(plan: &RemotePlan, split_handling: &SplitTraceHandling) -> Option<TimeRange> {
     match plan {
-        RemotePlan::Search(plan) => Some((plan.window(), Reach::WholeTraces)),
-        RemotePlan::Metrics(plan) if joins => Some((plan.intervals().window(), Reach::WholeTraces)),
-        RemotePlan::Metrics(plan) => Some((plan.intervals().window(), Reach::Duplicates)),
-        RemotePlan::Requests(scan, _) => Some((scan.window, Reach::WholeTraces)),
+        _ if matches!(split_handling, SplitTraceHandling::JoinOnly(traces) if traces.is_empty()) => None,
+        RemotePlan::Search(_) | RemotePlan::Metrics(_) => Some(plan.window()),
+        RemotePlan::Requests(scan, _) => Some(scan.window),
         RemotePlan::Select(selection) => {
             let window = selection.blocks.unwrap_or(TimeRange::ALWAYS);
-            Rules::from(selection).joins().then_some((window, Reach::WholeTraces))
+            Rules::from(selection).joins().then_some(window)
         }
         RemotePlan::LiveMetrics(_)
         | RemotePlan::Lookup(..)
@@ -90,7 +114,7 @@ async fn evaluate(
     snapshot: &Arc<Snapshot>,
     plan: &RemotePlan,
     claimed: &[TraceId],
-    joins: bool,
+    split_handling: SplitTraceHandling,
     context: &QueryContext,
 ) -> Result<(Vec<u8>, ScanStats)> {
     // Encoding thousands of series or requests is too slow for the async runtime.
@@ -112,7 +136,10 @@ async fn evaluate(
         RemotePlan::Metrics(plan) | RemotePlan::LiveMetrics(plan) => {
             let answer = match plan.only_traces() {
                 Some(_) => metrics_query::look_up(snapshot, plan, claimed, context).await?,
-                None => metrics_query::scan_window(snapshot, plan, joins, context, None).await?,
+                None => {
+                    metrics_query::scan_window(snapshot, plan, split_handling, ScanStats::default(), context, None)
+                        .await?
+                }
             };
             (encoded!(WithComparisons(answer.partial)), answer.stats)
         }

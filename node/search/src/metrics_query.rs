@@ -1,21 +1,21 @@
 //! Executes TraceQL metrics queries over every chunk of a snapshot.
 //!
-//! Each thread aggregates its own chunks; the partial aggregates are merged at the end, in any order. If the plan needs
-//! whole traces, split traces are left out of the chunks, joined and aggregated once. Otherwise their spans are
-//! deduplicated by id, because a span that was resent after its first copy was flushed is stored twice.
+//! Each thread aggregates its own chunks; the partial aggregates are merged at the end, in any order. Split traces are left
+//! out of the chunks, joined and aggregated once: all of them if the plan needs whole traces or spans lie in parts, and
+//! otherwise only those with copies of a span ([`crate::copies`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hashbrown::HashSet;
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::codec::{WithComparisons, decode};
-use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, SpanKey, metrics_chunk, metrics_chunk_joining};
-use query::source::Chunk;
+use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_joining};
+use query::source::{Chunk, TimeRange};
 
 use crate::context::QueryContext;
+use crate::copies::CopyFinder;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
@@ -45,46 +45,10 @@ struct MetricsScan {
     plan: Arc<MetricsPlan>,
     split_handling: SplitTraceHandling,
     stages: Stages,
-    /// Spans that were counted and may have a duplicate in another chunk.
-    seen: Mutex<Counted>,
     sums: Mutex<Sums>,
     observer: Option<MetricsObserver>,
     /// See [`measure_sample`]; empty in any other scan.
     weights: BTreeMap<BlockId, u64>,
-}
-
-/// A [`SpanKey`] as integers, which hash and compare four times as fast as bytes.
-type Packed = (u128, u64, i64);
-
-#[derive(Default)]
-struct Counted {
-    spans: HashSet<Packed>,
-    /// Traces in which a duplicate span was found.
-    duplicates: HashSet<TraceId>,
-    /// Bytes charged to the budget.
-    held: usize,
-}
-
-impl Counted {
-    /// Returns for each span whether it is new.
-    fn insert_all(&mut self, spans: &[SpanKey]) -> Vec<bool> {
-        let mut is_new = |(trace, span, kind): &SpanKey| {
-            let packed = (trace.to_u128(), u64::from_be_bytes(span.0), *kind);
-            let is_new = self.spans.insert(packed);
-            if !is_new {
-                self.duplicates.insert(*trace);
-            }
-            is_new
-        };
-        spans.iter().map(&mut is_new).collect()
-    }
-
-    /// Bytes allocated since the last call.
-    fn growth(&mut self) -> usize {
-        let before = self.held;
-        self.held = self.spans.allocation_size();
-        self.held - before
-    }
 }
 
 struct Sums {
@@ -118,11 +82,28 @@ pub async fn measure(
     if let Some(traces) = plan.only_traces() {
         return look_up(snapshot, plan, traces, context).await;
     }
-    let window = Some(plan.intervals().window());
-    let joins = plan.needs_whole_trace()
-        || !snapshot.scanned.claimed.is_empty()
-        || (plan.reads_parts() && parts::may_be_apart(snapshot, window, context).await);
-    scan_window(snapshot, plan, joins, context, observer).await
+    let (window, mut stats) = (plan.intervals().window(), ScanStats::default());
+    let split_handling = match joins_all(snapshot, plan, Some(window), context).await {
+        true => SplitTraceHandling::Join,
+        false => {
+            let copies = CopyFinder::new(snapshot, window, context);
+            let mut traces = copies.of_tails(&mut stats).await?;
+            traces.extend(copies.of_blocks(plan.collects(), &mut stats).await?);
+            traces.retain(|trace| !snapshot.scanned.claimed.contains(trace));
+            SplitTraceHandling::JoinOnly(Arc::new(traces))
+        }
+    };
+    scan_window(snapshot, plan, split_handling, stats, context, observer).await
+}
+
+/// Whether the plan has to join every split trace. A leader passes no window.
+pub(crate) async fn joins_all(
+    snapshot: &Snapshot,
+    plan: &MetricsPlan,
+    window: Option<TimeRange>,
+    context: &QueryContext,
+) -> bool {
+    plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(snapshot, window, context).await)
 }
 
 /// Evaluates only `traces`, which are looked up by id.
@@ -142,57 +123,27 @@ pub(crate) async fn look_up(
     Ok(scan.answer(stats))
 }
 
-/// Scans the plan's window. With `joins`, split traces are joined; otherwise their spans are deduplicated.
+/// Scans the plan's window, and adds its cost to `stats`.
 pub(crate) async fn scan_window(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
-    joins: bool,
+    split_handling: SplitTraceHandling,
+    mut stats: ScanStats,
     context: &QueryContext,
     observer: Option<MetricsObserver>,
 ) -> Result<MetricsAnswer> {
-    let split_handling = match joins {
-        true => SplitTraceHandling::Join,
-        false => SplitTraceHandling::Deduplicate,
-    };
     let window = plan.intervals().window();
-    let mut stats = ScanStats::default();
-    let scan = Arc::new(MetricsScan::new(plan, split_handling, observer));
+    let scan = Arc::new(MetricsScan::new(plan, split_handling.clone(), observer));
     let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
-    // A leader that scans for another node reads blocks only to learn which live spans are copies.
-    let counts_blocks = snapshot.only_in_blocks.is_none() || split_handling == SplitTraceHandling::Join;
-    let mut tails = None;
     scan.merge_scanned(snapshot, context, &mut stats).await?;
-    while let Some((mut jobs, stage)) = planner.next(&mut stats).await {
-        if !counts_blocks && stage.number == 0 {
-            let live: Vec<Job> = jobs.extract_if(.., |job| job.home().is_none()).collect();
-            tails = Some((live, stage.split.clone()));
-        }
+    while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
         planner.check_projected_bytes(&context.budget)?;
     }
-    if let Some((jobs, split)) = tails {
-        scan.discard_sums(&context.budget);
-        stats.inspected = query::Inspected::default();
-        scan.stages.enter(Stage {
-            split,
-            ..Stage::default()
-        });
-        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
-    }
-    let compared = std::mem::take(&mut planner.compared);
     let jobs = scan.joins(context.scheduler.at_once());
     if !jobs.is_empty() {
         executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
-    }
-    let seen = std::mem::take(&mut *scan.seen.lock());
-    context.budget.release(seen.held);
-    let saw_all_rows = snapshot.hidden.is_empty() && snapshot.only_in_blocks.is_none();
-    if stats.missing.is_empty() && stats.row_groups_skipped == 0 && saw_all_rows {
-        context
-            .caches
-            .shared_traces
-            .record_duplicates(&compared, |trace| seen.duplicates.contains(trace));
     }
     stats
         .missing
@@ -206,16 +157,12 @@ pub(crate) async fn measure_live(
     plan: &Arc<MetricsPlan>,
     context: &QueryContext,
 ) -> Result<MetricsAnswer> {
-    let live = Arc::new(Snapshot {
-        view: Arc::default(),
-        ..snapshot.clone()
-    });
+    let live = Arc::new(snapshot.without_blocks());
     let local_context = QueryContext {
         scanners: None,
         ..context.clone()
     };
-    let joins = plan.needs_whole_trace() || (plan.reads_parts() && parts::may_be_apart(&live, None, context).await);
-    scan_window(&live, plan, joins, &local_context, None).await
+    measure(&live, plan, &local_context, None).await
 }
 
 /// Aggregates some row groups of each block, and counts their spans with the block's fixed-point weight. Each row group
@@ -246,7 +193,6 @@ pub(crate) async fn measure_row_groups(
     context: &QueryContext,
     stats: &mut ScanStats,
 ) -> Result<remote_scan::RemoteMatches> {
-    // Row groups with possible duplicates are never sent, so no deduplication is needed here.
     let split_handling = match plan.needs_whole_trace() || !split.is_empty() {
         true => SplitTraceHandling::Join,
         false => SplitTraceHandling::Ignore,
@@ -287,7 +233,6 @@ impl MetricsScan {
             plan: Arc::clone(plan),
             split_handling,
             stages: Stages::default(),
-            seen: Mutex::default(),
             sums: Mutex::new(Sums {
                 partial: MetricsPartial::new(plan),
                 held: 0,
@@ -323,22 +268,13 @@ impl MetricsScan {
         }
     }
 
-    fn discard_sums(&self, budget: &Budget) {
-        let mut sums = self.sums.lock();
-        sums.partial = MetricsPartial::new(&self.plan);
-        budget.release(std::mem::take(&mut sums.held));
-    }
-
-    /// Whether the job's chunk may hold traces that have to be joined or deduplicated.
+    /// Whether the job's chunk may hold traces that have to be joined.
     fn has_split(&self, job: &Job) -> bool {
         let split = &self.stages.current().split;
-        match (job, self.split_handling) {
+        match (job, &self.split_handling) {
             (Job::Trace(_) | Job::Join { .. }, _) | (_, SplitTraceHandling::Ignore) => false,
-            (_, SplitTraceHandling::Join) => job.outside().is_some() || !split.is_empty(),
-            (Job::RowGroup { block, group, id, .. }, SplitTraceHandling::Deduplicate) => {
-                split.has_duplicate_candidates(*id, Some((block, *group)))
-            }
-            (Job::Live(_), SplitTraceHandling::Deduplicate) => split.has_duplicate_candidates(None, None),
+            (Job::RowGroup { block, group, .. }, SplitTraceHandling::JoinOnly(_)) => split.may_be_in(block, *group),
+            _ => job.outside().is_some() || !split.is_empty(),
         }
     }
 
@@ -346,7 +282,14 @@ impl MetricsScan {
     /// groups.
     fn joins(&self, at_once: usize) -> Vec<Job> {
         let mut by_stage: BTreeMap<usize, Vec<(TraceId, StageRange)>> = BTreeMap::new();
-        for (trace, stages) in std::mem::take(&mut self.sums.lock().joins) {
+        let mut joins = std::mem::take(&mut self.sums.lock().joins);
+        if let SplitTraceHandling::JoinOnly(traces) = &self.split_handling {
+            // Two copies may match together where neither does alone, so no filter selects among these traces.
+            let mut all = StageRange::of(0);
+            all.add(StageRange::of(self.stages.current().number));
+            joins = traces.iter().map(|trace| (*trace, all)).collect();
+        }
+        for (trace, stages) in joins {
             by_stage.entry(stages.first()).or_default().push((trace, stages));
         }
         let jobs = by_stage.into_values().flat_map(|traces| {
@@ -399,24 +342,14 @@ impl ScanOperator for MetricsScan {
         }
         let stage = self.stages.current();
         let elsewhere = Elsewhere {
-            is_split: &|trace| match self.split_handling {
-                SplitTraceHandling::Join => stage.may_be_split(trace, job),
-                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => {
-                    stage.split.may_have_duplicates(trace, home)
-                }
-            },
-            are_first: &|spans| self.seen.lock().insert_all(spans),
+            is_split: &|trace| stage.may_be_split(trace, job),
+            // Never called: split traces are joined.
+            are_first: &|_| Vec::new(),
         };
-        let measure = match self.split_handling {
-            SplitTraceHandling::Join => metrics_chunk_joining,
-            SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => metrics_chunk,
-        };
-        let mut found = measure(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        let mut found = metrics_chunk_joining(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
         if let Some(weight) = home.and_then(|block| self.weights.get(&block)) {
             found.partial.scale(*weight);
         }
-        let grown = self.seen.lock().growth();
-        budget.hold(grown)?;
         part.joins
             .extend(found.split.iter().map(|candidate| candidate.trace_id));
         part.add(found.partial, found.held_bytes, budget)?;
@@ -438,7 +371,7 @@ impl ScanOperator for MetricsScan {
     fn runs_remotely(&self) -> bool {
         self.weights.is_empty()
             && self.plan.listed_spans() <= remote_scan::LISTED_SPANS_MAX
-            && (self.split_handling != SplitTraceHandling::Join || self.stages.current().split.is_listed())
+            && self.stages.current().split.is_listed()
     }
 
     fn runs_on_earlier_releases(&self) -> bool {
@@ -447,10 +380,10 @@ impl ScanOperator for MetricsScan {
     }
 
     fn may_run_remotely(&self, job: &Job) -> bool {
-        match (job, self.split_handling) {
-            // A possibly duplicated span must be counted on the node that sees both copies.
-            (Job::RowGroup { .. }, SplitTraceHandling::Deduplicate) => !self.has_split(job),
-            _ => job.outside().is_none(),
+        match self.split_handling {
+            // Version 0.1 would count the split traces of such a plan.
+            SplitTraceHandling::JoinOnly(_) => !self.has_split(job),
+            SplitTraceHandling::Join | SplitTraceHandling::Ignore => job.outside().is_none(),
         }
     }
 
@@ -460,7 +393,7 @@ impl ScanOperator for MetricsScan {
             floor: None,
             split: match self.split_handling {
                 SplitTraceHandling::Join => self.stages.current().split.listed_for(blocks)?,
-                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => Vec::new(),
+                SplitTraceHandling::JoinOnly(_) | SplitTraceHandling::Ignore => Vec::new(),
             },
         })
     }
@@ -484,12 +417,13 @@ impl ScanOperator for MetricsScan {
         if let Some(observer) = &self.observer {
             let ScanProgress { stats, horizon } = progress();
             let partial = self.sums.lock().partial.clone();
-            let unfinished_to = match self.split_handling {
-                SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => {
-                    horizon.max(self.stages.current().later)
-                }
+            let unfinished_to = match &self.split_handling {
                 // Traces that are still to be joined may have any start time.
                 SplitTraceHandling::Join => Some(u64::MAX),
+                SplitTraceHandling::JoinOnly(traces) if !traces.is_empty() => Some(u64::MAX),
+                SplitTraceHandling::JoinOnly(_) | SplitTraceHandling::Ignore => {
+                    horizon.max(self.stages.current().later)
+                }
             };
             observer.show(MetricsAnswer {
                 partial,

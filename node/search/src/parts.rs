@@ -1,7 +1,7 @@
 //! Decides whether a metrics query has to join split traces, because parts of their spans may lie in different chunks.
 //!
-//! The decision holds for a whole scan of one node. A leader that joins claims its traces, and the coordinating node then joins
-//! too; a leader that does not has no parts among its traces, so its counts are the same either way.
+//! The decision holds for a whole scan of one node. A leader that joins claims its traces, and the coordinating node leaves
+//! them out; a leader that does not has no parts among its traces, so its counts are the same either way.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>,
     for (_, part) in tail_parts(snapshot) {
         live.add_all(&part.times());
         let has_parts = match part {
-            TailPart::Live(chunk) => !chunk.table().unfinished_rows().is_empty(),
+            TailPart::Live(chunk) => chunk.read(|table| table.unfinished_rows().len() > 0),
             TailPart::Spooled(block, section) => {
                 let opened = context.blocks.open_spooled(block, section).await;
                 opened.is_ok_and(|block| block.index().may_add_to_spans())

@@ -22,12 +22,12 @@ use query::budget::Budget;
 use query::source::TimeRange;
 use shard::blocks::{Blocks, OpenBlock};
 
-use crate::caches::shared_traces::{FilteredBlock, Pair, SharedTraces, pair};
+use crate::caches::shared_traces::{FilteredBlock, SharedTraces};
 use crate::context::QueryContext;
 use crate::error::{chain, unreadable};
 use crate::job::{Job, JoinedPlaces, OutsideParts, row_group_jobs};
 use crate::snapshot::Snapshot;
-use crate::split_set::{DuplicateCandidates, SplitSet};
+use crate::split_set::SplitSet;
 use crate::stage::Stage;
 use crate::stats::ScanStats;
 use crate::tail_parts::{TailPart, shared_by_parts, shared_with_blocks, tail_parts};
@@ -40,12 +40,12 @@ const STAGE_BYTES: u64 = 2 << 30;
 const STAGE_BLOCKS_MAX: usize = 1024;
 
 /// How a query treats split traces, whose spans lie in several chunks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SplitTraceHandling {
     /// The parts of each trace are joined.
     Join,
-    /// Chunks are scanned independently, but a span stored in two of them counts once.
-    Deduplicate,
+    /// Only these traces are joined, within the window: those with copies of a span ([`crate::copies`]).
+    JoinOnly(Arc<HashSet<TraceId>>),
     /// Chunks are scanned independently, for queries whose result is not changed by duplicates.
     Ignore,
 }
@@ -72,9 +72,6 @@ pub(crate) struct ScanPlanner<'a> {
     split_tails: HashSet<TraceId>,
     /// Blocks outside the window of which at least one row group was scanned.
     scanned_outside: HashSet<BlockId>,
-    /// With [`SplitTraceHandling::Deduplicate`]: pairs of blocks that lie wholly in the window, so that the query
-    /// compares all spans of their shared traces.
-    pub(crate) compared: Vec<Pair>,
 }
 
 impl<'a> ScanPlanner<'a> {
@@ -104,7 +101,6 @@ impl<'a> ScanPlanner<'a> {
             scanned_spooled: None,
             split_tails: HashSet::new(),
             scanned_outside: HashSet::new(),
-            compared: Vec::new(),
             checks_all_neighbours: false,
         }
     }
@@ -118,7 +114,7 @@ impl<'a> ScanPlanner<'a> {
             return None;
         }
         let mut missing = Vec::new();
-        let inside = self.open(records, &mut missing).await;
+        let inside = open_blocks(self.snapshot, self.blocks, records, &mut missing).await;
         let mut jobs: Vec<Job> = Vec::new();
         for (record, block) in &inside {
             jobs.extend(row_group_jobs(block, Some(record.id), 0..block.index().fences().len()));
@@ -135,9 +131,18 @@ impl<'a> ScanPlanner<'a> {
                 None => self.add_tails(&mut jobs, &mut missing).await,
             };
         }
-        match self.split_handling {
+        match &self.split_handling {
             SplitTraceHandling::Ignore => {}
-            SplitTraceHandling::Deduplicate => stage.split = self.duplicate_candidates(&inside, &mut missing).await,
+            SplitTraceHandling::JoinOnly(traces) => {
+                stage.split = SplitSet {
+                    listed: Arc::clone(traces),
+                    claimed: self.claimed(&inside),
+                    scanned: inside.iter().map(|opened| (opened.0.id, filtered(opened))).collect(),
+                    ..SplitSet::default()
+                };
+                let records = inside.into_iter().map(|(record, _)| record).collect();
+                stage.places = Arc::new(JoinedPlaces { records, spooled });
+            }
             SplitTraceHandling::Join => {
                 let (split, records, outside) = self.split_traces(&inside, &mut missing).await;
                 for (record, block, parts) in outside {
@@ -218,31 +223,11 @@ impl<'a> ScanPlanner<'a> {
 
     /// Adds jobs for the live tables and spooled blocks in or near the window. Returns the spooled blocks, opened.
     async fn add_tails(&mut self, jobs: &mut Vec<Job>, missing: &mut Vec<String>) -> Vec<Arc<OpenBlock>> {
-        if self.split_handling != SplitTraceHandling::Ignore {
-            self.split_tails = shared_by_parts(self.snapshot);
+        let mut near = 0;
+        if self.split_handling == SplitTraceHandling::Join {
+            (self.split_tails, near) = (shared_by_parts(self.snapshot), JOINED_WITHIN_NANOS);
         }
-        let near = match self.split_handling {
-            SplitTraceHandling::Join => JOINED_WITHIN_NANOS,
-            SplitTraceHandling::Deduplicate | SplitTraceHandling::Ignore => 0,
-        };
-        let window = TimeCoverage::of(self.window.start_unix_nanos, self.window.end_unix_nanos);
-        let mut open = Vec::new();
-        for (_, part) in tail_parts(self.snapshot) {
-            if !part.times().is_near(&window, near) {
-                continue;
-            }
-            match part {
-                TailPart::Live(chunk) => jobs.push(Job::Live(Arc::clone(chunk))),
-                TailPart::Spooled(block, section) => match self.blocks.open_spooled(block, section).await {
-                    Ok(block) => {
-                        jobs.extend(row_group_jobs(&block, None, 0..block.index().fences().len()));
-                        open.push(block);
-                    }
-                    Err(error) => missing.push(format!("a block that waits for its upload: {}", chain(&error))),
-                },
-            }
-        }
-        open
+        tail_jobs(self.snapshot, self.blocks, (self.window, near), jobs, missing).await
     }
 
     /// The times covered by these blocks, and by the tails if this stage scans them.
@@ -328,99 +313,69 @@ impl<'a> ScanPlanner<'a> {
                 }
             }
         }
-        // A leader has not looked for its traces in later stages that lie more than an hour before their other parts.
-        let leaders = &self.snapshot.scanned;
-        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
-        let is_claimed = self.stages == 0 || inside.iter().any(|(record, _)| record.max_unix_nanos >= claimed_from);
         let split = SplitSet {
             listed: known.listed(&records),
-            claimed: match is_claimed {
-                true => Arc::clone(&leaders.claimed),
-                false => Arc::default(),
-            },
+            claimed: self.claimed(inside),
             tail,
             tail_by_block,
             unlisted,
             scanned: scanned.into_iter().map(|block| (block.record.id, block)).collect(),
-            ..SplitSet::default()
         };
         (split, records, outside)
     }
 
-    /// Per opened block: the traces whose spans may be duplicated in another block of the window or in a tail.
-    async fn duplicate_candidates(&mut self, inside: &[Opened], missing: &mut Vec<String>) -> SplitSet {
-        let (window, known) = (self.window, self.shared_traces);
-        let is_covered = |record: &BlockRecord| {
-            window.covers(&TimeRange {
-                start_unix_nanos: record.min_unix_nanos,
-                end_unix_nanos: record.max_unix_nanos,
-            })
-        };
-        // Copies of a span have the same time, so blocks that hold both overlap.
-        let overlap = |one: &BlockRecord, other: &BlockRecord| {
-            let mut times = one.extent.times.intervals().iter();
-            match one.extent.times.is_empty() {
-                true => other.overlaps(one.min_unix_nanos, one.max_unix_nanos),
-                false => times.any(|(start, end)| other.overlaps(*start, *end)),
-            }
-        };
-        let (times, live) = self.times(inside);
-        let ids: HashSet<BlockId> = inside.iter().map(|(record, _)| record.id).collect();
-        let is_other = |record: &&Arc<BlockRecord>| {
-            let shares = |(one, _): &Opened| one.may_share_traces(record) && overlap(one, record);
-            let is_live = || record.is_joined_with(&live);
-            !ids.contains(&record.id) && (is_live() || (record.is_joined_with(&times) && inside.iter().any(shares)))
-        };
-        let others = self.inside.iter().filter(is_other).map(Arc::clone).collect();
-        let others = read_filters(self.snapshot, self.blocks, others, missing).await;
-        let scanned: Vec<FilteredBlock> = inside.iter().map(filtered).collect();
-        let both: Vec<FilteredBlock> = scanned.iter().chain(&others).cloned().collect();
-        let tail_by_block = shared_with_blocks(self.snapshot, &both, known);
-        let mut candidates: HashMap<BlockId, DuplicateCandidates> = HashMap::new();
-        for (block, traces) in &tail_by_block {
-            candidates.entry(*block).or_default().listed.extend(traces);
-        }
-        for (at, one) in scanned.iter().enumerate() {
-            for other in scanned[at + 1..].iter().chain(&others) {
-                if !one.record.may_share_traces(&other.record) || !overlap(&one.record, &other.record) {
-                    continue;
-                }
-                let pair = pair(&one.record, &other.record);
-                let shared = known.duplicates_of(pair).or_else(|| {
-                    if is_covered(&one.record) && is_covered(&other.record) {
-                        self.compared.push(pair);
-                    }
-                    known.of_pair(one, other)
-                });
-                for (id, peer) in [(one.record.id, other), (other.record.id, one)] {
-                    match &shared {
-                        Some(shared) if shared.is_empty() => {}
-                        Some(shared) => candidates.entry(id).or_default().listed.extend(shared.iter()),
-                        None => candidates.entry(id).or_default().unlisted.push(peer.clone()),
-                    }
-                }
-            }
-            // A long trace may cover several row groups of one block, but a block holds no span twice.
-        }
-        candidates.retain(|_, candidates| !candidates.is_empty());
-        let mut tail = self.split_tails.clone();
-        tail.extend(tail_by_block.values().flatten().copied());
-        SplitSet {
-            tail,
-            tail_by_block,
-            duplicate_candidates: candidates,
-            ..SplitSet::default()
+    /// The traces that leaders have evaluated together with their spans in these blocks. A leader has not looked in later
+    /// stages that lie more than an hour before the other parts of its traces.
+    fn claimed(&self, inside: &[Opened]) -> Arc<HashSet<TraceId>> {
+        let leaders = &self.snapshot.scanned;
+        let claimed_from = leaders.claimed_from_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS);
+        match self.stages == 0 || inside.iter().any(|(record, _)| record.max_unix_nanos >= claimed_from) {
+            true => Arc::clone(&leaders.claimed),
+            false => Arc::default(),
         }
     }
+}
 
-    /// Opens these blocks. Unreadable blocks are added to `missing`.
-    async fn open(&self, records: Vec<Arc<BlockRecord>>, missing: &mut Vec<String>) -> Vec<Opened> {
-        let opening = futures::stream::iter(records).map(|record| async move {
-            let opened = self.blocks.open(&self.snapshot.view, &record).await;
-            (record, opened)
-        });
-        readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
+/// Adds jobs for the live tables and spooled blocks within `near` nanoseconds of `window`. Returns the spooled blocks, opened.
+pub(crate) async fn tail_jobs(
+    snapshot: &Snapshot,
+    blocks: &Blocks,
+    (window, near): (TimeRange, u64),
+    jobs: &mut Vec<Job>,
+    missing: &mut Vec<String>,
+) -> Vec<Arc<OpenBlock>> {
+    let window = TimeCoverage::of(window.start_unix_nanos, window.end_unix_nanos);
+    let mut open = Vec::new();
+    for (_, part) in tail_parts(snapshot) {
+        if !part.times().is_near(&window, near) {
+            continue;
+        }
+        match part {
+            TailPart::Live(chunk) => jobs.push(Job::Live(chunk.clone())),
+            TailPart::Spooled(block, section) => match blocks.open_spooled(block, section).await {
+                Ok(block) => {
+                    jobs.extend(row_group_jobs(&block, None, 0..block.index().fences().len()));
+                    open.push(block);
+                }
+                Err(error) => missing.push(format!("a block that waits for its upload: {}", chain(&error))),
+            },
+        }
     }
+    open
+}
+
+/// Opens these blocks. Unreadable blocks are added to `missing`.
+pub(crate) async fn open_blocks(
+    snapshot: &Snapshot,
+    blocks: &Blocks,
+    records: Vec<Arc<BlockRecord>>,
+    missing: &mut Vec<String>,
+) -> Vec<Opened> {
+    let opening = futures::stream::iter(records).map(|record| async move {
+        let opened = blocks.open(&snapshot.view, &record).await;
+        (record, opened)
+    });
+    readable(opening.buffered(CONCURRENT_OPENS).collect().await, missing).collect()
 }
 
 fn newest_jobs_first(mut jobs: Vec<Job>) -> Vec<Job> {
@@ -429,7 +384,7 @@ fn newest_jobs_first(mut jobs: Vec<Job>) -> Vec<Job> {
 }
 
 /// Reports blocks that could not be opened. They count as jobs too.
-fn report(mut missing: Vec<String>, stats: &mut ScanStats) {
+pub(crate) fn report(mut missing: Vec<String>, stats: &mut ScanStats) {
     missing.sort();
     missing.dedup();
     stats.jobs += u32::try_from(missing.len()).unwrap_or(u32::MAX);

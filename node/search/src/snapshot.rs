@@ -3,6 +3,9 @@
 //! The order matters. The catalog view is taken first; then each shard returns its spans above that view's watermark.
 //! Blocks and tails then partition the log: no span is missing or duplicated, at any step of a flush. If a shard has
 //! already dropped spans whose block the view does not list, it reports the view as stale, and a newer one is taken.
+//!
+//! Invariant: a snapshot never changes. Each tail ends at the log entry that its shard had applied when the snapshot was
+//! taken ([`Tail`]), so split traces, claims, scans and joins all see the same spans.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,8 +13,9 @@ use std::sync::Arc;
 use catalog::{BlockRecord, CatalogView, GroupKey};
 use model::{TenantId, TraceId};
 use query::source::TimeRange;
+use seeded_bugs::SeededBug;
 use shard::catalog_client::CatalogClient;
-use shard::head::{HeadChunk, StaleCatalog, Tail};
+use shard::head::{LiveTable, StaleCatalog, Tail};
 use shard::shard_state::Shard;
 use shard::spool::SpooledBlock;
 use shard::{Error, Result};
@@ -78,7 +82,7 @@ impl Snapshot {
             .iter()
             .map(|shard| {
                 let watermark = view.watermark(shard.group()).unwrap_or_default();
-                Ok((Arc::clone(shard), shard.head().tail(tenant, watermark)?))
+                Ok((Arc::clone(shard), shard.tail_above(tenant, watermark)?))
             })
             .collect();
         Ok(Self {
@@ -99,6 +103,14 @@ impl Snapshot {
             missing: Vec::new(),
             hidden: Arc::default(),
             hidden_by: Vec::new(),
+        }
+    }
+
+    /// The same live spans, and no block of the catalog.
+    pub(crate) fn without_blocks(&self) -> Self {
+        Self {
+            view: Arc::default(),
+            ..self.clone()
         }
     }
 
@@ -124,6 +136,12 @@ impl Snapshot {
         let hash = self.tenant.placement_hash(trace);
         let mut ranges = self.tails.iter().map(|(shard, _)| self.range_of(shard));
         ranges.any(|(first, last)| (first..=last).contains(&hash))
+    }
+
+    /// Whether this node evaluates the trace's spans in the catalog's blocks.
+    pub(crate) fn shows_in_blocks(&self, trace: &TraceId) -> bool {
+        let only = self.only_in_blocks.as_ref();
+        only.is_none_or(|only| only.binary_search(trace).is_ok()) || seeded_bugs::is(SeededBug::JoinsUnclaimed)
     }
 
     /// Whether the block may hold traces of the tails' hash ranges.
@@ -157,7 +175,7 @@ impl Snapshot {
     }
 
     /// Live tables, newest last within a shard.
-    pub fn chunks(&self) -> impl Iterator<Item = &Arc<HeadChunk>> {
+    pub fn chunks(&self) -> impl Iterator<Item = &LiveTable> {
         self.tails.iter().flat_map(|(_, tail)| &tail.chunks)
     }
 

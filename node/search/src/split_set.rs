@@ -30,26 +30,6 @@ pub struct SplitSet {
     pub(crate) unlisted: HashMap<BlockId, Vec<FilteredBlock>>,
     /// The blocks that are scanned, for [`SplitSet::listed_for`].
     pub(crate) scanned: HashMap<BlockId, FilteredBlock>,
-    /// Per block: traces whose spans may be duplicated elsewhere. Filled only for queries that need it.
-    pub(crate) duplicate_candidates: HashMap<BlockId, DuplicateCandidates>,
-}
-
-/// Traces of one block whose spans may be duplicated elsewhere.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct DuplicateCandidates {
-    pub(crate) listed: HashSet<TraceId>,
-    /// Any trace that passes one of these blocks' filters counts too.
-    pub(crate) unlisted: Vec<FilteredBlock>,
-}
-
-impl DuplicateCandidates {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.listed.is_empty() && self.unlisted.is_empty()
-    }
-
-    fn contains(&self, trace: &TraceId) -> bool {
-        self.listed.contains(trace) || self.unlisted.iter().any(|other| other.may_hold(trace))
-    }
 }
 
 impl SplitSet {
@@ -90,23 +70,9 @@ impl SplitSet {
         (traces.len() <= SENT_TRACES_MAX).then_some(traces)
     }
 
-    /// Whether spans of the trace may be duplicated elsewhere.
-    pub(crate) fn may_have_duplicates(&self, trace: &TraceId, block: Option<BlockId>) -> bool {
-        let Some(block) = block else {
-            return self.tail.contains(trace);
-        };
-        let candidates = self.duplicate_candidates.get(&block);
-        candidates.is_some_and(|candidates| candidates.contains(trace))
-    }
-
-    /// Whether any trace of this row group may have spans that are duplicated elsewhere.
-    pub(crate) fn has_duplicate_candidates(&self, block: Option<BlockId>, group: Option<(&OpenBlock, usize)>) -> bool {
-        let is_here =
-            |trace: &TraceId| group.is_none_or(|(open, group)| open.index().groups_of_trace(trace).contains(&group));
-        let Some(block) = block else {
-            return self.tail.iter().any(is_here);
-        };
-        let candidates = self.duplicate_candidates.get(&block);
-        candidates.is_some_and(|candidates| !candidates.unlisted.is_empty() || candidates.listed.iter().any(is_here))
+    /// False only if the row group holds none of the listed and claimed traces.
+    pub(crate) fn may_be_in(&self, block: &OpenBlock, group: usize) -> bool {
+        let mut traces = self.listed.iter().chain(&*self.claimed);
+        traces.any(|trace| block.index().groups_of_trace(trace).contains(&group) && block.may_contain_trace(trace))
     }
 }

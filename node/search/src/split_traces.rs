@@ -198,6 +198,11 @@ impl Joiner<'_> {
     ) -> query::Result<()> {
         let budget = &self.fetch_context.budget;
         let mut found = groups.find(traces, budget)?;
+        for (group, runs) in &mut found {
+            if group.is_some_and(|(block, _)| !self.blocks[block].is_spooled()) {
+                runs.retain(|run| self.snapshot.shows_in_blocks(&traces[run.trace as usize]));
+            }
+        }
         let live = live_traces(self.snapshot, traces, u64::MAX);
         groups.cost.missing.extend(live.missing);
         found.insert(None, runs_in_table(&live.spans, traces));
@@ -283,8 +288,8 @@ impl Groups {
             let ids = number_traces(&mut sources, traces);
             let chunk = JoinedChunk::new(sources, ids, budget);
             let stats = chunk
-                .copies()
-                .and_then(|copies| with_folded(&chunk, &copies, budget, &mut *visit));
+                .traces_with_copies()
+                .and_then(|with_copies| with_folded(&chunk, &with_copies, budget, &mut *visit));
             let unreadable = chunk.unreadable().and_then(|source| places[source]);
             match (stats, unreadable) {
                 (Err(error), Some(group)) if is_unreadable(&error) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, TimeCoverage, TraceId};
-use shard::head::{HeadChunk, Tail};
+use shard::head::{LiveTable, Tail};
 use shard::spool::SpooledBlock;
 
 use crate::caches::shared_traces::{FilteredBlock, PartKey, SharedTraces};
@@ -12,7 +12,7 @@ use crate::snapshot::Snapshot;
 
 /// A live table, or a section of a spooled block.
 pub(crate) enum TailPart<'a> {
-    Live(&'a Arc<HeadChunk>),
+    Live(&'a LiveTable),
     Spooled(&'a Arc<SpooledBlock>, usize),
 }
 
@@ -20,7 +20,7 @@ impl TailPart<'_> {
     /// The times that the part's spans cover.
     pub(crate) fn times(&self) -> TimeCoverage {
         match self {
-            Self::Live(chunk) => chunk.table().times(),
+            Self::Live(chunk) => chunk.times().clone(),
             Self::Spooled(block, section) => {
                 let traces = block.section_traces(*section);
                 traces.map_or_else(TimeCoverage::default, |traces| traces.times.clone())
@@ -31,7 +31,7 @@ impl TailPart<'_> {
     /// The part's trace ids, in a stable order. Blocks appends to a live table during the call.
     fn with_traces(&self, visit: impl FnOnce(&[TraceId])) {
         match self {
-            Self::Live(chunk) => visit(chunk.table().traces()),
+            Self::Live(chunk) => chunk.read(|table| visit(table.traces())),
             Self::Spooled(block, section) => visit(block.traces(*section)),
         }
     }
@@ -101,16 +101,20 @@ fn add_shared_between_tails(snapshot: &Snapshot, former: &Tail, next: &Tail, spl
     }
     // Borrow one table at a time, because a borrow blocks appends.
     for chunk in &former.chunks {
-        traces.extend(chunk.table().traces());
+        chunk.read(|table| traces.extend(table.traces()));
     }
     for spooled in &next.spooled {
         let is_shared = |trace: &&TraceId| spooled.holds_trace(&snapshot.tenant, trace);
         split.extend(traces.iter().filter(is_shared));
     }
     for chunk in &next.chunks {
-        let table = chunk.table();
-        split.extend(traces.iter().filter(|trace| table.find_trace(trace).is_some()));
+        add_held(chunk, &traces, split);
     }
+}
+
+/// Adds those of `traces` that a live table holds.
+fn add_held(chunk: &LiveTable, traces: &[TraceId], split: &mut HashSet<TraceId>) {
+    chunk.read(|table| split.extend(traces.iter().filter(|trace| table.find_trace(trace).is_some())));
 }
 
 /// Adds the traces that the parts of one generation share. A trace belongs to one shard, so different shards share
@@ -128,15 +132,12 @@ fn add_shared_within_tail(snapshot: &Snapshot, tail: &Tail, split: &mut HashSet<
             split.extend(traces.iter().filter(|trace| later.holds_trace(&snapshot.tenant, trace)));
         }
         for chunk in &tail.chunks {
-            let table = chunk.table();
-            split.extend(traces.iter().filter(|trace| table.find_trace(trace).is_some()));
+            add_held(chunk, traces, split);
         }
     }
     for (position, chunk) in tail.chunks.iter().enumerate() {
-        let table = chunk.table();
         for later in tail.chunks.iter().skip(position + 1) {
-            let later = later.table();
-            split.extend(table.traces().iter().filter(|trace| later.find_trace(trace).is_some()));
+            chunk.read(|table| add_held(later, table.traces(), split));
         }
     }
 }

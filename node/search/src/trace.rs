@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use block::SpanRows;
 use futures::StreamExt as _;
+use model::table::Prefix;
 use model::{SpanTable, TraceId};
 use query::codec::{Codec, Malformed, read_bytes, write_bytes};
 use query::source::TimeRange;
@@ -15,6 +16,7 @@ use shard::Result;
 use shard::blocks::Blocks;
 
 use self::lookup::Lookup;
+use crate::chunk::blob;
 use crate::error::chain;
 use crate::live_scan::{LiveResult, MALFORMED};
 use crate::snapshot::Snapshot;
@@ -175,21 +177,21 @@ pub(crate) fn live_traces(snapshot: &Snapshot, traces: &[TraceId], bytes_max: u6
         ..WholeTrace::default()
     };
     for chunk in snapshot.chunks() {
-        let table = chunk.table();
-        let mut is_wanted = vec![false; table.traces().len()];
-        let found = traces.iter().filter_map(|trace| table.find_trace(trace));
-        found.for_each(|trace| is_wanted[trace as usize] = true);
-        if is_wanted.contains(&true)
-            && let Err(error) = copy_live(&table, &is_wanted, &mut whole, bytes_max)
-        {
+        if let Err(error) = chunk.read(|table| copy_live(table, traces, &mut whole, bytes_max)) {
             whole.missing.push(format!("live spans: {error}"));
         }
     }
     whole
 }
 
-fn copy_live(table: &SpanTable, is_wanted: &[bool], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
-    let mut span = Vec::new();
+fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
+    let mut found = traces.iter().filter_map(|trace| table.find_trace(trace)).peekable();
+    if found.peek().is_none() {
+        return Ok(());
+    }
+    let mut is_wanted = vec![false; table.traces().len()];
+    found.for_each(|trace| is_wanted[trace as usize] = true);
+    let (resources, mut span) = (table.resource(), Vec::new());
     for (row, trace) in (0u32..).zip(table.trace()) {
         if !is_wanted[*trace as usize] {
             continue;
@@ -198,9 +200,8 @@ fn copy_live(table: &SpanTable, is_wanted: &[bool], whole: &mut WholeTrace, byte
             whole.is_cut = true;
             break;
         }
-        let at = row as usize;
-        let resource = table.resources().get(table.resource()[at]);
-        let scope = table.scopes().get(table.scope()[at]);
+        let resource = blob(table.resources(), resources[row as usize] as usize);
+        let scope = blob(table.scopes(), table.scope()[row as usize] as usize);
         span.clear();
         table.write_span(row, &mut span);
         append(&mut whole.spans, resource, scope, &span)?;

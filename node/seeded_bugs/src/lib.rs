@@ -34,6 +34,18 @@ seeded_bugs! {
     SkipContiguity = "skip-contiguity",
     /// A query's live tails are newer than the catalog that its blocks are from.
     LiveBeforeCatalog = "live-before-catalog",
+    /// A scan of a live table sees spans that arrived after the query's split traces were determined.
+    ScansLaterSpans = "scans-later-spans",
+    /// A leader scans spans that arrived after it chose the traces to claim.
+    ClaimsBeforeLaterSpans = "claims-before-later-spans",
+    /// A leader joins a trace that it has not claimed with its spans in blocks.
+    JoinsUnclaimed = "joins-unclaimed",
+    /// A scan for links, which looks at few spans, caches that two blocks have no copies.
+    CachesNarrowedScan = "caches-narrowed-scan",
+    /// A merge keeps both copies of a resent span unless a part is beside them.
+    KeepsCopies = "keeps-copies",
+    /// Each step of a query takes a snapshot of its own.
+    SnapshotForEachStep = "snapshot-for-each-step",
     /// A node scans its tail for another node's query without checking that it still leads.
     DeposedLeaderScans = "deposed-leader-scans",
     /// A node that restarts with an empty disk keeps its old id.

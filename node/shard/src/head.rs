@@ -18,6 +18,8 @@
 //!
 //! Out of scope: driving the appends (`crate::shard_state`), querying a chunk (`search::chunk`).
 
+mod tail;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -27,6 +29,7 @@ use model::table::TraceSize;
 use model::{LogIndex, SpanTable, TenantId, TraceId};
 use parking_lot::{Mutex, RwLock};
 
+pub use self::tail::{LiveTable, Tail};
 use crate::span_counter::{SpanCounter, UncountedRows};
 use crate::spool::SpooledBlock;
 
@@ -136,15 +139,6 @@ impl State {
     }
 }
 
-/// The live spans of one tenant that a catalog snapshot does not cover.
-#[derive(Debug, Clone, Default)]
-pub struct Tail {
-    /// Blocks on local disk, oldest first; blocks without spans of the tenant are omitted.
-    pub spooled: Vec<Arc<SpooledBlock>>,
-    /// Tables in memory, oldest first.
-    pub chunks: Chunks,
-}
-
 /// A tenant's traces in memory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LiveTraces {
@@ -244,8 +238,8 @@ impl Head {
         chunk
     }
 
-    /// The tenant's spans above `watermark`.
-    pub fn tail(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
+    /// The tenant's spans above `watermark`. The caller blocks appends meanwhile.
+    pub(crate) fn tail(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
         let state = self.state.read();
         let dropped_to = state.dropped_to;
         if watermark < dropped_to || !state.fits(watermark) {
@@ -253,7 +247,10 @@ impl Head {
         }
         let chunks = state.tenants.get(tenant).into_iter().flat_map(|head| &head.chunks);
         // An open chunk may have been opened for an entry that is not appended yet.
-        let chunks = chunks.filter(|chunk| chunk.from >= watermark).map(Arc::clone).collect();
+        let chunks = chunks
+            .filter(|chunk| chunk.from >= watermark)
+            .map(LiveTable::new)
+            .collect();
         let spooled = state
             .spooled
             .iter()
@@ -480,7 +477,7 @@ mod tests {
         let chunks = head.tail(&TenantId::new(tenant).unwrap(), LogIndex(watermark))?.chunks;
         Ok(chunks
             .iter()
-            .flat_map(|chunk| chunk.table().span_id().to_vec())
+            .flat_map(|chunk| chunk.read(|table| table.span_id().to_vec()))
             .map(|id| id[0])
             .collect())
     }
@@ -510,6 +507,15 @@ mod tests {
             })
         );
         assert_eq!(head.spans(), 1);
+    }
+
+    #[test]
+    fn a_tail_never_shows_later_spans() {
+        let head = Head::default();
+        append(&head, 1, "a", &[1, 2]);
+        let tail = head.tail(&TenantId::new("a").unwrap(), LogIndex(0)).unwrap();
+        append(&head, 2, "a", &[3]);
+        assert_eq!(tail.chunks[0].read(|table| table.span_id().to_vec()), [[1; 8], [2; 8]]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! One shard on this node: the state built by applying its log, and cutting that state into blocks.
 //!
 //! Owns the [`Head`] and the deduplication set. The consensus side calls [`Shard::apply`] in log order, one call at a
-//! time; the flusher calls [`Shard::build_cut`]; readers use [`Shard::head`].
+//! time; the flusher calls [`Shard::build_cut`]; queries use [`Shard::tail_above`].
 //!
 //! A shard is either following or live. A follower reads only the headers of an entry: the deduplication set is part of
 //! the replicated state, the spans are not. The leader makes its shard live with [`Shard::fill`], which replays the
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use catalog::{GroupKey, LogRange};
-use model::{BlockId, Clock, LogIndex, SpanTable};
+use model::{BlockId, Clock, LogIndex, SpanTable, TenantId};
 use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 use wire::frame::{Contents, Entry, EntryBody, EntryReader, SubBatch, SubBatchHeader};
@@ -35,7 +35,7 @@ use crate::command::{CommandError, ShardCommand};
 use crate::dedup::{Dedup, Seen};
 use crate::entry_streams::EntryStreams;
 use crate::error::Result;
-use crate::head::{Head, HeadChunk};
+use crate::head::{Head, HeadChunk, StaleCatalog, Tail};
 use crate::span_counter::{SpanCounter, Uncounted};
 use crate::spool::{self, SpooledBlock};
 
@@ -180,6 +180,12 @@ impl Shard {
 
     pub fn head(&self) -> &Head {
         &self.head
+    }
+
+    /// The tenant's spans above `watermark`, up to the last entry that was applied.
+    pub fn tail_above(&self, tenant: &TenantId, watermark: LogIndex) -> Result<Tail, StaleCatalog> {
+        let _between_entries = self.state.lock();
+        self.head.tail(tenant, watermark)
     }
 
     /// Whether a sub-batch with this hash was committed recently, so that it need not be proposed again.

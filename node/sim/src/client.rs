@@ -505,8 +505,9 @@ impl Clients {
             "client",
             &format!("{counted} spans of {tenant}, lacking {:?}", answer.stats.missing),
         );
-        // A leader that cannot read a block's filter misses the copies of its live spans there.
-        let lacks_block = answer.stats.missing.iter().any(|reason| reason.starts_with("block "));
+        // A node that cannot read a block's filter or span ids misses the copies there.
+        let is_of_block = |reason: &String| reason.starts_with("block ") || reason.starts_with("reading a block");
+        let lacks_block = answer.stats.missing.iter().any(is_of_block);
         if counted > sent && !lacks_block && (self.deduplicates_retries || !pending.from_summaries) {
             self.world.record_violation(format!(
                 "I2 tenant {tenant}: {counted} spans counted, {sent} were ever sent"

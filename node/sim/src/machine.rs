@@ -56,6 +56,10 @@ pub(crate) enum Request {
         query: MetricsQuery,
         done: oneshot::Sender<Result<MetricsAnswer, ApiError>>,
     },
+    Question {
+        question: oracle::Question,
+        done: oneshot::Sender<Result<Option<oracle::Answer>, ApiError>>,
+    },
     /// An operator declares this node permanently lost.
     DeclareLost(NodeId),
     /// Shuts the node down gracefully.
@@ -70,6 +74,8 @@ pub(crate) struct Environment {
     pub(crate) bucket: Bucket,
     pub(crate) settings: NodeSettings,
     pub(crate) seed: u64,
+    /// Draws the delays of scans; `None` while they have none.
+    pub(crate) scan_delays: Arc<Mutex<Option<Rng>>>,
 }
 
 /// Replaces the log's writer thread, so that the simulation decides when the log is written.
@@ -222,11 +228,15 @@ impl Machine {
         self.environment.net.reset_streams_of(self.place);
         let (wal_driver, handles) = (Arc::<SimWalDriver>::default(), Arc::<NodeHandles>::default());
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
+        let delays = Arc::clone(&self.environment.scan_delays);
         let platform = Platform {
             vfs: Arc::new(self.disk.clone()),
             network: Arc::new(nic),
             wal_driver: Some(Arc::clone(&wal_driver) as _),
             apply_paused: Some(self.apply_paused.subscribe()),
+            scan_delay: Some(Arc::new(move || {
+                delays.lock().as_mut().map_or(Duration::ZERO, scan_delay)
+            })),
         };
         let mut settings = self.environment.settings.clone();
         settings.listen.peer = Some(self.address);
@@ -398,6 +408,15 @@ impl Machine {
     }
 }
 
+/// Often long enough for a batch to arrive, and now and then for a flush and a merge.
+fn scan_delay(rng: &mut Rng) -> Duration {
+    Duration::from_millis(match rng.below(100) {
+        0..55 => 0,
+        55..97 => rng.between(10, 200),
+        _ => rng.between(1_000, 4_000),
+    })
+}
+
 /// A machine's peer address.
 pub(crate) fn address_of(place: MachineId) -> SocketAddr {
     let last = u8::try_from(place + 1).unwrap_or(u8::MAX);
@@ -449,6 +468,12 @@ async fn run_node(
                 let querier = Arc::clone(&backend.querier);
                 tokio::spawn(async move {
                     let _ = done.send(querier.metrics(query, None).await);
+                });
+            }
+            Request::Question { question, done } => {
+                let querier = Arc::clone(&backend.querier);
+                tokio::spawn(async move {
+                    let _ = done.send(crate::questions::ask(&*querier, &question).await);
                 });
             }
             Request::DeclareLost(node) => {

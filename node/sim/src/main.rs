@@ -24,6 +24,8 @@
 //! - I10 a log purges only entries that blocks cover, and blocks cover only committed entries;
 //! - I11 members that applied the same entry of the ring have the same state, and members of a shard the same entries;
 //! - I14 metrics from spans count a committed span at one node only, and every one while no node is killed or cut off;
+//! - searches, metrics, tag values and traces agree with a naive evaluator, while late spans, parts, copies and links
+//!   arrive, flush and merge between the scans of each query (`run::oracle`);
 //! - no panic, no refusal of a valid batch, no span rejected.
 //!
 //! **Out of scope**: TLS, the HTTP and gRPC listeners, limits of ingest (the client calls the backend directly); the
@@ -47,6 +49,7 @@ mod host;
 mod log_capture;
 mod machine;
 mod net;
+mod questions;
 mod run;
 mod scenario;
 mod seed_runner;

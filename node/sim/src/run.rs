@@ -2,6 +2,7 @@
 //! acknowledged span must be found.
 
 mod lost_lease;
+mod oracle;
 mod orphans;
 mod retention_rules;
 
@@ -94,6 +95,7 @@ pub(crate) fn run(seed: u64, world: Arc<World>) -> anyhow::Result<Outcome> {
         bucket: bucket.clone(),
         settings: settings_of(&scenario)?,
         seed,
+        scan_delays: Arc::default(),
     };
     let machines = (0..scenario.machines).map(|place| Machine::new(place, environment.clone()));
     let mut run = Run {
@@ -378,6 +380,9 @@ impl Run {
         self.clients.deduplicates_retries = self.deduplicates_retries();
         self.query_all(true)?;
         self.clients.deduplicates_retries = false;
+        if let Some(faults) = self.scenario.oracle_with_faults.filter(|_| !self.is_over()) {
+            return self.run_oracle(self.machines[0].environment.seed, faults);
+        }
         if self.scenario.loses_a_lease && !self.is_over() {
             self.merge_under_a_lost_lease()?;
         }

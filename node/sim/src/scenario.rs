@@ -82,6 +82,8 @@ pub(crate) struct Scenario {
     pub(crate) collects_orphans: bool,
     /// Whether a trace is erased and blocks are thinned at the end.
     pub(crate) has_rules: bool,
+    /// If the oracle runs at the end, instead of the other checks there: whether it does so under faults.
+    pub(crate) oracle_with_faults: Option<bool>,
     /// Whether a merge loses its lease at the end.
     pub(crate) loses_a_lease: bool,
     /// Whether nodes are only shut down gracefully or slowed, never killed or partitioned.
@@ -116,6 +118,7 @@ impl Scenario {
             collects_orphans: later.per_mille(250),
             // Rarely: it takes as long as several other runs.
             has_rules: seed % 40 == 2,
+            oracle_with_faults: seed.is_multiple_of(4).then_some(seed % 12 == 8),
             loses_a_lease: machines >= 3 && seed % 10 == 1,
             is_graceful: Rng::of(seed, "orderly").per_mille(100),
             events: Vec::new(),

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use crds::TracingClusterStatus;
 use crds::cluster::status::{AutoscalingStatus, GroupStatus, Operation, OperationKind};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
-use crate::admin::{AccessView, NodeStatus, RaftId, SCALE_OUT_LEVEL};
+use crate::admin::{AccessView, NodeStatus, RaftId};
 use crate::cluster::Lookups;
 use crate::cluster::adoption::StoredTenants;
 use crate::objects::DiscoveredKinds;
@@ -270,7 +271,7 @@ impl Observed {
     /// Whether a clustered node is too old to choose the number of shards itself.
     pub fn needs_shard_count(&self) -> bool {
         let mut nodes = self.nodes.values();
-        nodes.any(|node| node.view.is_some() && node.formats < SCALE_OUT_LEVEL)
+        nodes.any(|node| node.view.is_some() && node.formats < feature_level::SCALE_OUT)
     }
 
     /// Whether any pod has an IP. The pod watch reports when the first one gets it.

@@ -12,6 +12,7 @@
 mod history;
 mod load;
 
+use admin_protocol::feature_level;
 use crds::Period;
 use crds::cluster::autoscaling::AutoscalingMode;
 use crds::cluster::status::{AutoscalingStatus, OperationKind};
@@ -20,7 +21,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use self::load::Load;
 use super::{ClusterView, Slot};
-use crate::admin::{SCALE_OUT_LEVEL, StorageView};
+use crate::admin::StorageView;
 
 /// A new pod may be unschedulable for this long while its volume is made.
 const START_GRACE: SignedDuration = SignedDuration::from_secs(30);
@@ -262,7 +263,10 @@ impl<'a> Autoscaler<'a> {
                 ),
             });
         }
-        let remedy = match (ring.format >= SCALE_OUT_LEVEL, cluster.settings.shards.follow_nodes) {
+        let remedy = match (
+            ring.format >= feature_level::SCALE_OUT,
+            cluster.settings.shards.follow_nodes,
+        ) {
             (true, true) => return None,
             (true, false) => "remove shards.follow_nodes from spec.config",
             (false, _) => "upgrade and finalize the cluster",

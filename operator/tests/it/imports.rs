@@ -26,7 +26,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("metrics", "context"),
     // The steps, in the order in which they run.
     ("observe", "admin api cluster context ledger names objects ownership quantity refusal token x509"),
-    ("validate", "admin cluster names objects quantity version"),
+    ("validate", "cluster names objects quantity version"),
     ("name_conflicts", "cluster names objects observe ownership refusal validate"),
     ("plan", "admin cluster ledger names objects observe quantity token version x509"),
     ("apply", "admin api cluster context ledger names objects observe ownership plan quantity refusal x509"),

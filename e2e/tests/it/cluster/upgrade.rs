@@ -18,7 +18,7 @@ use crate::fixture::eventually;
 
 /// The feature levels of the last release and of this program.
 const FORMER_LEVEL: u64 = 1;
-const LEVEL: u64 = 2;
+const LEVEL: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the last release's binary; full tier"]

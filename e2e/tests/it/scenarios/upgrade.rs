@@ -33,7 +33,7 @@ impl ScenarioContext<'_> {
         let load = self.load(&ledger).await;
         self.change(json!({"spec": {"version": VERSION, "image": {"tag": "next"}}}))
             .await;
-        self.wait("the finalize", |cluster| cluster["status"]["formatVersion"] == 2)
+        self.wait("the finalize", |cluster| cluster["status"]["formatVersion"] == 3)
             .await;
         self.ready().await;
         load.check("the single node is upgraded and finalized").await;

@@ -8,8 +8,9 @@ use model::proto::{write_sized, write_varint};
 use super::{AttributeSummary, Fence, Totals};
 use crate::error::{Result, check_limit};
 use crate::format::{
-    HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES, INDEX_MAGIC, PART_BYTES_MAX,
-    PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION, ZSTD_LEVEL,
+    COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES,
+    INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION,
+    ZSTD_LEVEL,
 };
 use crate::nested::NestedKeys;
 use crate::page::{ChunkMeta, Encoding, crc32};
@@ -34,6 +35,7 @@ pub(crate) struct IndexParts<'a> {
     pub other_keys: Option<Vec<&'a [u8]>>,
     pub nested: &'a NestedKeys,
     pub has_parts: bool,
+    pub has_folded_parts: bool,
     /// Per row group, the output of [`put_chunks`].
     pub chunks: &'a [Vec<u8>],
 }
@@ -53,6 +55,7 @@ impl IndexParts<'_> {
         let other_keys = self.other_keys.as_ref().filter(|_| !self.catalogue_is_whole);
         let mut flags = HAS_NESTED_KEYS | HAS_SUMMARY | SECONDS_ARE_ROUNDED_UP | SERVERS_STAND_BELOW_CLIENTS;
         flags |= PARTS_ARE_FOLDED | if self.has_parts { HAS_PARTS } else { 0 };
+        flags |= COPIES_ARE_FOLDED | if self.has_folded_parts { HAS_FOLDED_PARTS } else { 0 };
         if other_keys.is_some() {
             flags |= HAS_OTHER_KEYS;
         }

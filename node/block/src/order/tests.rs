@@ -111,7 +111,7 @@ impl Rows {
 /// Lays out one trace and formats each position as `span id:parent distance/descendants`.
 fn shape(spans: &[TestSpan]) -> String {
     let rows = Rows::new(&[(1, spans)]);
-    let layout = lay_out(&[rows.view()], &[], Duplicates::Keep, ROW_GROUP_ROWS);
+    let layout = lay_out(&[rows.view()], &[], ROW_GROUP_ROWS);
     let mut by_position = vec![0; spans.len()];
     for (row, at) in layout.position.iter().enumerate() {
         by_position[*at as usize] = spans[row].0;
@@ -152,7 +152,7 @@ fn spans_are_in_preorder() {
 #[test]
 fn a_root_is_the_earliest_span_without_a_parent() {
     let rows = Rows::new(&[(1, &[(1, 9, 5), (2, 0, 20), (3, 0, 10)]), (2, &[(1, 9, 5)])]);
-    let layout = lay_out(&[rows.view()], &[], Duplicates::Keep, ROW_GROUP_ROWS);
+    let layout = lay_out(&[rows.view()], &[], ROW_GROUP_ROWS);
     assert_eq!(layout.traces[0].root, layout.position[2]);
     assert_eq!((layout.traces[0].min_start, layout.traces[1].root), (5, NONE));
 }
@@ -171,7 +171,7 @@ fn row_groups_fill_up_to_their_bound_and_never_split_a_trace() {
         (vec![half, half + 1], vec![ROW_GROUP_ROWS / 2, ROW_GROUP_ROWS / 2 + 1]),
         (vec![1, 2 * half + 1, 1], vec![1, ROW_GROUP_ROWS + 1, 1]),
     ] {
-        let layout = lay_out(&[Rows::chains(&lengths).view()], &[], Duplicates::Keep, ROW_GROUP_ROWS);
+        let layout = lay_out(&[Rows::chains(&lengths).view()], &[], ROW_GROUP_ROWS);
         assert_eq!(group_rows(&layout), groups, "{lengths:?}");
     }
 }
@@ -184,7 +184,7 @@ fn only_an_oversized_trace_is_cut_and_no_link_leaves_a_piece() {
         (max, vec![TRACE_ROWS_MAX]),
         (max + 1, vec![TRACE_ROWS_MAX, 1]),
     ] {
-        let layout = lay_out(&[Rows::chains(&[length]).view()], &[], Duplicates::Keep, ROW_GROUP_ROWS);
+        let layout = lay_out(&[Rows::chains(&[length]).view()], &[], ROW_GROUP_ROWS);
         assert_eq!(group_rows(&layout), groups);
         for group in &layout.groups {
             assert_eq!(layout.pdelta[group.start as usize], 0);
@@ -202,12 +202,7 @@ fn row_groups_are_bounded_in_text_too() {
         rows.event_rows = vec![0, 1];
         rows.event_offsets = vec![0, bound / 2, bound / 2 + second];
         rows.events = vec![0; (bound / 2 + second) as usize];
-        assert_eq!(
-            lay_out(&[rows.view()], &[], Duplicates::Keep, ROW_GROUP_ROWS)
-                .groups
-                .len(),
-            groups
-        );
+        assert_eq!(lay_out(&[rows.view()], &[], ROW_GROUP_ROWS).groups.len(), groups);
     }
 }
 
@@ -215,7 +210,7 @@ fn row_groups_are_bounded_in_text_too() {
 fn a_small_last_row_group_is_removed_from_the_layout() {
     let full = u64::from(ROW_GROUP_ROWS);
     let rows = Rows::chains(&[full, 3, 4]);
-    let mut layout = lay_out(&[rows.view()], &[], Duplicates::Keep, ROW_GROUP_ROWS);
+    let mut layout = lay_out(&[rows.view()], &[], ROW_GROUP_ROWS);
     assert_eq!(layout.defer_small_group(), Some(TraceId([2; 16])));
     assert_eq!(
         (layout.rows() as u64, layout.traces.len(), layout.groups.len()),
@@ -224,44 +219,12 @@ fn a_small_last_row_group_is_removed_from_the_layout() {
     assert_eq!(layout.position.iter().filter(|p| **p == NONE).count(), 7);
     // The only group, a large group, and a piece of a split trace are kept.
     assert_eq!(layout.defer_small_group(), None);
-    let mut big = lay_out(
-        &[Rows::chains(&[full, full / 2 + 1]).view()],
-        &[],
-        Duplicates::Keep,
-        ROW_GROUP_ROWS,
-    );
+    let mut big = lay_out(&[Rows::chains(&[full, full / 2 + 1]).view()], &[], ROW_GROUP_ROWS);
     assert_eq!(big.defer_small_group(), None);
     let mut piece = lay_out(
         &[Rows::chains(&[u64::from(TRACE_ROWS_MAX) + 1]).view()],
         &[],
-        Duplicates::Keep,
         ROW_GROUP_ROWS,
     );
     assert_eq!(piece.defer_small_group(), None);
-}
-
-#[test]
-fn identical_spans_are_kept_once() {
-    let spans: &[TestSpan] = &[(1, 0, 10), (2, 1, 20)];
-    let (one, two) = (Rows::new(&[(1, spans)]), Rows::new(&[(1, spans)]));
-    let mut other = Rows::new(&[(1, spans)]);
-    other.kinds = vec![0, 3];
-    assert_eq!(
-        lay_out(&[one.view(), two.view()], &[], Duplicates::Keep, ROW_GROUP_ROWS).rows(),
-        4
-    );
-    assert_eq!(
-        lay_out(&[one.view(), two.view()], &[], Duplicates::Drop, ROW_GROUP_ROWS).rows(),
-        2
-    );
-    assert_eq!(
-        lay_out(
-            &[one.view(), other.view(), two.view()],
-            &[],
-            Duplicates::Drop,
-            ROW_GROUP_ROWS
-        )
-        .rows(),
-        3
-    );
 }

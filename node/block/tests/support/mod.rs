@@ -72,7 +72,7 @@ fn span_id() -> impl Strategy<Value = Vec<u8>> {
 
 fn time() -> impl Strategy<Value = u64> {
     prop_oneof![
-        4 => 1_700_000_000_000_000_000u64..1_700_000_000_000_001_000,
+        4 => 1_700_000_000_000_000_000u64..1_700_000_000_001_000_000,
         1 => Just(0),
         1 => Just(u64::MAX),
         1 => any::<u64>(),
@@ -132,9 +132,22 @@ pub struct Owned {
     pub scope: u8,
 }
 
+/// Spans that may share their ids, but are no copies of each other: a block would fold those.
 pub fn owned_spans(max: usize) -> impl Strategy<Value = Vec<Owned>> {
     let one = (arbitrary_span(), 0u8..4, 0u8..3).prop_map(|(span, resource, scope)| Owned { span, resource, scope });
-    proptest::collection::vec(one, 0..max)
+    proptest::collection::vec(one, 0..max).prop_map(|drawn| {
+        let mut spans: Vec<Owned> = Vec::new();
+        for new in drawn {
+            let may_be_copy = |Owned { span, .. }: &Owned| {
+                (&span.trace_id, &span.span_id) == (&new.span.trace_id, &new.span.span_id)
+                    && span.start_time_unix_nano.abs_diff(new.span.start_time_unix_nano) < 1_000
+            };
+            if !spans.iter().any(may_be_copy) {
+                spans.push(new);
+            }
+        }
+        spans
+    })
 }
 
 fn resource(n: u8) -> (Option<Vec<u8>>, Vec<u8>) {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use admin_protocol::{
     Drain, ErasureView, Member, MemberState, NodeStatus, RaftId, RetentionView, Role, Shard, Shards, StorageProblem,
     StorageView, TenantUse, limits_hash,
@@ -22,7 +23,6 @@ use super::Admin;
 use crate::membership::members::restarting_nodes;
 use crate::membership::replica_lag;
 use crate::storage::{clock_watch, housekeeping};
-use crate::{FEATURE_LEVEL, SCALE_OUT_LEVEL};
 use backend::admin::DiskUsage;
 use peer::PeerTransport;
 use peer::request::{PeerRequest, PeerResponse};
@@ -59,7 +59,7 @@ impl Admin {
             raft_id: view.state.nodes.contains_key(&self.me()).then_some(me),
             ready: is_bootstrapped,
             drain: self.drain_state(&view),
-            formats: FEATURE_LEVEL,
+            formats: feature_level::NEWEST,
             storage: self.storage(used_bytes),
             storage_probed_at: Timestamp::from_second(probed).ok().filter(|_| probed > 0),
             refusal: self.refusal.lock().clone(),
@@ -177,7 +177,7 @@ impl Admin {
     async fn disk_usages(&self, view: &RingView, others: Vec<NodeId>) -> BTreeMap<NodeId, DiskUsage> {
         let mut usages = BTreeMap::from([(self.me(), self.shards.disk_usage())]);
         if let Some(peers) = &self.peers
-            && view.state.feature_level >= SCALE_OUT_LEVEL
+            && view.state.feature_level >= feature_level::SCALE_OUT
         {
             let ask = |node: &NodeId| peers.ask(*node, PeerRequest::DiskUsage.encode(), DISK_USAGE_TIMEOUT);
             let requests: Vec<_> = others.iter().map(ask).collect();

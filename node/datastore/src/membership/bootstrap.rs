@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use admin_protocol::feature_level;
 use anyhow::Context as _;
 use catalog::Catalog;
 use consensus::ring::{Body, HashRange, NodeRecord, NodeState, RingMachine, ShardRecord};
@@ -21,7 +22,7 @@ use super::members::{self, NodeInfo};
 use super::peer_service::PeerServiceParts;
 use super::peers::Peers;
 use super::ring::{self, RingClient};
-use crate::{Background, FEATURE_LEVEL, RECOVERY_TIMEOUT};
+use crate::{Background, RECOVERY_TIMEOUT};
 use context::NodeContext;
 
 /// The address recorded for a node without `listen.peer`; it is replaced when the node starts with peers.
@@ -195,7 +196,7 @@ async fn found_cluster(
         zone: Arc::clone(&info.zone),
         address,
         state: NodeState::Active,
-        feature_level: FEATURE_LEVEL,
+        feature_level: feature_level::NEWEST,
         joined_unix_nanos: 0,
     };
     ring.propose(Body::Bootstrap {
@@ -205,6 +206,6 @@ async fn found_cluster(
     })
     .await?;
     // A new cluster has no older program to roll back to.
-    ring.propose(Body::RaiseFeatureLevel(FEATURE_LEVEL)).await?;
+    ring.propose(Body::RaiseFeatureLevel(feature_level::NEWEST)).await?;
     Ok(())
 }

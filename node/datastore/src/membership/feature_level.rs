@@ -1,10 +1,10 @@
 //! The cluster's feature level. Raising it rules out a rollback, so only the admin API and the settings may cause that,
 //! never a sender's or a reader's request.
 
+use admin_protocol::feature_level;
 use consensus::ring::{Body, NodeRecord};
 
 use super::ring::RingClient;
-use crate::FEATURE_LEVEL;
 use backend::api_error::{ApiError, Kind};
 
 impl RingClient {
@@ -21,8 +21,6 @@ impl RingClient {
         Err(ApiError::new(Kind::Rejected, message))
     }
 
-    /// Raises the level for a setting that needs it.
-    ///
     /// The ring commands that raise the feature level, in order.
     pub(crate) fn commands_to_raise_level(&self, level: u32) -> Vec<Body> {
         let view = self.ring_view();
@@ -35,13 +33,15 @@ impl RingClient {
             .cloned();
         let update = outdated.map(|own| {
             Body::PutNode(NodeRecord {
-                feature_level: FEATURE_LEVEL,
+                feature_level: feature_level::NEWEST,
                 ..own
             })
         });
         update.into_iter().chain([Body::RaiseFeatureLevel(level)]).collect()
     }
 
+    /// Raises the level for a setting that needs it.
+    ///
     /// Errors: [`Kind::Rejected`] while a member runs a program that does not know `level`.
     pub(crate) async fn require_feature_level(&self, level: u32) -> Result<(), ApiError> {
         if self.ring_view().state.feature_level >= level {

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use consensus::ring::{Body, LeaseName, NodeRecord, NodeState, RingCommandError, RingView, ShardRecord};
 use consensus::{Group, GroupStatus, Machine};
 use model::{LogIndex, NodeId};
@@ -21,7 +22,6 @@ use wal::{Level, Wal};
 use super::disk_watchdog::stalled_nodes;
 use super::placement;
 use super::ring::RingClient;
-use crate::SCALE_OUT_LEVEL;
 use crate::storage::shards::Shards;
 use peer::PeerTransport;
 use peer::request::{PeerRequest, PeerResponse};
@@ -328,7 +328,7 @@ async fn leader_step(ring: &RingClient, wanted: DesiredSettings, active: &Active
 /// The next shard map, if one is due. Until the nodes have settled, single moves restore replicas.
 fn next_map(view: &RingView, wanted: DesiredSettings, are_settled: bool) -> Option<Vec<ShardRecord>> {
     let (state, replicas) = (&view.state, wanted.replicas);
-    if !wanted.follow_nodes || state.feature_level < SCALE_OUT_LEVEL {
+    if !wanted.follow_nodes || state.feature_level < feature_level::SCALE_OUT {
         return placement::shard_map(state, replicas).or_else(|| placement::split(state, wanted.shards));
     }
     if placement::follows_nodes(state, replicas) {

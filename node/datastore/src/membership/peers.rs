@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use admin_protocol::feature_level;
 use anyhow::Context as _;
 use consensus::Groups;
 use model::NodeId;
@@ -13,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::peer_service::PeerService;
-use crate::FEATURE_LEVEL;
 use crate::platform::Platform;
 use peer::accept::PeerListener;
 use peer::stream_network::StreamListener;
@@ -51,7 +51,7 @@ impl Peers {
         let identity = PeerIdentity {
             node: id,
             address: settings.cluster.advertised(listener.address()?).into(),
-            feature_level: FEATURE_LEVEL,
+            feature_level: feature_level::NEWEST,
         };
         let timeout = settings.cluster.connect_timeout.duration();
         Ok(Some(Self {

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use catalog::{CatalogView, Change, Command, GroupKey, RingTime};
 use consensus::ring::{Body, RingChange, RingCommand, RingCommandError, RingMachine, RingResponse, RingResults};
 use consensus::{ConsensusError, Group, Payload};
@@ -261,7 +262,7 @@ impl CatalogClient for RingClient {
     }
 
     fn is_scaled_out(&self) -> bool {
-        self.view.borrow().state.feature_level >= crate::SCALE_OUT_LEVEL
+        self.view.borrow().state.feature_level >= feature_level::SCALE_OUT
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs the scans of a comparison, and caches verdicts for a short time.
+//! Runs the scans of a comparison, all on one snapshot.
 //!
 //! A scan of many spans first reads a part of the chunks. It reads more only while its sample is too small, so the cost
 //! follows the question and not the traffic.
@@ -20,6 +20,7 @@ use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 
+use super::query_snapshot::QuerySnapshot;
 use super::reader::Reader;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
@@ -28,18 +29,6 @@ use backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
 const CHANGES_SPANS: u64 = 768 << 10;
 /// The same for a rollout, whose service has only a part of the spans.
 const ROLLOUT_SPANS: u64 = 2 << 20;
-const VERDICTS_MAX: usize = 64;
-/// The time to live of a cached verdict, and so the delay before late spans affect it.
-const VERDICT_TTL_NANOS: u64 = 20_000_000_000;
-
-/// Recent verdicts with their creation times, keyed by all their inputs except the spans.
-pub(super) struct VerdictCache(quick_cache::sync::Cache<String, (u64, Answer)>);
-
-impl Default for VerdictCache {
-    fn default() -> Self {
-        Self(quick_cache::sync::Cache::new(VERDICTS_MAX))
-    }
-}
 
 /// Why a comparison ends without a verdict.
 enum Stop {
@@ -62,12 +51,17 @@ fn require_complete(stats: ScanStats) -> Result<(), Stop> {
 
 struct Comparison<'a, C> {
     reader: &'a Reader,
+    snapshot: &'a QuerySnapshot<'a>,
     query: &'a CompareQuery<C>,
     context: QueryContext,
 }
 
 impl Reader {
-    pub(super) async fn run_compare(&self, query: CompareQuery) -> Result<Answer, ApiError> {
+    pub(super) async fn run_compare(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &CompareQuery,
+    ) -> Result<Answer, ApiError> {
         let mut limits = query.limits;
         // The rollout determines the window, so a caller could not follow a refusal's advice to shorten it. The timeout applies.
         if matches!(query.compared, Compared::Rollout(_)) {
@@ -76,11 +70,12 @@ impl Reader {
         let (context, _cancel) = self.shared_context(&query.tenants, limits);
         let comparison = Comparison {
             reader: self,
-            query: &query,
+            snapshot: &snapshot,
+            query,
             context,
         };
         let outcome = match &query.compared {
-            Compared::Rollout(question) => comparison.rollout(question, &self.verdicts).await,
+            Compared::Rollout(question) => comparison.rollout(question).await,
             Compared::Selection(selection) => comparison.selection(selection.clone()).await,
         };
         outcome.or_else(|stop| match stop {
@@ -89,7 +84,11 @@ impl Reader {
         })
     }
 
-    pub(super) async fn run_changes(&self, query: ChangesQuery) -> Result<Changes, ApiError> {
+    pub(super) async fn run_changes(
+        &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
+        query: &ChangesQuery,
+    ) -> Result<Changes, ApiError> {
         // The scans bound their own reads.
         let limits = Limits {
             bytes_max: u64::MAX,
@@ -98,7 +97,8 @@ impl Reader {
         let (context, _cancel) = self.shared_context(&query.tenants, limits);
         let comparison = Comparison {
             reader: self,
-            query: &query,
+            snapshot: &snapshot,
+            query,
             context,
         };
         comparison.changes().await.or_else(|stop| match stop {
@@ -131,14 +131,8 @@ impl Comparison<'_, changes::Question> {
 }
 
 impl Comparison<'_, Compared> {
-    async fn rollout(&self, question: &Question, VerdictCache(verdicts): &VerdictCache) -> Result<Answer, Stop> {
-        let CompareQuery {
-            tenants,
-            consistency,
-            thresholds,
-            requests_max,
-            ..
-        } = self.query;
+    async fn rollout(&self, question: &Question) -> Result<Answer, Stop> {
+        let (thresholds, requests_max) = (&self.query.thresholds, self.query.requests_max);
         let plan = question
             .plan(&self.inventory(question).await?)
             .map_err(Stop::Inconclusive)?;
@@ -146,21 +140,10 @@ impl Comparison<'_, Compared> {
             let message = "only kept traces are left of this time; choose ago and since shorter than thin_after";
             return Err(ApiError::new(Kind::Rejected, message).into());
         }
-        // Verdicts of comparisons with filters are not cached, because a filter may be large.
-        let is_cached = question.old.filter().is_none() && question.new.filter().is_none();
-        let key = is_cached.then(|| format!("{:?}", (tenants, consistency, thresholds, plan.checkpoint, &plan.scans)));
-        if let Some((created, answer)) = key.as_ref().and_then(|key| verdicts.get(key))
-            && question.now_unix_nanos.abs_diff(created) < VERDICT_TTL_NANOS
-        {
-            return Ok(Answer {
-                versions: plan.heading.versions,
-                ..answer
-            });
-        }
         let (mut scans, checkpoint) = (plan.scans, plan.checkpoint);
         self.set_strides(&mut scans, ROLLOUT_SPANS);
-        let answer = loop {
-            let (sample, thresholds) = (self.collect(&scans, *requests_max).await?, thresholds.clone());
+        loop {
+            let (sample, thresholds) = (self.collect(&scans, requests_max).await?, thresholds.clone());
             let heading = Answer {
                 sampled: sample.is_partial(),
                 ..plan.heading.clone()
@@ -169,16 +152,12 @@ impl Comparison<'_, Compared> {
             let answer = judging.await?;
             let mut is_enough = true;
             for scan in &mut scans {
-                is_enough &= !scan.stride.widen(rollout::needs_more(&answer, *requests_max));
+                is_enough &= !scan.stride.widen(rollout::needs_more(&answer, requests_max));
             }
             if is_enough {
-                break answer;
+                return Ok(answer);
             }
-        };
-        if let Some(key) = key {
-            verdicts.insert(key, (question.now_unix_nanos, answer.clone()));
         }
-        Ok(answer)
     }
 
     async fn selection(&self, selection: Selection) -> Result<Answer, Stop> {
@@ -236,8 +215,7 @@ impl<C> Comparison<'_, C> {
     }
 
     async fn snapshot(&self, tenant: &TenantId, plan: RemotePlan) -> Result<Arc<Snapshot>, ApiError> {
-        let (consistency, budget) = (self.query.consistency, &self.context.budget);
-        self.reader.snapshot(tenant, consistency, Some(&plan), budget).await
+        self.snapshot.step(tenant, &plan, &self.context.budget).await
     }
 
     /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.

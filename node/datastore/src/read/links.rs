@@ -9,35 +9,30 @@ use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
 use std::sync::Arc;
 
-use super::reader::Reader;
+use super::query_snapshot::QuerySnapshot;
 use backend::api_error::ApiError;
-use backend::querier::{Consistency, ScanStats};
+use backend::querier::ScanStats;
 
-impl Reader {
-    /// The links of the query `text`, and the cost of following them. The statistics report the bounds that were met.
-    pub(super) async fn follow_links(
-        &self,
-        (text, window): (&str, TimeRange),
-        tenants: &[TenantId],
-        consistency: Consistency,
-        context: &QueryContext,
-    ) -> Result<(Links, ScanStats), ApiError> {
-        let (query, mut links, stats) = (query::parse(text)?, Links::default(), Mutex::new(ScanStats::default()));
-        for tenant in tenants {
-            let scan = |plan: Arc<MetricsPlan>| async {
-                let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
-                let snapshot = self
-                    .snapshot(tenant, consistency, Some(&remote_plan), &context.budget)
-                    .await?;
-                let found = search::metrics_query::measure(&snapshot, &{ plan }, context, None).await?;
-                context.budget.release(found.partial.held_bytes());
-                stats.lock().add(found.stats);
-                Ok::<_, ApiError>(found.partial)
-            };
-            let resolved = Box::pin(resolve(&query, window, Bounds::default(), scan)).await?;
-            links.add(resolved.links);
-            stats.lock().missing.extend(resolved.notes);
-        }
-        Ok((links, stats.into_inner()))
+/// The links of the query `text`, and the cost of following them. The statistics report the bounds that were met.
+pub(super) async fn follow(
+    (text, window): (&str, TimeRange),
+    tenants: &[TenantId],
+    snapshot: &QuerySnapshot<'_>,
+    context: &QueryContext,
+) -> Result<(Links, ScanStats), ApiError> {
+    let (query, mut links, stats) = (query::parse(text)?, Links::default(), Mutex::new(ScanStats::default()));
+    for tenant in tenants {
+        let scan = |plan: Arc<MetricsPlan>| async {
+            let remote_plan = RemotePlan::Metrics(Arc::clone(&plan));
+            let snapshot = snapshot.step(tenant, &remote_plan, &context.budget).await?;
+            let found = search::metrics_query::measure(&snapshot, &{ plan }, context, None).await?;
+            context.budget.release(found.partial.held_bytes());
+            stats.lock().add(found.stats);
+            Ok::<_, ApiError>(found.partial)
+        };
+        let resolved = Box::pin(resolve(&query, window, Bounds::default(), scan)).await?;
+        links.add(resolved.links);
+        stats.lock().missing.extend(resolved.notes);
     }
+    Ok((links, stats.into_inner()))
 }

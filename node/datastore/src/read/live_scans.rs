@@ -18,11 +18,12 @@ use futures::future::join_all;
 use lifecycle::Hiding;
 use model::{LogIndex, NodeId, TenantId, TraceId};
 use query::budget::Limits;
-use search::live_scan::{LiveResult, LiveScanRequest, LiveScanResponse};
+use search::live_scan::{LiveResult, LiveScanRequest, LiveScanResponse, Pin};
 use search::remote_plan::{Hidden, RemotePlan};
 use tokio::time::Instant;
 
 use super::live_tails::{LiveGeneration, LogBound};
+use super::query_snapshot::{LeaderPin, Pinning};
 use super::reader::Reader;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
@@ -45,11 +46,21 @@ pub(super) struct LiveScans<'a> {
     plan: &'a RemotePlan,
     hiding: &'a Hiding,
     limits: Limits,
-    /// With the generations and watermarks that each covers.
-    results: Vec<(Vec<(GroupKey, LogIndex)>, LiveResult)>,
+    /// Set if leaders are to keep their snapshots.
+    pinning: Option<&'a Pinning>,
+    results: Vec<Scanned>,
     /// Leaders found during this query. They override a local replica's opinion, which may be outdated.
     leaders: BTreeMap<GroupKey, NodeId>,
     failures: BTreeMap<GroupKey, u32>,
+}
+
+/// One leader's result.
+struct Scanned {
+    node: NodeId,
+    generations: Vec<LiveGeneration>,
+    watermarks: Vec<(GroupKey, LogIndex)>,
+    pin: Option<u64>,
+    result: LiveResult,
 }
 
 /// The generations to ask each node for.
@@ -80,10 +91,16 @@ impl<'a> LiveScans<'a> {
             plan,
             hiding,
             limits,
+            pinning: None,
             results: Vec::new(),
             leaders: BTreeMap::new(),
             failures: BTreeMap::new(),
         }
+    }
+
+    /// Has the leaders keep their snapshots.
+    pub(super) fn pinning(self, pinning: Option<&'a Pinning>) -> Self {
+        Self { pinning, ..self }
     }
 
     /// Removes from `generations` those that leaders scan, and returns the ones among them that have no result at
@@ -92,7 +109,8 @@ impl<'a> LiveScans<'a> {
         let tails = &self.reader.tails;
         let leader_of = |generation: &LiveGeneration| {
             let (key, preferred) = (generation.key, generation.sole_leader?);
-            let has_failed = self.failures.get(&key).is_some_and(|count| *count >= ATTEMPTS_MAX);
+            let has_failed = self.failures.get(&key).is_some_and(|count| *count >= ATTEMPTS_MAX)
+                || self.pinning.is_some_and(|pinning| pinning.mirrors(key));
             let known = self.leaders.get(&key).copied().or_else(|| tails.known_leader(key));
             (!has_failed && !tails.has_no_quorum(key)).then_some((key, known.unwrap_or(preferred)))
         };
@@ -108,12 +126,12 @@ impl<'a> LiveScans<'a> {
         let scanned: Vec<_> = generations
             .extract_if(.., |one| leaders.contains_key(&one.key))
             .collect();
-        self.results.retain(|(covered, _)| {
+        self.results.retain(|scanned| {
             let is_valid =
                 |(key, known): &(GroupKey, LogIndex)| leaders.contains_key(key) && watermark(view, *key) == *known;
-            covered.iter().all(is_valid)
+            scanned.watermarks.iter().all(is_valid)
         });
-        for (key, _) in self.results.iter().flat_map(|(covered, _)| covered) {
+        for (key, _) in self.results.iter().flat_map(|scanned| &scanned.watermarks) {
             leaders.remove(key);
         }
         let mut round = Round::new();
@@ -129,18 +147,27 @@ impl<'a> LiveScans<'a> {
     ///
     /// Errors: the query has exceeded a limit at a leader.
     pub(super) async fn run(&mut self, view: &RingView, round: &Round) -> Result<bool, ApiError> {
-        let outcomes = join_all(
-            round
-                .iter()
-                .map(|(node, generations)| self.ask(view, *node, generations)),
-        )
-        .await;
+        let ask = |(node, generations): (&NodeId, &'_ Vec<LiveGeneration>)| {
+            let pin = self.pinning.map(|pinning| pinning.new_pin(*node));
+            (*node, generations.clone(), pin)
+        };
+        let requests: Vec<_> = round.iter().map(ask).collect();
+        let asking = requests.iter();
+        let outcomes =
+            join_all(asking.map(|(node, generations, pin)| self.ask(view, *node, generations, pin.map(Pin::Take))))
+                .await;
         let mut is_complete = true;
-        for (generations, outcome) in round.values().zip(outcomes) {
+        for ((node, generations, pin), outcome) in requests.into_iter().zip(outcomes) {
             let keys = generations.iter().map(|generation| generation.key);
             is_complete &= matches!(outcome, Outcome::Scanned(_));
             match outcome {
-                Outcome::Scanned(result) => self.results.push((watermarks(view, generations), result)),
+                Outcome::Scanned(result) => self.results.push(Scanned {
+                    node,
+                    watermarks: watermarks(view, &generations),
+                    generations,
+                    pin,
+                    result,
+                }),
                 Outcome::Retry(leaders) => {
                     keys.clone().for_each(|key| *self.failures.entry(key).or_default() += 1);
                     let found = keys.zip(leaders).filter_map(|(key, leader)| Some((key, leader?)));
@@ -153,11 +180,35 @@ impl<'a> LiveScans<'a> {
         Ok(is_complete)
     }
 
-    pub(super) fn into_results(self) -> Vec<LiveResult> {
-        self.results.into_iter().map(|(_, result)| result).collect()
+    /// The results, and the snapshots that the leaders keep.
+    pub(super) fn into_results(self) -> (Vec<LiveResult>, Vec<LeaderPin>) {
+        let (mut results, mut pins) = (Vec::new(), Vec::new());
+        for Scanned {
+            node,
+            generations,
+            pin,
+            result,
+            ..
+        } in self.results
+        {
+            results.push(result);
+            pins.extend(pin.map(|id| LeaderPin { node, generations, id }));
+        }
+        (results, pins)
     }
 
-    async fn ask(&self, view: &RingView, node: NodeId, generations: &[LiveGeneration]) -> Outcome {
+    /// Has a leader scan the snapshot that it keeps. `None`: it no longer can.
+    ///
+    /// Errors: the query has exceeded a limit there.
+    pub(super) async fn scan_pinned(&self, view: &RingView, pin: &LeaderPin) -> Result<Option<LiveResult>, ApiError> {
+        match self.ask(view, pin.node, &pin.generations, Some(Pin::Use(pin.id))).await {
+            Outcome::Scanned(result) => Ok(Some(result)),
+            Outcome::Retry(_) | Outcome::Mirror => Ok(None),
+            Outcome::Failed(error) => Err(error),
+        }
+    }
+
+    async fn ask(&self, view: &RingView, node: NodeId, generations: &[LiveGeneration], pin: Option<Pin>) -> Outcome {
         let is_in_ranges = |trace: &TraceId| {
             let hash = self.tenant.placement_hash(trace);
             generations.iter().any(|generation| generation.range.contains(hash))
@@ -170,6 +221,7 @@ impl<'a> LiveScans<'a> {
             limits: self.limits,
             hidden: Hidden::of(&self.hiding.traces, &self.hiding.rules, is_in_ranges),
             plan: self.plan.clone(),
+            pin,
         };
         let mut confirmed_at = Instant::now();
         let response = tokio::select! {

@@ -41,6 +41,7 @@ use self::leaders::LeaderHints;
 pub(crate) use self::leaders::LiveGeneration;
 use self::quorum_loss::{QUORUM_WAIT, QuorumLosses, QuorumOf};
 pub(crate) use self::stuck_generations::SALVAGE_ADVICE;
+use super::pins::Pins;
 use crate::membership::ring::RingClient;
 use crate::storage::shards::{Replica, Shards};
 use backend::querier::Consistency;
@@ -79,6 +80,7 @@ pub(crate) struct LiveTails {
     pub(crate) slots: Mutex<HashMap<GroupKey, Arc<Slot>>>,
     pub(crate) losses: QuorumLosses,
     pub(crate) leaders: LeaderHints,
+    pub(super) pins: Pins,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) notices: Arc<Notices>,
 }
@@ -421,13 +423,14 @@ impl LiveTails {
         bytes.sum()
     }
 
-    /// Drops idle mirrors and reports stuck generations.
+    /// Drops idle mirrors and pins, and reports stuck generations.
     pub(crate) async fn evict_idle(self: Arc<Self>, stop: CancellationToken) {
         let mut stuck = BTreeSet::new();
         while sleep_unless_stopped(EVICT_EVERY, &stop).await {
             let now = self.clock.monotonic();
             let is_used = |slot: &Arc<Slot>| now.saturating_sub(*slot.last_used.lock()) < IDLE_MAX;
             self.slots.lock().retain(|_, slot| is_used(slot));
+            self.pins.expire();
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.report_stuck_generations(&mut stuck) => {}

@@ -1,6 +1,6 @@
 //! The node's [`Querier`]: runs queries over snapshots of blocks and live spans.
 //!
-//! Each scan takes one snapshot per tenant ([`super::snapshots`]). A dropped query cancels its budget, which stops its
+//! A query reads one snapshot per tenant ([`super::query_snapshot`]). A dropped query cancels its budget, which stops its
 //! threads within a few thousand rows.
 //!
 //! Traces are looked up by [`super::trace_lookup`], tags by [`super::tags`].
@@ -14,7 +14,6 @@ use lifecycle::{ErasureStatus, Erasures};
 use model::TenantId;
 use parking_lot::Mutex;
 use query::budget::{Budget, Limits, SharedMemory};
-use query::metrics::MetricsPartial;
 use search::caches::QueryCaches;
 use search::context::QueryContext;
 use search::fair_scheduler::FairScheduler;
@@ -26,8 +25,9 @@ use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
 
 use super::answers::{MetricsWatcher, finish};
-use super::compare::VerdictCache;
+use super::links;
 use super::live_tails::LiveTails;
+use super::query_snapshot::{QuerySnapshot, Steps};
 use super::scan_peers::{PeerBackoff, ScanPeers};
 use super::usage::Usage;
 use crate::membership::ring::RingClient;
@@ -65,7 +65,6 @@ pub(crate) struct Reader {
     /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
-    pub(super) verdicts: VerdictCache,
     day_sums: DaySums,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
@@ -113,7 +112,6 @@ impl Reader {
             )),
             tenant_pools: Mutex::default(),
             backoff: PeerBackoff::default(),
-            verdicts: VerdictCache::default(),
             erasures: Arc::clone(&node_context.erasures),
             day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
             node_context,
@@ -185,38 +183,30 @@ impl Reader {
 
     async fn run_search(
         &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
         mut query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let (context, _cancel) = self.shared_context(&query.tenants, query.limits);
-        let (consistency, budget) = (query.consistency, &context.budget);
+        let budget = &context.budget;
         let mut stats = ScanStats::default();
         if query.plan.follows_links() {
             let links;
             let asked = (query.plan.text(), query.plan.window());
-            (links, stats) = self.follow_links(asked, &query.tenants, consistency, &context).await?;
+            (links, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
             query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
         }
         let remote_plan = RemotePlan::Search(Arc::clone(&query.plan));
-        let snapshots = self
-            .snapshots(&query.tenants, consistency, &remote_plan, budget)
-            .await?;
+        let snapshots = snapshot.steps(&query.tenants, remote_plan, budget).await?;
         let observer = on_progress.map(|preview| preview as _);
         let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
-        for (tenant, mut snapshot) in snapshots.into_iter().enumerate() {
-            let Some((plan, traces)) = page.lookups(tenant) else {
+        for (at, tenant) in query.tenants.iter().enumerate() {
+            let Some((plan, traces)) = page.lookups(at) else {
                 continue;
             };
-            if !snapshot.scanned.is_empty() {
-                let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
-                snapshot = self
-                    .snapshot(&snapshot.tenant, consistency, Some(&lookup), budget)
-                    .await?;
-            }
-            page.add(
-                tenant,
-                search::search::look_up(&snapshot, &plan, &traces, &context).await?,
-            );
+            let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
+            let snapshot = snapshot.step(tenant, &lookup, budget).await?;
+            page.add(at, search::search::look_up(&snapshot, &plan, &traces, &context).await?);
         }
         let page = page.finish();
         stats.add(page.stats);
@@ -229,8 +219,23 @@ impl Reader {
         })
     }
 
+    async fn measure(
+        &self,
+        query: &MetricsQuery,
+        on_progress: OnProgress<MetricsAnswer>,
+    ) -> Result<MetricsAnswer, ApiError> {
+        let steps = if query.plan.follows_links() {
+            Steps::Several
+        } else {
+            Steps::One
+        };
+        let run = |snapshot| self.run_metrics(snapshot, query.clone(), on_progress.clone());
+        self.on_one_snapshot(query.consistency, steps, run).await
+    }
+
     async fn run_metrics(
         &self,
+        snapshot: Arc<QuerySnapshot<'_>>,
         mut query: MetricsQuery,
         on_progress: OnProgress<MetricsAnswer>,
     ) -> Result<MetricsAnswer, ApiError> {
@@ -240,14 +245,11 @@ impl Reader {
             ..query.limits
         };
         let (context, _cancel) = self.shared_context(&query.tenants, limits);
-        let mut sums = MetricsPartial::new(&query.plan);
         let mut stats = ScanStats::default();
         if query.plan.follows_links() {
             let links;
             let asked = (query.plan.text(), query.plan.intervals().window());
-            (links, stats) = self
-                .follow_links(asked, &query.tenants, query.consistency, &context)
-                .await?;
+            (links, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
             query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
         }
         let watcher = on_progress
@@ -259,38 +261,12 @@ impl Reader {
                 series_max,
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
-        let (tenants, consistency, mut plan) = (&query.tenants, query.consistency, query.plan);
-        let mut summarised = None;
-        if let Some(widened) = search::summary::widened(&self.stored_blocks(tenants), &plan)? {
-            let remote_plan = RemotePlan::LiveMetrics(widened);
-            let snapshots = self
-                .snapshots(tenants, consistency, &remote_plan, &context.budget)
-                .await?;
-            summarised = search::summary::answer(&snapshots, &plan, &context, &self.day_sums).await?;
-        }
-        match summarised {
-            Some((widened, found)) => (plan, sums, stats) = (widened, found.partial, found.stats),
-            None => {
-                let share = search::estimate::share(&self.stored_blocks(tenants), &plan, &limits);
-                let remote_plan = match share {
-                    Some(_) => RemotePlan::LiveMetrics(Arc::clone(&plan)),
-                    None => RemotePlan::Metrics(Arc::clone(&plan)),
-                };
-                for snapshot in self
-                    .snapshots(tenants, consistency, &remote_plan, &context.budget)
-                    .await?
-                {
-                    let found = match share {
-                        Some(share) => search::estimate::answer(&snapshot, &plan, share, &context).await?,
-                        None => {
-                            search::metrics_query::measure(&snapshot, &plan, &context, Option::clone(&observer)).await?
-                        }
-                    };
-                    sums.merge(found.partial, limits.series_max);
-                    stats.add(found.stats);
-                }
-            }
-        }
+        let stored = self.stored_blocks(&query.tenants);
+        let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context.budget);
+        let answering =
+            search::metrics_source::answer(query.plan, &stored, snapshots, (&context, &self.day_sums), observer);
+        let (plan, found) = Box::pin(answering).await?;
+        stats.add(found.stats);
         // With thousands of series this takes seconds, so it runs under the fair scheduler like the scan.
         let slot = query.tenants.first().map(|tenant| self.scheduler.of(tenant));
         let budget = context.budget.clone();
@@ -302,7 +278,7 @@ impl Reader {
                     budget.pausing(Arc::new(move || slot.yield_if_due()))
                 }
             };
-            finish(&sums, &plan, series_max, stats, &budget)
+            finish(&found.partial, &plan, series_max, stats, &budget)
         });
         let mut answer = finishing
             .await
@@ -315,11 +291,17 @@ impl Reader {
 
 impl Querier for Reader {
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>> {
-        Box::pin(self.run_changes(query))
+        Box::pin(async move {
+            let run = |snapshot| self.run_changes(snapshot, &query);
+            self.on_one_snapshot(query.consistency, Steps::Several, run).await
+        })
     }
 
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
-        Box::pin(self.run_compare(query))
+        Box::pin(async move {
+            let run = |snapshot| self.run_compare(snapshot, &query);
+            self.on_one_snapshot(query.consistency, Steps::Several, run).await
+        })
     }
 
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>> {
@@ -331,7 +313,16 @@ impl Querier for Reader {
         query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
-        Box::pin(self.run_search(query, on_progress))
+        Box::pin(async move {
+            let has_lookups = query.tenants.len() > 1;
+            let steps = if has_lookups || query.plan.follows_links() {
+                Steps::Several
+            } else {
+                Steps::One
+            };
+            let run = |snapshot| self.run_search(snapshot, query.clone(), on_progress.clone());
+            self.on_one_snapshot(query.consistency, steps, run).await
+        })
     }
 
     fn metrics(
@@ -342,10 +333,10 @@ impl Querier for Reader {
         Box::pin(async move {
             // A short range that allows an estimate gets one if its scan costs too much. Previews cannot be taken back.
             let may_repeat = query.plan.may_estimate() && !query.plan.is_long_range() && on_progress.is_none();
-            match self.run_metrics(query.clone(), on_progress).await {
+            match self.measure(&query, on_progress).await {
                 Err(error) if may_repeat && error.kind == Kind::AnswerTooLarge => {
                     let plan = Arc::new(Arc::unwrap_or_clone(query.plan).into_long_range());
-                    self.run_metrics(MetricsQuery { plan, ..query }, None).await
+                    self.measure(&MetricsQuery { plan, ..query }, None).await
                 }
                 outcome => outcome,
             }

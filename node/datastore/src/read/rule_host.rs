@@ -62,8 +62,8 @@ impl Host for Reader {
         let plan = rules.remote_plan(target, &self.ring.view());
         Box::pin(async move {
             let (nothing, budget) = (Hiding::default(), self.background_context().budget);
-            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, &budget);
-            snapshot.await.map_err(anyhow::Error::msg)
+            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, None, &budget);
+            Ok(snapshot.await.map_err(anyhow::Error::msg)?.0)
         })
     }
 

@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::ring::{NodeState, RingView};
 use futures::FutureExt as _;
@@ -19,7 +20,6 @@ use parking_lot::Mutex;
 use query::budget::Limits;
 use search::remote_scan::RemoteScanners;
 
-use crate::SCALE_OUT_LEVEL;
 use crate::membership::members::restarting_nodes;
 use peer::PeerTransport;
 use peer::request::{PeerRequest, PeerResponse};
@@ -89,7 +89,7 @@ impl ScanPeers {
             clock,
             share_delay,
             backoff,
-            is_scaled_out: view.state.feature_level >= SCALE_OUT_LEVEL,
+            is_scaled_out: view.state.feature_level >= feature_level::SCALE_OUT,
         })
     }
 

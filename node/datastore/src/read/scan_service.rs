@@ -3,6 +3,7 @@
 //! Invariants:
 //! - a tail is scanned only after a majority has confirmed this node as its leader, unless the query asks for less;
 //! - it is scanned above the watermark that the request names, while no other generation overlaps it;
+//! - a request that uses a pin reads the snapshot of the request that took it, whoever leads by now;
 //! - no trace that the request hides is in a result;
 //! - a response has at most [`RESPONSE_BYTES_MAX`].
 
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{LogIndex, TenantId, TraceId};
-use search::live_scan::{LiveScanRequest, LiveScanResponse};
+use search::live_scan::{LiveScanRequest, LiveScanResponse, Pin};
 use search::remote_plan::Hidden;
 use search::remote_scan::RemoteScanRequest;
 use search::snapshot::Snapshot;
@@ -62,6 +63,10 @@ impl Reader {
 
     /// Serves a live scan, within the query's limits and this node's memory.
     pub(crate) async fn serve_live_scan(&self, request: &[u8]) -> Result<Bytes, ApiError> {
+        if let Some(id) = Pin::decode_release(request) {
+            self.tails.pins.release(id);
+            return Ok(LiveScanResponse::Declined.encode());
+        }
         let request =
             LiveScanRequest::decode(request).map_err(|error| ApiError::new(Kind::Rejected, error.to_string()))?;
         self.node_context.metrics.live_scans_for_others.inc();
@@ -74,44 +79,61 @@ impl Reader {
 
     /// Evaluates a live scan for another node or for this one.
     pub(super) async fn scan_tails(&self, request: LiveScanRequest) -> Result<LiveScanResponse, ApiError> {
-        let Some((hidden, gap)) = self.hidden(&request.tenant, &request.hidden) else {
-            return Ok(LiveScanResponse::Declined);
+        let snapshot = match request.pin {
+            Some(Pin::Use(id)) => {
+                let pinned = self.tails.pins.get(id).filter(|pinned| pinned.tenant == request.tenant);
+                pinned.ok_or(LiveScanResponse::Declined)
+            }
+            Some(Pin::Take(id)) => match self.snapshot_as_leader(&request).await {
+                Ok(snapshot) if !self.tails.pins.insert(id, &snapshot) => Err(LiveScanResponse::Declined),
+                taken => taken,
+            },
+            None => self.snapshot_as_leader(&request).await,
         };
+        let mut snapshot = match snapshot {
+            Ok(snapshot) => snapshot,
+            Err(response) => return Ok(response),
+        };
+        let gap = std::mem::take(&mut snapshot.missing);
+        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.limits);
+        let mut result = search::live_worker::run(snapshot, &request.plan, &context).await?;
+        result.stats.jobs += gap.len() as u32;
+        result.stats.missing.extend(gap);
+        Ok(LiveScanResponse::Scanned(result))
+    }
+
+    /// The tails that a request names, and the blocks below them.
+    ///
+    /// Errors: the response to a request that this node cannot serve.
+    async fn snapshot_as_leader(&self, request: &LiveScanRequest) -> Result<Snapshot, LiveScanResponse> {
+        let (hidden, gap) = self
+            .hidden(&request.tenant, &request.hidden)
+            .ok_or(LiveScanResponse::Declined)?;
         if !self.has_applied(request.ring_index).await {
-            return Ok(LiveScanResponse::Declined);
+            return Err(LiveScanResponse::Declined);
         }
-        let generations = match self.unchanged(&request) {
-            Ok((generations, _)) => generations,
-            Err(ring_index) => return Ok(LiveScanResponse::Outdated(ring_index)),
-        };
+        let (generations, _) = self.unchanged(request).map_err(LiveScanResponse::Outdated)?;
         let reading = generations.iter();
         let reading = reading.map(|generation| self.tails.read_as_leader(generation, request.needs_majority));
         let mut readable = ReadableShards::default();
         for (generation, read) in generations.iter().zip(futures::future::join_all(reading).await) {
-            let Some((shard, life)) = read else {
-                return Ok(LiveScanResponse::NotLeader);
-            };
+            let (shard, life) = read.ok_or(LiveScanResponse::NotLeader)?;
             readable.add(generation, shard, life);
         }
         // A flush may have ended while the majorities answered.
-        let snapshot = match self.unchanged(&request) {
-            Ok((_, blocks)) => Snapshot::at(blocks.view, &readable.shards, &request.tenant),
-            Err(ring_index) => return Ok(LiveScanResponse::Outdated(ring_index)),
-        };
+        let (_, blocks) = self.unchanged(request).map_err(LiveScanResponse::Outdated)?;
+        let snapshot = Snapshot::at(blocks.view, &readable.shards, &request.tenant);
         let is_complete = readable.is_complete() || seeded_bugs::is(SeededBug::DeposedLeaderScans);
-        let Some(snapshot) = snapshot.ok().filter(|_| is_complete) else {
-            return Ok(LiveScanResponse::NotLeader);
-        };
-        let snapshot = Snapshot {
+        let snapshot = snapshot
+            .ok()
+            .filter(|_| is_complete)
+            .ok_or(LiveScanResponse::NotLeader)?;
+        Ok(Snapshot {
             ranges: readable.ranges,
             hidden,
+            missing: Vec::from_iter(gap),
             ..snapshot
-        };
-        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.limits);
-        let mut result = search::live_worker::run(snapshot, &request.plan, &context).await?;
-        result.stats.jobs += u32::from(gap.is_some());
-        result.stats.missing.extend(gap);
-        Ok(LiveScanResponse::Scanned(result))
+        })
     }
 
     /// The request's generations and the tenant's blocks in the newest view of the ring.

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use consensus::ring::RingView;
 use lifecycle::Hiding;
 use model::TenantId;
@@ -22,8 +23,8 @@ use seeded_bugs::SeededBug;
 
 use super::live_scans::LiveScans;
 use super::live_tails::LiveGeneration;
+use super::query_snapshot::{PinnedLeaders, Pinning};
 use super::reader::Reader;
-use crate::SCALE_OUT_LEVEL;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
 
@@ -36,10 +37,10 @@ const ERASURE_WAIT: Duration = Duration::from_secs(5);
 impl Reader {
     /// Whether other nodes know live scans.
     pub(super) fn is_scaled_out(&self, view: &RingView) -> bool {
-        self.peers.is_some() && view.state.feature_level >= SCALE_OUT_LEVEL
+        self.peers.is_some() && view.state.feature_level >= feature_level::SCALE_OUT
     }
 
-    /// The snapshot on which `plan` is to run, without the traces that are being erased. `None`: live spans do not
+    /// The snapshot for a query whose only step is `plan`, without the traces that are being erased. `None`: live spans do not
     /// matter. The leaders' results are charged to `budget`.
     pub(super) async fn snapshot(
         &self,
@@ -48,19 +49,36 @@ impl Reader {
         plan: Option<&RemotePlan>,
         budget: &Budget,
     ) -> Result<Arc<Snapshot>, ApiError> {
-        let (limits, start) = (
-            &self.node_context.limits,
-            plan.map_or(0, |plan| plan.window().start_unix_nanos),
-        );
+        let (snapshot, _) = self.pinned_snapshot(tenant, consistency, plan, None, budget).await?;
+        Ok(Arc::new(snapshot))
+    }
+
+    /// [`Reader::snapshot`], which with `pinning` has all tails, for later steps too. Also returns the leaders' part in
+    /// those steps, unless the feature level rules that out.
+    pub(super) async fn pinned_snapshot(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        plan: Option<&RemotePlan>,
+        pinning: Option<&Pinning>,
+        budget: &Budget,
+    ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
+        let limits = &self.node_context.limits;
+        // Later steps may read any time.
+        let start = plan
+            .filter(|_| pinning.is_none())
+            .map_or(0, |plan| plan.window().start_unix_nanos);
         let is_withheld = || self.erasures.withholds(tenant, &limits.load(), start);
         loop {
             // Asked first: the findings only grow.
             let was_withheld = is_withheld();
             let hiding = self.erasures.hiding(tenant, &limits.load());
-            let mut snapshot = self.take_snapshot(tenant, consistency, plan, &hiding, budget).await?;
+            let (mut snapshot, leaders) = self
+                .take_snapshot(tenant, consistency, plan, &hiding, pinning, budget)
+                .await?;
             if !was_withheld || snapshot.is_empty() {
                 self.erasures.apply(hiding, &mut snapshot);
-                return Ok(Arc::new(snapshot));
+                return Ok((snapshot, leaders));
             }
             self.erasures.add_tenant(tenant);
             let searching = async {
@@ -73,21 +91,6 @@ impl Reader {
                 ApiError::new(Kind::Unavailable, message)
             })?;
         }
-    }
-
-    /// One snapshot for each tenant.
-    pub(super) async fn snapshots(
-        &self,
-        tenants: &[TenantId],
-        consistency: Consistency,
-        plan: &RemotePlan,
-        budget: &Budget,
-    ) -> Result<Vec<Arc<Snapshot>>, ApiError> {
-        let mut snapshots = Vec::new();
-        for tenant in tenants {
-            snapshots.push(self.snapshot(tenant, consistency, Some(plan), budget).await?);
-        }
-        Ok(snapshots)
     }
 
     /// Each tenant's blocks in the local view, for decisions that come before a snapshot.
@@ -105,16 +108,17 @@ impl Reader {
         consistency: Consistency,
         plan: Option<&RemotePlan>,
         hiding: &Hiding,
+        pinning: Option<&Pinning>,
         budget: &Budget,
-    ) -> Result<Snapshot, ApiError> {
+    ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let unconfirmed = self.tails.confirm_ring(consistency).await;
-        let traces = plan.map_or(Some(Vec::new()), RemotePlan::only_traces);
-        let hashes = traces.map(|traces| Vec::from_iter(traces.iter().map(|trace| tenant.placement_hash(trace))));
-        let is_needed = |generation: &LiveGeneration| {
-            let contains = |hash: &u64| generation.range.contains(*hash);
-            hashes.as_ref().is_none_or(|hashes| hashes.iter().any(contains))
-        };
-        let mut scans = plan.map(|plan| LiveScans::new(self, tenant, consistency, plan, hiding, *budget.limits()));
+        let is_for_plan = needed_by(plan, tenant);
+        let is_needed = |generation: &LiveGeneration| pinning.is_some() || is_for_plan(generation);
+        let leaders_pin = self.ring.ring_view().state.feature_level >= feature_level::PINNED_SNAPSHOTS;
+        let mut scans = plan.map(|plan| {
+            LiveScans::new(self, tenant, consistency, plan, hiding, *budget.limits())
+                .pinning(pinning.filter(|_| leaders_pin))
+        });
         let mut failure = None;
         for _ in 0..=STALE_RETRIES_MAX {
             let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
@@ -140,11 +144,17 @@ impl Reader {
                     if let Some(view) = stale_view {
                         snapshot.view = Arc::clone(view.state.catalog.view());
                     }
-                    if let Some(scans) = scans.filter(|_| round.is_some()) {
-                        snapshot.scanned = Arc::new(ScannedTails::new(scans.into_results(), budget)?);
-                    }
+                    let scans = scans.filter(|_| round.is_some());
+                    let is_kept = pinning.is_some() && (leaders_pin || scans.is_none());
+                    let (results, pins) = scans.map(LiveScans::into_results).unwrap_or_default();
+                    snapshot.scanned = Arc::new(ScannedTails::new(results, budget)?);
                     snapshot.missing.splice(..0, unconfirmed);
-                    return Ok(snapshot);
+                    let leaders = is_kept.then(|| PinnedLeaders {
+                        view: Arc::clone(&view),
+                        pins,
+                        hiding: hiding.clone(),
+                    });
+                    return Ok((snapshot, leaders));
                 }
                 (false, Ok(_)) => {}
                 (_, Err(error)) => {
@@ -183,6 +193,16 @@ impl Reader {
             Ok(_) => Err(keep_moving()),
             Err(stale) => Err(shard::Error::from(stale).into()),
         })
+    }
+}
+
+/// Whether a generation may hold live spans that matter to `plan`.
+pub(super) fn needed_by(plan: Option<&RemotePlan>, tenant: &TenantId) -> impl Fn(&LiveGeneration) -> bool + use<> {
+    let traces = plan.map_or(Some(Vec::new()), RemotePlan::only_traces);
+    let hashes = traces.map(|traces| Vec::from_iter(traces.iter().map(|trace| tenant.placement_hash(trace))));
+    move |generation| {
+        let contains = |hash: &u64| generation.range.contains(*hash);
+        hashes.as_ref().is_none_or(|hashes| hashes.iter().any(contains))
     }
 }
 

@@ -17,6 +17,7 @@ mod overlap;
 
 use std::sync::Arc;
 
+use admin_protocol::feature_level;
 use admin_protocol::receipt::Receipt;
 use block::{BlockStats, BlockWriter, Schema, SectionSummary};
 use bytes::Bytes;
@@ -41,8 +42,6 @@ use backend::api_error::{ApiError, Kind};
 use context::NodeContext;
 use net::admission::RateLimiter;
 
-/// The feature level from which every member can apply [`Command::Adopt`].
-const ADOPT_LEVEL: u32 = 1;
 /// Attempts to adopt one block while other commands keep changing the catalog.
 const ADOPT_ATTEMPTS_MAX: usize = 32;
 /// Unmerged blocks that a tenant may have imported within [`BACKLOG_NANOS`]; beyond it the import waits for compaction. Older
@@ -78,7 +77,8 @@ impl Importer {
     pub(crate) async fn import(&self, tenant: TenantId, body: Bytes) -> Result<Receipt, ApiError> {
         let busy = |_| ApiError::new(Kind::Throttled, "this node is busy with another import request");
         let _running = self.running.try_acquire().map_err(busy)?;
-        self.ring.check_feature_level(ADOPT_LEVEL, "an import")?;
+        self.ring
+            .check_feature_level(feature_level::IMPORTS_AND_THINNING, "an import")?;
         self.check_backlog(&tenant)?;
         let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = self.context.limits.load().of(tenant.as_str());
@@ -90,7 +90,7 @@ impl Importer {
         let thinning = thinning_notice(&limits, self.context.settings.retention.large_drop_wait);
         let limits = ingest_limits(&limits, now);
         let (oldest_unix_nanos, owner) = (limits.oldest_unix_nanos, tenant.clone());
-        let (outcome, table, mut overlap) = self.context.cpu.run(move || decode(&owner, &body, &limits)).await??;
+        let (outcome, mut overlap) = self.context.cpu.run(move || decode(&owner, &body, &limits)).await??;
 
         overlap.refuse_erased(&erased);
         overlap.check(&self.blocks, &self.ring.view()).await?;
@@ -98,7 +98,7 @@ impl Importer {
         let rejected: Vec<_> = rejected.chain(overlap.refused()).collect();
         let stored = match overlap.new_spans() {
             0 => 0,
-            _ => self.store_new_spans(&tenant, table, overlap).await?,
+            _ => self.store_new_spans(&tenant, overlap).await?,
         };
         let changed = outcome
             .cut
@@ -134,13 +134,9 @@ impl Importer {
     }
 
     /// Returns the number of spans in the new block.
-    async fn store_new_spans(&self, tenant: &TenantId, table: SpanTable, overlap: Overlap) -> Result<u64, ApiError> {
+    async fn store_new_spans(&self, tenant: &TenantId, overlap: Overlap) -> Result<u64, ApiError> {
         let owner = tenant.clone();
-        let (block, mut overlap) = self
-            .context
-            .cpu
-            .run(move || (build(&owner, table, &overlap), overlap))
-            .await?;
+        let (block, mut overlap) = self.context.cpu.run(move || (build(&owner, &overlap), overlap)).await?;
         let block = block.map_err(internal)?;
         let object = self.upload(&block).await?;
         let (id, new_spans) = ((self.new_block_id)(), overlap.new_spans());
@@ -206,7 +202,7 @@ struct BuiltBlock {
 }
 
 /// Validates a request as ingest does, and collects its distinct spans.
-fn decode(tenant: &TenantId, body: &[u8], limits: &IngestLimits) -> Result<(Outcome, SpanTable, Overlap), ApiError> {
+fn decode(tenant: &TenantId, body: &[u8], limits: &IngestLimits) -> Result<(Outcome, Overlap), ApiError> {
     let scan = scan(body, limits, |_| ShardId(0))?;
     let (outcome, mut table) = (scan.outcome().clone(), SpanTable::new());
     for routed in scan.into_sub_batches(tenant, BatchHash::of_request(tenant, body)) {
@@ -230,12 +226,12 @@ fn decode(tenant: &TenantId, body: &[u8], limits: &IngestLimits) -> Result<(Outc
                 .map_err(internal)?;
         }
     }
-    let overlap = Overlap::new(tenant, &table);
-    Ok((outcome, table, overlap))
+    let folded = block::parts::fold_table(&table).map_err(internal)?;
+    Ok((outcome, Overlap::new(tenant, folded.unwrap_or(table))))
 }
 
-fn build(tenant: &TenantId, table: SpanTable, overlap: &Overlap) -> anyhow::Result<BuiltBlock> {
-    let table = overlap.retain_new(table)?;
+fn build(tenant: &TenantId, overlap: &Overlap) -> anyhow::Result<BuiltBlock> {
+    let table = overlap.new_rows()?;
     let mut stats = BlockStats::default();
     stats.add_table(&table);
     let mut writer = BlockWriter::new(Vec::new(), Schema::choose(&stats))?;

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::{ConsensusError, Group, Payload, Submitted};
 use model::{Clock, NodeId};
@@ -30,7 +31,6 @@ use wire::frame::{EntryBuilder, EntryStream, SubBatch};
 use super::pacer::Pacer;
 use super::state_machine::ShardMachine;
 use super::writer::INLINE_BYTES_MAX;
-use crate::SCALE_OUT_LEVEL;
 use crate::membership::ring::RingClient;
 use backend::api_error::{ApiError, Kind};
 use context::NodeContext;
@@ -234,7 +234,7 @@ impl Task {
     /// The entry as part of a stream; `None` if it is better compressed alone. A large entry gains little from a
     /// history, and a single copy would lose a whole stream to one damaged record.
     fn continue_stream(&mut self, builder: &EntryBuilder, salt: u64) -> Option<Bytes> {
-        let is_known_to_all = self.ring.ring_view().state.feature_level >= SCALE_OUT_LEVEL;
+        let is_known_to_all = self.ring.ring_view().state.feature_level >= feature_level::SCALE_OUT;
         if !self.is_replicated || !is_known_to_all || builder.body_bytes() > INLINE_BYTES_MAX {
             self.stream = None;
             return None;

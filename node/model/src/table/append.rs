@@ -7,6 +7,7 @@ use hashbrown::DefaultHashBuilder;
 use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceSize, ValueType};
 use crate::ids::TraceId;
 use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
+use crate::parts::kinds_agree;
 use crate::proto::{self, Malformed};
 use crate::times::SpanTimes;
 use crate::value::ValueRef;
@@ -68,15 +69,19 @@ impl SpanTable {
         let row = self.append(resource, scope, span)?;
         self.take_parents_resource(row);
         let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
-        let mut same_id = 0;
+        let (mut same_id, mut is_repeated) = (0, false);
         let is_duplicate = |other: &u32| {
             let is_same_id = self.is_same_id(*other, row);
             same_id += usize::from(is_same_id);
+            is_repeated |= is_same_id && kinds_agree(self.kind[*other as usize], self.kind[row as usize]);
             is_same_id && self.is_equal_span(*other, row)
         };
         if self.span_index.find(hash, is_duplicate).is_some() {
             self.pop_row(row, span.len());
             return Ok(None);
+        }
+        if is_repeated {
+            self.repeated.push(row);
         }
         if same_id >= INDEXED_PARTS_MAX && self.unfinished.last() == Some(&row) {
             self.pass_resource_down(row);

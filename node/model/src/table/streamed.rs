@@ -24,11 +24,13 @@ pub(super) struct Streamed {
     pub(super) mark: Option<u32>,
     /// The rows that still have the mark, by their parent.
     waiting: HashMap<SpanKey, Vec<u32>>,
+    /// Each row whose mark was replaced, after the later row that caused it; ascending by that row.
+    pub(super) replaced: Vec<(u32, u32)>,
 }
 
 impl Streamed {
     pub(super) fn heap_bytes(&self) -> usize {
-        self.waiting.allocation_size() + 16 * self.waiting.len()
+        self.waiting.allocation_size() + 16 * self.waiting.len() + 8 * self.replaced.capacity()
     }
 }
 
@@ -63,9 +65,10 @@ impl SpanTable {
             .waiting
             .remove(&(trace, self.span_id[at]))
             .unwrap_or_default();
-        while let Some(row) = rows.pop() {
-            self.resource[row as usize] = resource;
-            let children = self.streamed.waiting.remove(&(trace, self.span_id[row as usize]));
+        while let Some(marked) = rows.pop() {
+            self.resource[marked as usize] = resource;
+            self.streamed.replaced.push((row, marked));
+            let children = self.streamed.waiting.remove(&(trace, self.span_id[marked as usize]));
             rows.extend(children.into_iter().flatten());
         }
     }

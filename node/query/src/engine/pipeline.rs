@@ -113,10 +113,13 @@ impl<'p, 'c> Run<'p, 'c> {
         }
         let mut parts: BTreeMap<u32, Marks> = BTreeMap::new();
         if let Some(is_split) = is_split.filter(|_| self.plan.may_gain_from(ctx.chunk)) {
-            let mut unfinished = ctx.unfinished_rows()?;
-            unfinished.intersect_with(&rows);
-            if !unfinished.is_empty() {
-                let (ids, traces) = (ctx.traces()?.ids, ctx.traces_of_rows(&unfinished)?);
+            let mut adding = ctx.unfinished_rows()?;
+            adding.intersect_with(&rows);
+            for of_part in self.plan.matches_of_folded_parts(ctx.chunk) {
+                adding.add_all(&filter(ctx, &of_part, &rows)?);
+            }
+            if !adding.is_empty() {
+                let (ids, traces) = (ctx.traces()?.ids, ctx.traces_of_rows(&adding)?);
                 let split = traces.iter().filter(|ordinal| is_split(&ids[*ordinal as usize]));
                 parts.extend(split.map(|ordinal| (ordinal, Marks::ALL)));
             }

@@ -136,10 +136,10 @@ fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<E
     {
         // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
         let name = format!("codes of {field}");
-        let known = ctx
-            .chunk
-            .recall(&name)?
-            .and_then(|note| note.downcast::<EncodedField>().ok());
+        // Waits come from the query's links, not from the chunk.
+        let is_cached = !crate::links::is_wait(field);
+        let known = if is_cached { ctx.chunk.recall(&name)? } else { None };
+        let known = known.and_then(|note| note.downcast::<EncodedField>().ok());
         if let Some(known) = known.filter(|known| known.codes.len() == ctx.rows) {
             return Ok(known);
         }
@@ -154,7 +154,9 @@ fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<E
         let values = encoder.values;
         let bytes = codes.len() * 4 + values.len() * 64;
         let encoded = Arc::new(EncodedField { codes, values });
-        ctx.chunk.remember(&name, Arc::clone(&encoded) as _, bytes);
+        if is_cached {
+            ctx.chunk.remember(&name, Arc::clone(&encoded) as _, bytes);
+        }
         return Ok(encoded);
     }
     let mut codes = vec![NIL; ctx.rows];

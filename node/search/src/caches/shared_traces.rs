@@ -47,8 +47,9 @@ pub(crate) struct PartKey {
     pub(crate) tenant: TenantId,
 }
 
-/// For one tail part, per block: how many of the part's traces were checked, and which of them the block may hold.
-type Checked = HashMap<BlockId, (usize, Vec<TraceId>)>;
+/// For one tail part, per block: how many of the part's traces were checked, and the positions of those that the
+/// block may hold.
+type Checked = HashMap<BlockId, (usize, Vec<usize>)>;
 
 /// Two blocks, the smaller id first.
 pub(crate) type Pair = (BlockId, BlockId);
@@ -128,13 +129,12 @@ impl SharedTraces {
         }
         for block in blocks {
             let (seen, found) = checked.entry(block.record.id).or_default();
-            found.extend(traces.iter().skip(*seen).filter(|trace| block.may_hold(trace)));
-            *seen = traces.len();
-            if !found.is_empty() {
-                by_block
-                    .entry(block.record.id)
-                    .or_default()
-                    .extend(found.iter().copied());
+            found.extend((*seen..traces.len()).filter(|at| block.may_hold(&traces[*at])));
+            *seen = traces.len().max(*seen);
+            // A query with a later snapshot may have checked more traces than this one sees.
+            let mut shared = found.iter().map_while(|at| traces.get(*at)).peekable();
+            if shared.peek().is_some() {
+                by_block.entry(block.record.id).or_default().extend(shared);
             }
         }
     }
@@ -172,19 +172,13 @@ impl SharedTraces {
         self.duplicates.lock().get(&pair).map(Arc::clone)
     }
 
-    /// Records the result of comparing the shared traces of these block pairs span by span.
-    pub(crate) fn record_duplicates(&self, pairs: &[Pair], has_duplicate: impl Fn(&TraceId) -> bool) {
-        let shared = self.pairs.lock();
+    /// Records the result of comparing all spans of the traces that two blocks share.
+    pub(crate) fn record_duplicates(&self, pair: Pair, traces: Arc<[TraceId]>) {
         let mut known = self.duplicates.lock();
-        if known.len() + pairs.len() > PAIRS_MAX {
+        if known.len() >= PAIRS_MAX {
             known.clear();
         }
-        for pair in pairs {
-            if let Some(traces) = shared.get(pair) {
-                let of_pair = traces.iter().copied().filter(&has_duplicate);
-                known.insert(*pair, of_pair.collect());
-            }
-        }
+        known.insert(pair, traces);
     }
 }
 

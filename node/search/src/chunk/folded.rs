@@ -1,15 +1,15 @@
-//! Presents a chunk with the parts of each span folded into one row ([`model::parts`]), column by column.
+//! Presents a chunk with the parts and copies of each span folded into one row ([`model::parts`]), column by column.
 //!
 //! Only the columns that a query reads are folded, so a trace with parts costs no more reads than one without. The result equals
 //! that of `block::parts`, which folds whole rows.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 use model::column::{Column, ColumnCow, DictView, OwnedValues, Rows, Values, slice_at};
 use model::parts::{self, Completion, Group, Member};
+use model::table::RawRows;
 use model::{Scope, TraceId, Value};
 use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows};
@@ -17,14 +17,14 @@ use query::value::Static;
 
 use super::corrupt;
 use super::gather::{ColumnGather, RowRun, runs_of};
-use super::nested::{self, RawRows};
+use super::nested;
 
 /// `STATUS_CODE_ERROR`
 const ERROR: i64 = 2;
 
 /// A stored value, as far as folding has to know it.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Cell<'a> {
+pub(crate) enum Cell<'a> {
     Absent,
     Int(i64),
     Bytes(&'a [u8]),
@@ -33,7 +33,7 @@ pub(super) enum Cell<'a> {
 
 impl<'a> Cell<'a> {
     /// The value of `row` in the physical columns of one field.
-    pub(super) fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {
+    pub(crate) fn at(columns: &'a [ColumnCow<'_>], row: u32) -> Self {
         let found = columns.iter().map(ColumnCow::view).find_map(|view| {
             let at = match view.rows {
                 Rows::All => row as usize,
@@ -63,12 +63,16 @@ impl<'a> Cell<'a> {
         found.unwrap_or(Self::Absent)
     }
 
-    pub(super) fn int(self) -> i64 {
+    pub(crate) fn int(self) -> i64 {
         if let Self::Int(number) = self { number } else { 0 }
     }
 
     pub(super) fn bytes(self) -> &'a [u8] {
         if let Self::Bytes(bytes) = self { bytes } else { &[] }
+    }
+
+    pub(crate) fn id(self) -> [u8; 8] {
+        self.bytes().try_into().unwrap_or_default()
     }
 }
 
@@ -83,55 +87,61 @@ pub(super) fn unfinished_column(rows: impl Iterator<Item = (u32, Completion)>) -
     Vec::from_iter(Some(column).filter(|column| !column.view().values.is_empty()))
 }
 
-/// The spans of `chunk` that have several rows. `copies` of finished spans count as additions, because one copy may have been
-/// folded and the other not.
-pub(super) fn groups(chunk: &dyn Chunk, copies: &BTreeSet<u32>) -> query::Result<Vec<Group>> {
+/// The spans of `chunk` that have several rows. Copies are looked for in the traces `with_copies`.
+pub(super) fn groups(chunk: &dyn Chunk, with_copies: &HashSet<TraceId>) -> query::Result<Vec<Group>> {
     let unfinished = chunk.columns(&ColumnRef::Unfinished)?;
     let part_rows = unfinished.iter().flat_map(|column| match column.view().rows {
         Rows::All => (0..chunk.row_count() as u32).collect(),
         Rows::Sparse(rows) => rows.to_vec(),
     });
-    let part_rows: Vec<u32> = part_rows.chain(copies.iter().copied()).collect();
-    if part_rows.is_empty() {
+    let part_rows: Vec<u32> = part_rows.collect();
+    if part_rows.is_empty() && with_copies.is_empty() {
         return Ok(Vec::new());
     }
     let TraceRows { ordinals, ids, .. } = chunk.traces()?;
-    let mut has_parts = vec![false; ids.len()];
-    part_rows
-        .iter()
-        .for_each(|row| has_parts[ordinals[*row as usize] as usize] = true);
-    let mut rows = Vec::from_iter((0..ordinals.len() as u32).filter(|row| has_parts[ordinals[*row as usize] as usize]));
+    let mut is_suspect: Vec<bool> = ids.iter().map(|trace| with_copies.contains(trace)).collect();
+    for row in part_rows {
+        is_suspect[ordinals[row as usize] as usize] = true;
+    }
+    let mut rows =
+        Vec::from_iter((0..ordinals.len() as u32).filter(|row| is_suspect[ordinals[*row as usize] as usize]));
     let span_ids = chunk.columns_at(&ColumnRef::SpanId, &rows)?;
-    let key = |row: u32| {
-        let id: [u8; 8] = Cell::at(&span_ids, row).bytes().try_into().unwrap_or_default();
-        (ordinals[row as usize], id)
-    };
-    let keys: HashSet<_> = part_rows.iter().copied().map(key).collect();
-    rows.retain(|row| keys.contains(&key(*row)));
-    if rows.len() == keys.len() {
+    let key = |row: u32| (ordinals[row as usize], Cell::at(&span_ids, row).id());
+    let mut counts: HashMap<_, u32> = HashMap::with_capacity(rows.len());
+    rows.iter().for_each(|row| *counts.entry(key(*row)).or_default() += 1);
+    rows.retain(|row| counts[&key(*row)] > 1);
+    if rows.is_empty() {
         return Ok(Vec::new());
     }
-    let service = ColumnRef::Attribute(Scope::Resource, "service.name".into());
-    let read = |column| chunk.columns_at(column, &rows);
-    let (kinds, starts, services) = (read(&ColumnRef::Kind)?, read(&ColumnRef::Start)?, read(&service)?);
-    let addresses = chunk.columns_at(&ColumnRef::Attribute(Scope::Span, parts::ADDRESS_KEY.into()), &rows)?;
+    let wanted = [
+        ColumnRef::Kind,
+        ColumnRef::Start,
+        ColumnRef::Duration,
+        ColumnRef::Name,
+        ColumnRef::Attribute(Scope::Resource, "service.name".into()),
+        ColumnRef::Attribute(Scope::Span, parts::ADDRESS_KEY.into()),
+    ];
+    chunk.expect(&Expected {
+        columns: wanted.to_vec(),
+        ..Expected::default()
+    })?;
+    let [kinds, starts, durations, names, services, addresses] = wanted.map(|column| chunk.columns_at(&column, &rows));
+    let (kinds, starts, durations, names, services, addresses) =
+        (kinds?, starts?, durations?, names?, services?, addresses?);
     let members = rows.iter().copied().map(|row| Member {
         row,
         trace: key(row).0.into(),
         id: key(row).1,
         completion: match Cell::at(&unfinished, row) {
-            _ if copies.contains(&row) => Completion::Addition,
             Cell::Int(1) => Completion::Running,
             Cell::Int(_) => Completion::Addition,
             _ => Completion::Finished,
         },
         kind: Cell::at(&kinds, row).int() as u8,
         start_unix_nanos: Cell::at(&starts, row).int().cast_unsigned(),
-        service: if copies.contains(&row) {
-            &[]
-        } else {
-            Cell::at(&services, row).bytes()
-        },
+        duration_nanos: Cell::at(&durations, row).int(),
+        name: Cell::at(&names, row).bytes(),
+        service: Cell::at(&services, row).bytes(),
         address: Cell::at(&addresses, row).bytes(),
     });
     Ok(parts::groups(members.collect()))
@@ -140,11 +150,11 @@ pub(super) fn groups(chunk: &dyn Chunk, copies: &BTreeSet<u32>) -> query::Result
 /// Calls `visit` with `chunk`, folded. `chunk` must not be in preorder.
 pub(crate) fn with_folded<T>(
     chunk: &dyn Chunk,
-    copies: &BTreeSet<u32>,
+    with_copies: &HashSet<TraceId>,
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
-    let groups = groups(chunk, copies)?;
+    let groups = groups(chunk, with_copies)?;
     if groups.is_empty() {
         return visit(chunk);
     }
@@ -326,6 +336,10 @@ impl Chunk for FoldedChunk<'_> {
 
     fn may_add_to_spans(&self) -> bool {
         self.inner.may_add_to_spans()
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        true
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -1,8 +1,7 @@
 //! Hides traces from a chunk: those that are being erased, and those that another node evaluates. Every scan reads its
 //! chunks through [`without`].
 
-use std::collections::BTreeSet;
-
+use hashbrown::HashSet;
 use model::TraceId;
 use query::budget::Budget;
 use query::source::Chunk;
@@ -11,7 +10,7 @@ use super::folded::{self, with_folded};
 use super::joined::{InputChunk, JoinedChunk, Run, Source};
 
 /// Calls `visit` with the chunk's rows that belong to no trace in `hidden`, and to one in `only` if that is given. Both
-/// lists are sorted. With `folds`, parts of a span become one row.
+/// lists are sorted. With `folds`, the parts and copies of a span become one row.
 pub(crate) fn without<T>(
     hidden: &[TraceId],
     only: Option<&[TraceId]>,
@@ -20,16 +19,23 @@ pub(crate) fn without<T>(
     budget: &Budget,
     visit: impl FnOnce(&dyn Chunk) -> query::Result<T>,
 ) -> query::Result<T> {
+    let with_copies = match folds {
+        true => input.traces_with_copies()?,
+        false => HashSet::new(),
+    };
     // Rows in preorder cannot be folded in place; they are joined first.
     let (is_table, is_unfolded_group) = match input {
         InputChunk::Table(_) => (true, false),
-        InputChunk::Group(group) => (
-            false,
-            folds && !group.is_folded() && !folded::groups(group, &BTreeSet::new())?.is_empty(),
-        ),
+        InputChunk::Group(group) => {
+            let may_be_unfolded = folds && !(group.has_no_parts_to_fold() && with_copies.is_empty());
+            (
+                false,
+                may_be_unfolded && !folded::groups(group, &with_copies)?.is_empty(),
+            )
+        }
     };
     let visit = |chunk: &dyn Chunk| match (is_table && folds) || is_unfolded_group {
-        true => with_folded(chunk, &BTreeSet::new(), budget, visit),
+        true => with_folded(chunk, &with_copies, budget, visit),
         false => visit(chunk),
     };
     if hidden.is_empty() && only.is_none() && !is_unfolded_group {

@@ -24,7 +24,6 @@ use query::source::{Chunk, ColumnRef, Expected, Resources, TimeRange, TraceRows}
 use query::value::Static;
 
 use super::TableChunk;
-use super::folded::Cell;
 use super::gather::{ColumnGather, RowRun};
 use super::row_group::{RowGroupChunk, prefetch_all};
 use crate::error::is_unreadable;
@@ -57,6 +56,14 @@ impl InputChunk<'_> {
         match self {
             InputChunk::Group(chunk) => *chunk,
             InputChunk::Table(chunk) => chunk,
+        }
+    }
+
+    /// The traces that may have copies of a span within this chunk.
+    pub(crate) fn traces_with_copies(&self) -> query::Result<HashSet<TraceId>> {
+        match self {
+            InputChunk::Group(chunk) => chunk.traces_with_copies(),
+            InputChunk::Table(chunk) => Ok(chunk.traces_with_copies().collect()),
         }
     }
 
@@ -135,9 +142,8 @@ impl<'a> JoinedChunk<'a> {
         }
     }
 
-    /// The rows whose span an earlier source also has: they were resent after their first copy was written. Spans with
-    /// equal ids within one source are no copies, because its writer found them to be distinct.
-    pub(crate) fn copies(&self) -> query::Result<BTreeSet<u32>> {
+    /// The traces that may have copies of a span: an id occurs in two sources, or twice in one that is not folded.
+    pub(crate) fn traces_with_copies(&self) -> query::Result<HashSet<TraceId>> {
         let mut source_by_trace: Vec<Option<usize>> = vec![None; self.ids.len()];
         let mut is_split = vec![false; self.ids.len()];
         for (number, source) in self.sources.iter().enumerate() {
@@ -151,17 +157,21 @@ impl<'a> JoinedChunk<'a> {
         let split_rows: Vec<u32> = split_rows
             .filter_map(|(row, ordinal)| is_split[*ordinal as usize].then_some(row))
             .collect();
-        self.duplicates(&self.repeated_ids(&split_rows)?)
+        let mut traces = self.with_repeated_ids(&split_rows)?;
+        for (number, source) in self.sources.iter().enumerate() {
+            traces.extend(self.reading(number, source.input.traces_with_copies())?);
+        }
+        Ok(traces)
     }
 
-    /// The subset of `rows` whose trace id and span id also occur in another source; usually empty.
-    fn repeated_ids(&self, rows: &[u32]) -> query::Result<Vec<u32>> {
+    /// The traces of those `rows` whose ids also occur in another source; usually none.
+    fn with_repeated_ids(&self, rows: &[u32]) -> query::Result<HashSet<TraceId>> {
+        let mut repeated = HashSet::new();
         if rows.is_empty() {
-            return Ok(Vec::new());
+            return Ok(repeated);
         }
         let names: Vec<SpanIdentity> = self.span_ids(rows)?;
         let mut source_by_key: HashMap<SpanIdentity, usize> = HashMap::with_capacity(names.len());
-        let mut repeated: HashSet<SpanIdentity> = HashSet::new();
         let mut source = 0;
         for (at, (name, row)) in names.iter().zip(rows).enumerate() {
             if at % BATCH == 0 {
@@ -169,41 +179,18 @@ impl<'a> JoinedChunk<'a> {
             }
             source = self.source_of(*row, source);
             if *source_by_key.entry(*name).or_insert(source) != source {
-                repeated.insert(*name);
+                repeated.insert(self.ids[name.0 as usize]);
             }
         }
-        let both = rows.iter().zip(&names);
-        Ok(both
-            .filter_map(|(row, name)| repeated.contains(name).then_some(*row))
-            .collect())
+        Ok(repeated)
     }
 
-    /// The subset of `rows` that duplicate a finished span of an earlier source (same id, kind and start).
-    fn duplicates(&self, rows: &[u32]) -> query::Result<BTreeSet<u32>> {
-        let mut duplicates = BTreeSet::new();
-        if rows.is_empty() {
-            return Ok(duplicates);
+    /// Passes on the outcome of a read from a source, and notes the source if it is unreadable.
+    fn reading<T>(&self, source: usize, outcome: query::Result<T>) -> query::Result<T> {
+        if outcome.as_ref().is_err_and(is_unreadable) {
+            *self.unreadable.lock() = Some(source);
         }
-        let names = self.span_ids(rows)?;
-        let (kinds, starts) = (
-            self.numbers(&ColumnRef::Kind, rows)?,
-            self.numbers(&ColumnRef::Start, rows)?,
-        );
-        // Folding drops what parts repeat.
-        let parts = self.columns(&ColumnRef::Unfinished)?;
-        let is_finished = |(_, row): &(usize, &u32)| Cell::at(&parts, **row) == Cell::Absent;
-        let mut source_by_key: HashMap<(SpanIdentity, i64, i64), usize> = HashMap::new();
-        let mut source = 0;
-        for (at, row) in rows.iter().enumerate().filter(is_finished) {
-            source = self.source_of(*row, source);
-            let first_source = source_by_key
-                .entry((names[at], kinds[at], starts[at]))
-                .or_insert(source);
-            if *first_source != source {
-                duplicates.insert(*row);
-            }
-        }
-        Ok(duplicates)
+        outcome
     }
 
     /// The source of a row, searching from source `from` on.
@@ -233,12 +220,6 @@ impl<'a> JoinedChunk<'a> {
                 what: "a span without an id",
             }),
         }
-    }
-
-    /// The integer values at these rows; 0 for a row without one.
-    fn numbers(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<i64>> {
-        let columns = owned(self.gather(column, Some(rows), Use::Again)?);
-        Ok(rows.iter().map(|row| Cell::at(&columns, *row).int()).collect())
     }
 
     /// The runs of `wanted` rows in a source; `None` selects all rows.
@@ -278,11 +259,7 @@ impl<'a> JoinedChunk<'a> {
                 continue;
             }
             let rows: Vec<u32> = runs.iter().flat_map(|run| run.rows.clone()).collect();
-            visit(&source.input, &runs, &rows).inspect_err(|error| {
-                if is_unreadable(error) {
-                    *self.unreadable.lock() = Some(number);
-                }
-            })?;
+            self.reading(number, visit(&source.input, &runs, &rows))?;
         }
         Ok(())
     }
@@ -486,6 +463,11 @@ impl Chunk for JoinedChunk<'_> {
         self.sources
             .iter()
             .any(|source| source.input.chunk().may_add_to_spans())
+    }
+
+    fn has_folded_parts(&self) -> bool {
+        let mut sources = self.sources.iter();
+        sources.any(|source| source.input.chunk().has_folded_parts())
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use model::column::{Column, ColumnRef, Dict, OwnedValues};
 use model::proto::{Field, Fields, Malformed};
+use model::table::RawRows;
 use model::{Scope, Value, ValueRef, otlp};
 
 /// Field numbers inside `Event` and `Link`.
@@ -18,17 +19,6 @@ mod field {
     pub(super) const LINK_ATTRIBUTES: u32 = 4;
 }
 
-/// Raw fields per row: events, links, or tail attributes, tags included.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct RawRows<'a> {
-    /// Ascending.
-    pub(super) rows: &'a [u32],
-    /// Has one more element than `rows`.
-    pub(super) offsets: &'a [u32],
-    /// The fields, concatenated.
-    pub(super) bytes: &'a [u8],
-}
-
 /// The message type of the raw fields, which determines the field number of their attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Nested {
@@ -36,18 +26,15 @@ pub(super) enum Nested {
     Links,
 }
 
-impl<'a> RawRows<'a> {
-    /// Every message in every row.
-    fn messages(&self) -> impl Iterator<Item = Result<(u32, &'a [u8]), Malformed>> + use<'a> {
-        let Self { rows, offsets, bytes } = *self;
-        rows.iter().enumerate().flat_map(move |(position, row)| {
-            let mut fields = Fields::new(model::column::slice_at(offsets, bytes, position));
-            std::iter::from_fn(move || {
-                let entry = fields.next_field().transpose()?;
-                Some(entry.and_then(|entry| Ok((*row, entry.bytes()?))))
-            })
+/// Every message in every row.
+fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item = Result<(u32, &[u8]), Malformed>> {
+    rows.iter().enumerate().flat_map(move |(position, row)| {
+        let mut fields = Fields::new(model::column::slice_at(offsets, bytes, position));
+        std::iter::from_fn(move || {
+            let entry = fields.next_field().transpose()?;
+            Some(entry.and_then(|entry| Ok((*row, entry.bytes()?))))
         })
-    }
+    })
 }
 
 /// The values of one key, split by type.
@@ -147,7 +134,7 @@ pub(super) fn columns(
 fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let number = attributes_field(nested);
     let mut typed = Typed::default();
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (row, message) = message?;
         for pair in otlp::attributes(message, number) {
             let (name, value) = pair?;
@@ -162,7 +149,7 @@ fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<
 /// The attribute `key` from the tail, one column per physical type.
 pub(super) fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>, Malformed> {
     let mut typed = Typed::default();
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (row, message) = message?;
         let pair = otlp::read_key_value(message)?;
         if pair.key == key {
@@ -176,7 +163,7 @@ pub(super) fn tail_attribute(raw: RawRows<'_>, key: &[u8]) -> Result<Vec<Column>
 pub(super) fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<str>>, Malformed> {
     let number = attributes_field(nested);
     let mut keys = Keys::default();
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (_, message) = message?;
         for pair in otlp::attributes(message, number) {
             keys.add(pair?.0);
@@ -188,7 +175,7 @@ pub(super) fn nested_keys(raw: RawRows<'_>, nested: Nested) -> Result<Vec<Arc<st
 /// Keys of all attributes in the tail, each once.
 pub(super) fn tail_keys(raw: RawRows<'_>) -> Result<Vec<Arc<str>>, Malformed> {
     let mut keys = Keys::default();
-    for message in raw.messages() {
+    for message in messages(raw) {
         keys.add(otlp::read_key_value(message?.1)?.key);
     }
     Ok(keys.finish())
@@ -223,7 +210,7 @@ impl Keys {
 /// Names of events, one per event.
 fn event_names(raw: RawRows<'_>) -> Result<Column, Malformed> {
     let mut names = (Vec::new(), vec![0], Vec::new());
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (row, message) = message?;
         push_bytes(&mut names, row, bytes_field(message, field::EVENT_NAME)?);
     }
@@ -234,7 +221,7 @@ fn event_names(raw: RawRows<'_>) -> Result<Column, Malformed> {
 /// Time of each event since the start of its span, in nanoseconds; `start` gives the start of a row's span.
 fn event_times(raw: RawRows<'_>, start: impl Fn(u32) -> u64) -> Result<Column, Malformed> {
     let (mut rows, mut times) = (Vec::new(), Vec::new());
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (row, message) = message?;
         let mut time = 0;
         let mut fields = Fields::new(message);
@@ -256,7 +243,7 @@ fn link_ids<const N: usize>(
     values: fn(Vec<[u8; N]>) -> OwnedValues,
 ) -> Result<Column, Malformed> {
     let (mut rows, mut ids) = (Vec::new(), Vec::new());
-    for message in raw.messages() {
+    for message in messages(raw) {
         let (row, message) = message?;
         if let Ok(id) = <[u8; N]>::try_from(bytes_field(message, number)?)
             && id != [0; N]

@@ -630,6 +630,10 @@ impl Chunk for RowGroupChunk {
         self.block.index().may_add_to_spans()
     }
 
+    fn has_folded_parts(&self) -> bool {
+        self.block.index().has_folded_parts()
+    }
+
     fn may_satisfy(&self, column: &ColumnRef, accepts: &dyn Fn(Distinct<'_>) -> bool) -> bool {
         self.index_allows(column, accepts)
     }

@@ -15,15 +15,6 @@ use crate::scan_plan::{first_stage, read_filters};
 use crate::snapshot::Snapshot;
 use crate::tail_parts::{self, tail_parts};
 
-/// The parts of live traces that a query needs from blocks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reach {
-    /// Copies of live spans.
-    Duplicates,
-    /// Every part that one node would join.
-    WholeTraces,
-}
-
 /// Both lists may have false positives.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
@@ -32,12 +23,12 @@ pub(super) struct Shared {
     pub(super) blocks: Vec<Arc<BlockRecord>>,
 }
 
-/// The traces of the snapshot's tails that matter for `window` and may have parts in blocks. Blocks whose filter is
-/// unreadable are added to `missing`.
+/// The traces of the snapshot's tails that matter for `window` and may have parts in blocks, among `only` if
+/// that is given. Blocks whose filter is unreadable are added to `missing`.
 pub(super) async fn shared_with_blocks(
     snapshot: &Snapshot,
     window: TimeRange,
-    reach: Reach,
+    only: Option<&HashSet<TraceId>>,
     context: &QueryContext,
     missing: &mut Vec<String>,
 ) -> Shared {
@@ -49,17 +40,18 @@ pub(super) async fn shared_with_blocks(
     let (start, end) = (window.start_unix_nanos, window.end_unix_nanos);
     let is_in_ranges = |record: &&Arc<BlockRecord>| snapshot.overlaps_ranges(record);
     let near = snapshot.blocks().filter(is_in_ranges);
-    let mut near: Vec<_> = near.filter(|record| record.is_joined_with(&live)).cloned().collect();
-    if reach == Reach::Duplicates {
-        near.retain(|record| record.overlaps(start, end));
-    }
+    let near: Vec<_> = near.filter(|record| record.is_joined_with(&live)).cloned().collect();
     let is_live_near = live.is_near(&TimeCoverage::of(start, end), JOINED_WITHIN_NANOS);
     if !is_live_near && !near.iter().any(|record| record.overlaps(start, end)) {
         return Shared::default();
     }
     let mut examined: HashSet<BlockId> = near.iter().map(|record| record.id).collect();
     let near = read_filters(snapshot, &context.blocks, near, missing).await;
-    let by_block = tail_parts::shared_with_blocks(snapshot, &near, &context.caches.shared_traces);
+    let mut by_block = tail_parts::shared_with_blocks(snapshot, &near, &context.caches.shared_traces);
+    by_block.retain(|_, traces| {
+        traces.retain(|trace| only.is_none_or(|only| only.contains(trace)));
+        !traces.is_empty()
+    });
     let mut shared = Shared {
         traces: by_block.values().flatten().copied().collect(),
         blocks: Vec::new(),
@@ -67,11 +59,6 @@ pub(super) async fn shared_with_blocks(
     shared.traces.sort_unstable();
     shared.traces.dedup();
     if shared.traces.is_empty() {
-        return shared;
-    }
-    if reach == Reach::Duplicates {
-        let holders = near.into_iter().filter(|block| by_block.contains_key(&block.record.id));
-        shared.blocks = holders.map(|block| block.record).collect();
         return shared;
     }
 

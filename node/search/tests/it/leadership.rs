@@ -120,12 +120,12 @@ fn a_late_flush_by_a_former_leader_forces_a_replay_above_it() {
     assert!(shard.head().fits(LogIndex(0)));
     assert!(!shard.head().fits(LogIndex(2)));
     assert!(
-        shard.head().tail(&tenant, LogIndex(2)).is_err(),
+        shard.tail_above(&tenant, LogIndex(2)).is_err(),
         "a tail never has a gap"
     );
     assert!(fill(&shard, &log, 2));
-    let tail = shard.head().tail(&tenant, LogIndex(2)).unwrap();
-    let spans: usize = tail.chunks.iter().map(|chunk| chunk.table().len()).sum();
+    let tail = shard.tail_above(&tenant, LogIndex(2)).unwrap();
+    let spans: usize = tail.chunks.iter().map(|chunk| chunk.extent().rows).sum();
     assert_eq!(spans, 2);
     assert!(shard.head().fits(LogIndex(2)));
 }

@@ -141,6 +141,7 @@ impl Cluster {
                 limits: Limits::default(),
                 hidden: Hidden::of(&self.fixture.hidden, &[], |_| true),
                 plan: plan.clone(),
+                pin: None,
             };
             let (request, snapshot) = (request.encode(), self.snapshot_of([leader].into_iter()));
             let plan = LiveScanRequest::decode(&request).unwrap().plan;

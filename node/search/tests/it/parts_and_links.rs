@@ -130,13 +130,12 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
             (search.text, search.window) = (text, TimeRange::ALWAYS);
         }
         case.metrics.extend(metrics.into_iter().map(|text| (text, 2)));
-        // A finished span that is sent again has a test of its own.
-        let parts = Vec::from_iter(case.spans.iter().filter(|span| span.is_running()).cloned());
-        let resent = std::mem::take(&mut case.resent)
-            .into_iter()
-            .filter(|_| !parts.is_empty());
-        let resent = Vec::from_iter(resent.map(|at| at.get(&parts).clone()));
-        case.resent_spans = resent;
+        let resent = std::mem::take(&mut case.resent).into_iter();
+        case.resent_spans = Vec::from_iter(
+            resent
+                .filter(|_| !case.spans.is_empty())
+                .map(|at| at.get(&case.spans).clone()),
+        );
         let shuffled = Just(case.spans.clone()).prop_shuffle();
         shuffled.prop_map(move |spans| (Case { spans, ..case.clone() }, whole.clone()))
     })
@@ -260,6 +259,97 @@ async fn a_span_that_is_sent_again_after_folding_stays_one_and_keeps_its_late_er
             _ => assert_eq!(fixture.merge().await, step == "flushed"),
         }
     }
+}
+
+pub(crate) async fn count(fixture: &Fixture, filter: &str) -> f64 {
+    let (text, intervals) = (
+        format!("{filter} | count_over_time()"),
+        Intervals::instant(0, NOW + HOUR).unwrap(),
+    );
+    let (found, _) = fixture.measure(&text, intervals).await;
+    found
+        .series
+        .iter()
+        .flat_map(|series| &series.samples)
+        .map(|(_, count)| count)
+        .sum()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_that_were_folded_with_different_parts_are_one_span_with_all_values() {
+    let part = |key: &str| Span {
+        attributes: vec![(key.to_owned(), Value::Int(1))],
+        duration: -(Span::default().start as i64),
+        ..Span::default()
+    };
+    let mut fixture = Fixture::new();
+    fixture.send_body(&body(&[part("early"), Span::default()]));
+    fixture.flush().await;
+    fixture.send_body(&body(&[Span::default(), part("late")]));
+    for step in ["live", "flushed", "merged"] {
+        let both = "{ span.early = 1 && span.late = 1 }";
+        let found = fixture.find(both).await;
+        let matched = Vec::from_iter(found.iter().map(|trace| trace.spansets[0].matched));
+        let rows = fixture.trace_of(crate::spans::trace_id(1)).await.len();
+        let counts = [count(&fixture, both).await, count(&fixture, "{ }").await];
+        assert_eq!((matched, rows, counts), (vec![1], 1, [1.0; 2]), "{step}");
+        match step {
+            "live" => fixture.flush().await,
+            _ => assert_eq!(fixture.merge().await, step == "flushed"),
+        }
+    }
+    let merged = Vec::from_iter(fixture.snapshot().await.blocks().map(|block| block.spans));
+    assert_eq!(merged, [1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spans_that_share_an_id_but_not_their_start_stay_two_wherever_they_lie() {
+    let (first, mut fixture) = (consumer(1, 1_000, []), Fixture::new());
+    fixture.send_body(&body([&first, &consumer(2, 6_000, [])]));
+    fixture.flush().await;
+    fixture.send_body(&body([&consumer(1, 6_000, []), &first]));
+    for step in ["live", "flushed", "merged"] {
+        assert_eq!(count(&fixture, "{ }").await, 3.0, "{step}");
+        match step {
+            "live" => fixture.flush().await,
+            _ => assert_eq!(fixture.merge().await, step == "flushed"),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_query_leaves_nothing_in_the_caches_that_spoils_a_later_count() {
+    let resent = Vec::from_iter((2..5).map(|id| Span {
+        id,
+        ..consumer(1, NOW, [])
+    }));
+    let mut fixture = Fixture::new();
+    for own in [consumer(1, NOW, []), consumer(2, NOW, [1])] {
+        fixture.send_body(&body(resent.iter().chain([&own])));
+        fixture.flush().await;
+    }
+    follow(&fixture, "{ } ->> { }", TimeRange::ALWAYS, Bounds::default()).await;
+    assert_eq!(count(&fixture, "{ }").await, 5.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grouping_by_a_wait_follows_the_links_of_each_query() {
+    let mut fixture = Fixture::new();
+    fixture.send_body(&body([&consumer(2, NOW, [1])]));
+    fixture.flush().await;
+    let text = "{ } | count_over_time() by (link:wait)";
+    let has_wait = async |fixture: &Fixture| {
+        let intervals = Intervals::instant(NOW - 1, NOW + 1).unwrap();
+        let links = follow(fixture, text, intervals.window(), Bounds::default()).await.links;
+        let plan = Arc::new(metrics_plan(text, intervals).with_links(links));
+        let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+        let answer = search::metrics_query::measure(&snapshot, &plan, &context, None).await;
+        let series = answer.unwrap().partial.finish(&plan, &context.budget).unwrap().series;
+        matches!(series[0].labels[0].1, Static::Duration(_))
+    };
+    assert!(!has_wait(&fixture).await);
+    fixture.send_body(&body([&consumer(1, NOW - HOUR / 2, [])]));
+    assert!(has_wait(&fixture).await, "the linked span has arrived");
 }
 
 fn consumer(trace: u8, start: u64, producers: impl IntoIterator<Item = u8>) -> Span {

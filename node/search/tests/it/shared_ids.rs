@@ -1,17 +1,12 @@
 //! Tests client and server spans that share a span id, as Zipkin's instrumentation sends them. The trees must be the
 //! same wherever the spans are stored.
 
-use std::path::Path;
-use std::sync::Arc;
-
-use catalog::{BlockRecord, ByteRange, Command, ObjectId, ObjectRecord};
-use object_store::ObjectStoreExt as _;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::SearchRequest;
 use query::source::TimeRange;
-use shard::catalog_client::CatalogClient as _;
 
-use crate::fixture::{Fixture, NOW, span};
+use crate::fixture::{Fixture, NOW};
+use crate::golden_blocks::with_golden_block;
 
 /// Trace, id, parent, start, kind, name. The golden block file has the same spans.
 const SPANS: [(u8, u8, u8, u64, i32, &str); 15] = [
@@ -141,52 +136,6 @@ async fn trees_are_the_same_wherever_client_and_server_spans_are_stored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_the_earlier_format_give_the_same_results() {
-    let mut fixture = Fixture::new();
-    fixture.send(&[span(90, 0, 0, 0, 0)]);
-    fixture.flush().await;
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../block/testdata/v1");
-    let bytes = std::fs::read(folder.join("shared-ids.block")).unwrap();
-    let text = std::fs::read_to_string(folder.join("shared-ids.txt")).unwrap();
-    let mut numbers = text.lines().next().unwrap().split(' ').skip(1);
-    let mut range = || {
-        let mut number = || numbers.next().unwrap().parse::<u64>().unwrap();
-        let (offset, end) = (number(), number());
-        ByteRange {
-            offset,
-            length: end - offset,
-        }
-    };
-    let view = fixture.catalog.view();
-    let flushed = view.blocks_of(&fixture.tenant).last().unwrap();
-    let id = ObjectId((fixture.flusher.new_block_id)());
-    let object = ObjectRecord {
-        id,
-        path: Arc::from("old"),
-        bytes: bytes.len() as u64,
-        ..(**view.object(flushed.object).unwrap()).clone()
-    };
-    let record = BlockRecord {
-        id: (fixture.flusher.new_block_id)(),
-        object: id,
-        row_groups: 0..1,
-        index: range(),
-        bloom: range(),
-        spans: SPANS.len() as u64,
-        traces: 4,
-        min_unix_nanos: NOW,
-        max_unix_nanos: NOW + 100,
-        min_trace: model::TraceId([1; 16]),
-        max_trace: model::TraceId([4; 16]),
-        ..(**flushed).clone()
-    };
-    let store = &fixture.flusher.store;
-    store.inner().put(&store.path("old"), bytes.into()).await.unwrap();
-    let replace = Command::Replace {
-        old: vec![flushed.id],
-        objects: vec![object],
-        records: vec![record],
-    };
-    let now = fixture.catalog.now();
-    fixture.catalog.edit(|catalog| catalog.apply(replace, now)).unwrap();
+    let fixture = with_golden_block("shared-ids", 4).await;
     check(&fixture, "in a block of the earlier format").await;
 }

@@ -127,14 +127,40 @@ async fn a_tempo_bucket_is_stored_once_however_often_it_is_imported() {
     node.stop().await;
 }
 
+/// A client and a server span with one id.
+fn sides_of_a_call(start: u128) -> [Value; 2] {
+    [3, 2].map(|kind| {
+        let mut side = span(1, 1, start);
+        side["kind"] = json!(kind);
+        side
+    })
+}
+
+#[tokio::test]
+async fn an_export_that_is_imported_into_its_own_store_adds_no_span() {
+    let folder = tempfile::tempdir().unwrap();
+    let (dir, start) = (folder.path().display(), now_unix_nanos() - HOUR);
+    let node = start_with(&folder.path().join("data"), "").await;
+    // The export shows the server span under another id.
+    post(&node, "/v1/import", &sides_of_a_call(start)).await;
+    let export = format!("export --url http://{} --start 2h --to {dir}/out", node.http);
+    assert_contains(&vivace(&export).await.unwrap(), "with 2 spans");
+    let import = format!("import file --from {dir}/out --to http://{}", node.otlp_http);
+    assert_contains(&vivace(&import).await.unwrap(), "stored 0, already there 2");
+    // A span that only shares its ids with a stored one is another span.
+    let receipt: Value =
+        serde_json::from_slice(&post(&node, "/v1/import", &[span(1, 1, start + SECOND)]).await).unwrap();
+    assert_eq!(receipt["stored"], 1);
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn an_import_completes_a_stored_trace_and_counts_every_span() {
     let folder = tempfile::tempdir().unwrap();
     let node = start_with(folder.path(), "compaction: {enabled: false}").await;
     let start = now_unix_nanos() - HOUR;
-    post(&node, "/v1/import", &[span(1, 1, start)]).await;
-    let mut server_side = span(1, 1, start);
-    server_side["kind"] = json!(2);
+    let [client_side, server_side] = sides_of_a_call(start);
+    post(&node, "/v1/import", &[client_side]).await;
     let spans = [
         span(1, 1, start + 1),
         server_side,

@@ -471,7 +471,9 @@ async fn pairwise_merges_lose_no_span() {
     let fixture = Fixture::new();
     let a = tenant("a");
     for n in 0..12 {
-        let spans: Vec<Span> = (0..20).map(|id| (id % 5, id + n, START + u64::from(n))).collect();
+        let spans: Vec<Span> = (0..20)
+            .map(|id| (id % 5, id + n, START + u64::from(n) * 1_000_000))
+            .collect();
         fixture.flush(&[(&a, &spans)]).await;
     }
     let before = fixture.traces(&a).await;

@@ -122,7 +122,7 @@ impl Scenario {
         observed.nodes.get_mut("main-node-0").unwrap().view = Some(RingView {
             leader: Some(RaftId(0)),
             has_quorum: true,
-            format: SCALE_OUT_LEVEL,
+            format: feature_level::SCALE_OUT,
             members: (0..nodes).map(member).collect(),
             shards: Shards {
                 total: 2,

@@ -1,58 +1,46 @@
 //! Finds the spans and traces of an import request that stored blocks hold already.
 //!
-//! A span is identified by trace id, span id and kind. Its content cannot serve: a copy that went through another system has
-//! lost flags, attribute order or nanoseconds. The kind separates Zipkin's client and server spans, which share an id. A
-//! stored span without an end does not stand for its finished version.
+//! A span is stored already if a block has a copy of it ([`model::parts`]). An export shows a server span that shares its
+//! client's id under another id, so that id counts too. A running span is also stored if its finished version is.
 //!
 //! A thinned block no longer shows which spans it had, yet its summary counts them. So a span that starts within its times is
 //! refused, unless the block has kept the span's trace. So is a span of an erased trace.
 //!
-//! Catalog records select the blocks within an hour of the request, trace filters select their row groups, and three columns of
-//! those row groups are read. Memory is proportional to the request, not to the blocks.
+//! Catalog records select the blocks within an hour of the request, trace filters select their row groups, and the columns that
+//! identify spans are read. Memory is proportional to the request, not to the blocks.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use block::{Block, Columns, Field, RowGroup};
+use block::{Columns, RowGroup, RowsView};
 use catalog::{BlockRecord, CatalogView};
 use futures::stream::{self, StreamExt as _};
-use model::column::{Dict, OwnedValues};
+use model::parts::{Completion, Member};
 use model::proto::Malformed;
 use model::table::read_owner;
-use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, Value};
+use model::tree::substitute_id;
+use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
 use shard::blocks::Blocks;
 use shard::blocks::shared_traces::{FoundShared, neighbours};
 use shard::spool::SectionTraces;
 
 const BLOCKS_IN_FLIGHT: usize = 8;
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct SpanKey(TraceId, [u8; 8], i64);
-
-impl SpanKey {
-    /// Zipkin and Jaeger do not distinguish the kinds "unspecified" (0) and "internal" (1).
-    fn new(trace: TraceId, span: [u8; 8], kind: i64) -> Self {
-        Self(trace, span, kind.max(1))
-    }
-
-    fn of_row(table: &SpanTable, row: usize) -> Self {
-        Self::new(
-            table.traces()[table.trace()[row] as usize],
-            table.span_id()[row],
-            table.kind()[row].into(),
-        )
-    }
-}
+/// `SPAN_KIND_SERVER`
+const SERVER: u8 = 2;
 
 pub(super) struct Overlap {
     tenant: TenantId,
+    /// The request, with one row for each span.
+    table: SpanTable,
     traces: SectionTraces,
-    /// Spans of the request that no checked block holds, with their starts.
-    new: HashMap<SpanKey, u64>,
-    /// The spans that the request has with their end.
-    finished: HashSet<SpanKey>,
-    /// Other spans of the request that a thinned block may have dropped.
-    maybe_thinned: HashSet<SpanKey>,
+    /// The rows by their trace id and span id.
+    by_id: HashMap<(u128, [u8; 8]), Vec<usize>>,
+    /// The rows that no checked block holds.
+    new: BTreeSet<usize>,
+    /// Other rows, which a thinned block may have dropped.
+    maybe_thinned: HashSet<usize>,
     /// The number of spans of erased traces.
     erased: u64,
     /// Traces of the request that checked blocks hold, with the times of those blocks.
@@ -63,22 +51,25 @@ pub(super) struct Overlap {
 /// The spans and traces of the request that one block holds.
 #[derive(Default)]
 struct Found {
-    spans: Vec<SpanKey>,
+    rows: Vec<usize>,
     traces: Vec<TraceId>,
 }
 
 impl Overlap {
-    pub(super) fn new(tenant: &TenantId, table: &SpanTable) -> Self {
+    pub(super) fn new(tenant: &TenantId, table: SpanTable) -> Self {
+        let mut by_id: HashMap<_, Vec<usize>> = HashMap::with_capacity(table.len());
+        for (row, id) in table.span_id().iter().enumerate() {
+            by_id
+                .entry((trace_at(&table, row).to_u128(), *id))
+                .or_default()
+                .push(row);
+        }
         Self {
             tenant: tenant.clone(),
-            traces: SectionTraces::of(tenant, &[table]),
-            new: (0..table.len())
-                .map(|row| (SpanKey::of_row(table, row), table.start_unix_nanos()[row]))
-                .collect(),
-            finished: (0..table.len())
-                .filter(|row| !table.completion(*row as u32).is_part())
-                .map(|row| SpanKey::of_row(table, row))
-                .collect(),
+            traces: SectionTraces::of(tenant, &[&table]),
+            by_id,
+            new: (0..table.len()).collect(),
+            table,
             maybe_thinned: HashSet::new(),
             erased: 0,
             shared: HashMap::new(),
@@ -101,7 +92,9 @@ impl Overlap {
 
     /// Refuses the spans of these traces, which ascend.
     pub(super) fn refuse_erased(&mut self, traces: &[TraceId]) {
-        let erased = self.new.extract_if(|span, _| traces.binary_search(&span.0).is_ok());
+        let erased = self
+            .new
+            .extract_if(.., |row| traces.binary_search(&trace_at(&self.table, *row)).is_ok());
         self.erased += erased.count() as u64;
     }
 
@@ -118,19 +111,19 @@ impl Overlap {
             .await;
         for (found, record) in results {
             let (found, times) = (found?, record.times());
-            for span in &found.spans {
-                self.new.remove(span);
-                self.maybe_thinned.remove(span);
+            for row in &found.rows {
+                self.new.remove(row);
+                self.maybe_thinned.remove(row);
             }
             if record.extent.is_thinned {
-                let is_covered = |span: &SpanKey, start: &mut u64| {
-                    let hash = self.tenant.placement_hash(&span.0);
-                    times.overlaps(*start, *start)
+                let is_covered = |row: &usize| {
+                    let (trace, start) = (trace_at(&self.table, *row), self.table.start_unix_nanos()[*row]);
+                    let hash = self.tenant.placement_hash(&trace);
+                    times.overlaps(start, start)
                         && record.may_hold_hashes(Some((hash, hash)))
-                        && found.traces.binary_search(&span.0).is_err()
+                        && found.traces.binary_search(&trace).is_err()
                 };
-                self.maybe_thinned
-                    .extend(self.new.extract_if(is_covered).map(|(span, _)| span));
+                self.maybe_thinned.extend(self.new.extract_if(.., is_covered));
             }
             for trace in found.traces {
                 self.shared.entry(trace).or_default().add_all(&times);
@@ -156,39 +149,63 @@ impl Overlap {
             .into_iter()
             .flat_map(|id| open.index().groups_of_trace(id))
             .collect();
-        let with_parts = open.index().has_parts() != Some(false);
-        let times = [Field::TraceStart, Field::Start, Field::Duration]
-            .into_iter()
-            .filter(|_| with_parts);
-        let columns = [Field::TraceId, Field::SpanId, Field::Kind].into_iter().chain(times);
-        let columns: Vec<usize> = columns.map(Field::ordinal).collect();
         for group in groups {
-            let spans = open
+            let columns = RowGroup::member_columns(open.index(), group);
+            let compare = |rows: &RowGroup| {
+                let (request, mut found) = (RowsView::of_table(&self.table), Found::default());
+                rows.visit_members(
+                    |trace| ids.binary_search(trace).is_ok(),
+                    |stored| self.add_held(&request, &stored, &mut found),
+                )?;
+                Ok(found)
+            };
+            let in_group = open
                 .block()
-                .read_row_group(group, Columns::Some(&columns), |rows| {
-                    span_keys(open.block(), rows, with_parts)
-                })
+                .read_row_group(group, Columns::Some(&columns), compare)
                 .await?;
-            for trace in spans.chunk_by(|one, next| one.0.0 == next.0.0) {
-                if ids.binary_search(&trace[0].0.0).is_ok() {
-                    found.traces.push(trace[0].0.0);
-                    let is_held = |(span, has_end): &&(SpanKey, bool)| {
-                        self.new.contains_key(span) && (*has_end || !self.finished.contains(span))
-                    };
-                    found.spans.extend(trace.iter().filter(is_held).map(|(span, _)| span));
-                }
-            }
+            found.rows.extend(in_group.rows);
+            found.traces.extend(in_group.traces);
         }
         Ok(found)
     }
 
+    /// Adds the trace of a stored row, and the rows of the request that it stands for.
+    fn add_held(&self, request: &RowsView<'_>, stored: &Member<'_>, found: &mut Found) {
+        let trace = TraceId(stored.trace.to_be_bytes());
+        if found.traces.last() != Some(&trace) {
+            found.traces.push(trace);
+        }
+        let shown = || substitute_id(trace, u64::from_be_bytes(stored.id), stored.start_unix_nanos).to_be_bytes();
+        let ids = [Some(stored.id), (stored.kind == SERVER).then(shown)]
+            .into_iter()
+            .flatten();
+        let is_held = |sent: Member<'_>| match sent.completion {
+            Completion::Finished => sent.is_copy_of(stored),
+            // Its finished version has the same start.
+            Completion::Running => {
+                stored.completion != Completion::Addition
+                    && sent.is_copy_of(&Member {
+                        completion: Completion::Running,
+                        ..*stored
+                    })
+            }
+            // Only its content would tell, and folding drops what it repeats.
+            Completion::Addition => false,
+        };
+        let rows = ids.filter_map(|id| self.by_id.get(&(stored.trace, id))).flatten();
+        found
+            .rows
+            .extend(rows.filter(|row| request.member(**row, 0).is_ok_and(is_held)));
+    }
+
     /// The request's table without the spans that are stored already.
-    pub(super) fn retain_new(&self, table: SpanTable) -> Result<SpanTable, Malformed> {
-        if self.shared.is_empty() && self.refused().next().is_none() {
-            return Ok(table);
+    pub(super) fn new_rows(&self) -> Result<Cow<'_, SpanTable>, Malformed> {
+        let table = &self.table;
+        if self.new.len() == table.len() {
+            return Ok(Cow::Borrowed(table));
         }
         let (mut kept, mut span) = (SpanTable::new(), Vec::new());
-        for row in (0..table.len()).filter(|row| self.new.contains_key(&SpanKey::of_row(&table, *row))) {
+        for row in self.new.iter().copied() {
             let (message, schema_url) = read_owner(table.resources().get(table.resource()[row]))?;
             let resource = kept.intern_resource(message, schema_url);
             let (message, schema_url) = read_owner(table.scopes().get(table.scope()[row]))?;
@@ -197,7 +214,7 @@ impl Overlap {
             table.write_span(row as u32, &mut span);
             kept.append(resource, scope, &span)?;
         }
-        Ok(kept)
+        Ok(Cow::Owned(kept))
     }
 
     /// The `traces` of the new block that continue in other blocks, so that queries join them.
@@ -210,50 +227,6 @@ impl Overlap {
     }
 }
 
-/// The spans of a row group, each with whether it has an end.
-fn span_keys(block: &Block, rows: &RowGroup, with_parts: bool) -> block::Result<Vec<(SpanKey, bool)>> {
-    let (trace_of_row, traces) = rows.traces()?;
-    let (ids, kinds) = (rows.field(Field::SpanId)?, rows.field(Field::Kind)?);
-    let (OwnedValues::Fixed8(ids), Some(kinds)) = (ids.values, integers(kinds.values)) else {
-        return Err(block::Error::Corrupt {
-            object: Arc::clone(block.object()),
-            offset: block.index().fences()[rows.number()].offset,
-            what: "span ids and kinds",
-        });
-    };
-    let times = |field| match with_parts {
-        true => rows
-            .field(field)
-            .map(|column| integers(column.values).unwrap_or_default()),
-        false => Ok(Vec::new()),
-    };
-    let (starts, durations) = (times(Field::Start)?, times(Field::Duration)?);
-    let ends = starts
-        .into_iter()
-        .zip(durations)
-        .map(|(start, duration)| start.wrapping_add(duration) != 0);
-    let rows = trace_of_row
-        .into_iter()
-        .zip(ids)
-        .zip(kinds)
-        .zip(ends.chain(std::iter::repeat(true)));
-    Ok(rows
-        .map(|(((trace, id), kind), has_end)| (SpanKey::new(traces[trace as usize], id, kind), has_end))
-        .collect())
-}
-
-/// The block writer chooses between plain and dictionary encoding.
-fn integers(values: OwnedValues) -> Option<Vec<i64>> {
-    match values {
-        OwnedValues::Int(plain) => Some(plain),
-        OwnedValues::Dict { ids, dict } => {
-            let Dict::Values(values) = &*dict else { return None };
-            let integer = |id: u32| match values.get(id as usize) {
-                Some(Some(Value::Int(integer))) => Some(*integer),
-                _ => None,
-            };
-            ids.into_iter().map(integer).collect()
-        }
-        _ => None,
-    }
+fn trace_at(table: &SpanTable, row: usize) -> TraceId {
+    table.traces()[table.trace()[row] as usize]
 }

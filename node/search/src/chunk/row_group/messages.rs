@@ -8,12 +8,13 @@ use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
 use model::proto::Malformed;
+use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRef};
 
 use super::{RowGroupChunk, TailAttributes};
 use crate::caches::names::NameList;
 use crate::chunk::corrupt;
-use crate::chunk::nested::{self, Nested, RawRows, ResourceField};
+use crate::chunk::nested::{self, Nested, ResourceField};
 
 /// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
 /// because `compare()` requests hundreds of keys.

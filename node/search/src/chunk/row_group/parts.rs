@@ -1,16 +1,62 @@
-//! Finds the rows of a row group that are parts of spans ([`model::parts`]).
+//! Finds the rows of a row group that are parts or copies of spans ([`model::parts`]).
 
-use model::column::{Column, Verdict};
-use model::parts::Completion;
+use std::sync::Arc;
+
+use block::{Columns, Field, RowGroup};
+use hashbrown::HashSet;
+use model::TraceId;
+use model::column::{Column, ColumnCow, Verdict};
+use model::parts::{self, Completion};
 use query::source::{Chunk as _, ColumnRef, Distinct};
 
-use super::RowGroupChunk;
+use super::{RowGroupChunk, read_error};
 use crate::chunk::folded::{Cell, unfinished_column};
 
+/// The name under which [`RowGroupChunk::traces_with_copies`] is cached.
+const COPIES_NOTE: &str = "traces with copies";
+
 impl RowGroupChunk {
-    /// Whether the block's writer has folded the parts that it had.
+    /// Whether the block's writer has left each span one row.
     pub(crate) fn is_folded(&self) -> bool {
+        self.block.index().copies_are_folded()
+    }
+
+    /// Whether the block's writer has folded the parts that it had.
+    pub(crate) fn has_no_parts_to_fold(&self) -> bool {
         self.block.index().has_parts().is_some()
+    }
+
+    /// The traces that may have copies of a span, which earlier releases could leave in one block. The ids of such a row
+    /// group are read once, and are not charged: a query that fitted its limits before an upgrade still does.
+    pub(crate) fn traces_with_copies(&self) -> query::Result<HashSet<TraceId>> {
+        if self.is_folded() {
+            return Ok(HashSet::new());
+        }
+        if let Some(known) = self
+            .recall(COPIES_NOTE)?
+            .and_then(|note| note.downcast::<HashSet<TraceId>>().ok())
+        {
+            return Ok(HashSet::clone(&known));
+        }
+        let find = |rows: &RowGroup| {
+            let (ordinals, traces) = rows.traces()?;
+            let read = |field| rows.field(field).map(|column| [ColumnCow::Owned(Arc::new(column))]);
+            let (ids, kinds) = (read(Field::SpanId)?, read(Field::Kind)?);
+            let key =
+                |(row, trace): (u32, &u32)| ((*trace, Cell::at(&ids, row).id()), Cell::at(&kinds, row).int() as u8);
+            let repeated = parts::repeated((0..).zip(&ordinals).map(key));
+            Ok(HashSet::from_iter(
+                repeated.iter().map(|(trace, _)| traces[*trace as usize]),
+            ))
+        };
+        let columns = [Field::TraceId, Field::SpanId, Field::Kind].map(Field::ordinal);
+        let reading = self
+            .block
+            .block()
+            .read_row_group(self.group, Columns::Some(&columns), find);
+        let found: HashSet<TraceId> = self.fetch_context.wait(reading).map_err(read_error)?;
+        self.remember(COPIES_NOTE, Arc::new(found.clone()), found.allocation_size());
+        Ok(found)
     }
 
     /// Whether the index rules out any part.

@@ -1,0 +1,57 @@
+//! Chooses how a metrics query is answered: from summaries, by an estimate, or by a scan.
+//!
+//! The choice depends on the catalog alone, and comes first, because leaders scan their live spans differently for each.
+
+use std::sync::Arc;
+
+use query::metrics::{MetricsPartial, MetricsPlan};
+
+use crate::context::QueryContext;
+use crate::error::Error;
+use crate::metrics_query::{self, MetricsAnswer, MetricsObserver};
+use crate::remote_plan::RemotePlan;
+use crate::snapshot::Snapshot;
+use crate::summary::DaySums;
+use crate::{estimate, summary};
+
+/// Answers `plan` for some tenants, whose blocks are in `stored`. `snapshots` returns each tenant's snapshot on which
+/// leaders have scanned for a plan. Also returns the plan with the intervals that were used.
+///
+/// Errors: those of `snapshots`, and budget errors.
+pub async fn answer<E, F>(
+    plan: Arc<MetricsPlan>,
+    stored: &[Arc<Snapshot>],
+    snapshots: impl Fn(RemotePlan) -> F,
+    (context, day_sums): (&QueryContext, &DaySums),
+    observer: Option<MetricsObserver>,
+) -> Result<(Arc<MetricsPlan>, MetricsAnswer), E>
+where
+    E: From<Error>,
+    F: Future<Output = Result<Vec<Arc<Snapshot>>, E>>,
+{
+    if let Some(widened) = summary::widened(stored, &plan)? {
+        let snapshots = snapshots(RemotePlan::LiveMetrics(widened)).await?;
+        if let Some(summarised) = summary::answer(&snapshots, &plan, context, day_sums).await? {
+            return Ok(summarised);
+        }
+    }
+    let limits = context.budget.limits();
+    let share = estimate::share(stored, &plan, limits);
+    let of_leaders = match share {
+        Some(_) => RemotePlan::LiveMetrics(Arc::clone(&plan)),
+        None => RemotePlan::Metrics(Arc::clone(&plan)),
+    };
+    let mut sum = MetricsAnswer {
+        partial: MetricsPartial::new(&plan),
+        ..MetricsAnswer::default()
+    };
+    for snapshot in snapshots(of_leaders).await? {
+        let found = match share {
+            Some(share) => estimate::answer(&snapshot, &plan, share, context).await?,
+            None => metrics_query::measure(&snapshot, &plan, context, observer.clone()).await?,
+        };
+        sum.partial.merge(found.partial, limits.series_max);
+        sum.stats.add(found.stats);
+    }
+    Ok((plan, sum))
+}
