@@ -156,6 +156,26 @@ impl CatalogView {
         self.objects().map(|object| &*object.path).chain(indexes)
     }
 
+    /// An estimate of the heap bytes. Visits every block.
+    pub fn heap_bytes(&self) -> usize {
+        // A node of a persistent map, with its key and value in a second allocation.
+        const NODE_BYTES: usize = 128;
+        // With its path and its entity tag.
+        const OBJECT_BYTES: usize = NODE_BYTES + size_of::<ObjectRecord>() + 192;
+        let blocks = self.blocks().map(|record| {
+            let times = [Some(&record.extent.times), record.extent.shared_times.as_ref()];
+            let times: usize = times.iter().flatten().map(|times| size_of_val(times.intervals())).sum();
+            let split = match &record.split_traces {
+                SplitTraces::Listed(traces) => size_of_val(&**traces),
+                SplitTraces::All => 0,
+            };
+            3 * NODE_BYTES + size_of::<BlockRecord>() + times + split
+        });
+        let tombstones = self.tombstones.iter().map(|list| size_of_val(&*list.traces));
+        let objects = self.objects.size() + self.pending.size() + self.index_tenants.size();
+        blocks.chain(tombstones).sum::<usize>() + objects * OBJECT_BYTES + self.announced.size() * NODE_BYTES
+    }
+
     /// Whether the object is pending deletion.
     pub fn is_pending(&self, id: ObjectId) -> bool {
         self.pending.contains_key(&id)

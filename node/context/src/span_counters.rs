@@ -103,6 +103,11 @@ impl std::fmt::Debug for SpanCounters {
 }
 
 impl SpanCounters {
+    /// The memory of the counters, and of the recent spans kept for the service graph.
+    pub fn heap_bytes(&self) -> usize {
+        self.memory.bytes()
+    }
+
     pub fn new(
         settings: Arc<ArcSwap<SpanMetricsSettings>>,
         limits: Arc<ArcSwap<LimitSettings>>,
@@ -389,7 +394,7 @@ impl Collector for OwnMetrics {
             (
                 "span_metrics_bytes",
                 "Memory of metrics from spans",
-                self.0.memory.bytes() as u64,
+                self.0.heap_bytes() as u64,
             ),
         ];
         let counters = [

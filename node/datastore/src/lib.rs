@@ -39,6 +39,7 @@
 pub mod admin_api;
 mod background;
 mod membership;
+mod memory_gauges;
 pub mod platform;
 mod read;
 mod retention_rules;
@@ -147,6 +148,7 @@ impl Node {
             let (queries, budget) = (Arc::clone(&read.reader.memory), context.budgets.queries);
             background.spawn(|stop| memory::keep_queries_within(queries, budget, available, stop));
         }
+        memory_gauges::register(&context, &storage, &read);
         membership.serve_shards(&storage, &write, &read, &background);
         let rules = retention_rules::RuleTasks::start(&storage, &read, &background);
         storage.maintain(&context, &platform, &membership, rules, &read.reader.usage, &background)?;

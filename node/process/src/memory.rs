@@ -118,7 +118,7 @@ impl<'a> Hierarchy<'a> {
 
 /// The process's anonymous resident memory (heap and stacks), which the kernel cannot reclaim. `None` if it is not
 /// reported.
-fn resident_anonymous_bytes() -> Option<u64> {
+pub fn resident_anonymous_bytes() -> Option<u64> {
     kib_of(&std::fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
 }
 

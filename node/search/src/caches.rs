@@ -1,7 +1,7 @@
 //! The node's query caches: data derived from blocks, which only queries need.
 //!
-//! Blocks are immutable, so no entry goes stale. Out of scope: stored bytes, indexes and filters, which flushes and merges
-//! also read (`shard`).
+//! Blocks are immutable, so no entry goes stale, but merges soon replace most of them: [`QueryCaches::keep_only`] evicts
+//! their entries. Out of scope: stored bytes, indexes and filters, which flushes and merges also read (`shard`).
 
 pub mod decoded_cache;
 pub(crate) mod names;
@@ -9,9 +9,11 @@ pub(crate) mod shared_traces;
 
 use std::sync::Arc;
 
+use catalog::CatalogView;
 use model::{BlockId, TraceId};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use shard::range_cache::Objects;
 
 use self::decoded_cache::DecodedCache;
 use self::names::NameLists;
@@ -53,6 +55,19 @@ impl QueryCaches {
             blocks_with_parts: Cache::new(BLOCKS_MAX),
             linked_traces: Cache::with_weighter(256, LINKED_BYTES_MAX, TracesByBytes),
         }
+    }
+
+    /// Evicts what was derived from blocks that are not in the catalog, whose objects are `objects`.
+    pub fn keep_only(&self, view: &CatalogView, objects: &Objects) {
+        self.decoded.keep_only(objects);
+        self.shared_traces.keep_only(view);
+        self.blocks_with_parts.retain(|id, _| view.block(*id).is_some());
+        self.linked_traces.retain(|(id, _), _| view.block(*id).is_some());
+    }
+
+    /// Memory taken by the lists of shared and linked traces.
+    pub fn trace_list_bytes(&self) -> u64 {
+        self.shared_traces.heap_bytes() + self.linked_traces.weight()
     }
 
     /// Memory taken by lists of attribute names.

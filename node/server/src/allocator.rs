@@ -1,4 +1,4 @@
-//! The memory allocator, jemalloc, and how long it keeps freed pages.
+//! The memory allocator, jemalloc, how long it keeps freed pages, and its statistics.
 //!
 //! Tables of live spans grow by doubling and are freed all at once. jemalloc keeps the freed pages for the next table,
 //! which saves the kernel from zeroing them again, and needs half as much memory for this as mimalloc.
@@ -8,6 +8,7 @@
 use std::ffi::CStr;
 
 use settings::ByteSize;
+use telemetry::memory::AllocatorStats;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -48,6 +49,29 @@ fn exchange(name: &CStr, mut millis: isize) -> Option<isize> {
     (status == 0).then_some(former)
 }
 
+/// The allocator's current figures; `None` if it was built without statistics.
+pub(crate) fn stats() -> Option<AllocatorStats> {
+    let mut epoch = 1_u64;
+    let (none, new) = (std::ptr::null_mut(), (&raw mut epoch).cast());
+    // Writing the epoch refreshes the statistics.
+    // SAFETY: the name ends with NUL. `epoch` is of type `uint64_t`, the pointer is valid for one, and jemalloc does not
+    // keep it. Null pointers ask for no former value.
+    unsafe { tikv_jemalloc_sys::mallctl(c"epoch".as_ptr(), none, none.cast(), new, size_of::<u64>()) };
+    Some(AllocatorStats {
+        allocated: statistic(c"stats.allocated")?,
+        resident: statistic(c"stats.resident")?,
+    })
+}
+
+/// Reads a statistic of type `size_t`.
+fn statistic(name: &CStr) -> Option<u64> {
+    let (mut bytes, mut length) = (0_usize, size_of::<usize>());
+    let (old, new) = ((&raw mut bytes).cast(), std::ptr::null_mut());
+    // SAFETY: `name` ends with NUL. jemalloc writes at most `length` bytes to `old`, and keeps no pointer.
+    let status = unsafe { tikv_jemalloc_sys::mallctl(name.as_ptr(), old, &raw mut length, new, 0) };
+    (status == 0).then_some(bytes as u64)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -58,5 +82,15 @@ mod tests {
             tune_for(available);
             assert_eq!(DECAY_OPTIONS.map(|name| exchange(name, 500)), [Some(expected); 2]);
         }
+    }
+
+    #[test]
+    fn the_statistics_follow_allocations() {
+        let before = stats().unwrap();
+        let held = std::hint::black_box(vec![1_u8; 64 << 20]);
+        let after = stats().unwrap();
+        assert!(after.allocated > before.allocated + (60 << 20), "{before:?} {after:?}");
+        assert!(after.resident >= after.allocated, "{after:?}");
+        drop(held);
     }
 }

@@ -67,7 +67,10 @@ fn run(command: Command) -> anyhow::Result<()> {
                 return Ok(writeln!(out, "settings are valid")?);
             }
             #[cfg(feature = "jemalloc")]
-            allocator::tune_for(process::memory::available());
+            {
+                allocator::tune_for(process::memory::available());
+                telemetry::memory::set_allocator(allocator::stats);
+            }
             let (runtime, query_runtime) = (runtime()?, process::cpu::query_runtime()?);
             let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone(), out));
             // Threads of cancelled queries are not waited for.

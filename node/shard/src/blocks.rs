@@ -77,7 +77,9 @@ struct ByBytes;
 
 impl Weighter<BlockId, Arc<OpenBlock>> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Arc<OpenBlock>) -> u64 {
-        (block.index().memory_bytes() + block.filters.memory_bytes() + 1024) as u64
+        // The index's own estimate leaves out its fixed part and its attribute columns, each of which it names twice.
+        let columns = block.index().schema().attributes().len() * 160;
+        (block.index().memory_bytes() + block.filters.memory_bytes() + columns + 2048) as u64
     }
 }
 
@@ -315,6 +317,14 @@ impl Blocks {
 
     pub(crate) fn count_damaged_filter(&self) {
         self.damaged_filters.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Evicts the blocks and trace-id indexes that are not in the catalog. A query that still reads one opens it again.
+    pub fn keep_only(&self, view: &CatalogView) {
+        self.open.retain(|id, _| view.block(*id).is_some());
+        self.trace_filters.retain(|id, _| view.block(*id).is_some());
+        self.indexes
+            .retain(|id, _| view.knows_object(*id) && !view.is_pending(*id));
     }
 
     /// Bytes of indexes and filters in memory.

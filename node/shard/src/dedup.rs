@@ -7,6 +7,7 @@
 //! therefore kept until no snapshot can need them ([`Dedup::trim_evicted`]).
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use hashbrown::HashSet;
@@ -43,8 +44,26 @@ struct Evicted {
     at: LogIndex,
 }
 
+static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The memory of all sets in this process. Reading it takes no shard's lock.
+pub fn heap_bytes() -> usize {
+    HEAP_BYTES.load(Ordering::Relaxed)
+}
+
+/// One set's share of [`heap_bytes`].
+#[derive(Debug, Default)]
+struct Share(usize);
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        HEAP_BYTES.fetch_sub(self.0, Ordering::Relaxed);
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Dedup {
+    share: Share,
     set: HashSet<u128>,
     order: VecDeque<Seen>,
     /// Evicted batches in order of insertion and eviction; all are older than those in `order`.
@@ -55,10 +74,22 @@ impl Dedup {
     /// Rebuilds the set from a snapshot.
     pub fn from_seen(seen: impl IntoIterator<Item = Seen>) -> Self {
         let order: VecDeque<_> = seen.into_iter().collect();
-        Self {
+        let mut dedup = Self {
             set: order.iter().map(|seen| seen.hash).collect(),
             order,
-            evicted: VecDeque::new(),
+            ..Self::default()
+        };
+        dedup.account();
+        dedup
+    }
+
+    fn account(&mut self) {
+        let bytes = self.set.allocation_size()
+            + self.order.capacity() * size_of::<Seen>()
+            + self.evicted.capacity() * size_of::<Evicted>();
+        if bytes != self.share.0 {
+            HEAP_BYTES.fetch_add(bytes, Ordering::Relaxed);
+            self.share = Share(bytes);
         }
     }
 
@@ -76,6 +107,7 @@ impl Dedup {
         if self.order.len() > BATCHES_MAX {
             self.evict_oldest(batch.index);
         }
+        self.account();
         true
     }
 

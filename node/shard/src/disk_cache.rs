@@ -177,6 +177,11 @@ impl DiskCache {
         deleting.await.unwrap_or(0)
     }
 
+    /// The memory of the index of the cached files.
+    pub fn index_bytes(&self) -> u64 {
+        self.ranges.index.memory_used().total() as u64
+    }
+
     /// Waits until all pending cache writes are finished and indexed.
     #[cfg(test)]
     pub(crate) async fn written(&self) {
@@ -227,13 +232,13 @@ impl RangeStore for RangesOnDisk {
     }
 
     /// Writes the ranges worth caching in the background.
-    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &[Bytes]) {
+    fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]) {
         let Ok(permit) = Arc::clone(&self.writes).try_acquire_owned() else {
             return;
         };
         let files: Vec<(u128, Bytes)> = ranges
             .iter()
-            .zip(read)
+            .zip(&*read)
             .filter(|(_, bytes)| bytes.len() as u64 <= CACHED_RANGE_MAX)
             .map(|(range, bytes)| (key_of(object, range), bytes.clone()))
             .collect();

@@ -9,6 +9,7 @@
 
 pub mod ingest_stats;
 pub mod logging;
+pub mod memory;
 pub mod metrics;
 pub mod notice;
 pub mod refusals;

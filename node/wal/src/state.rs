@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::format::{Kind, Position, RecordHeader, SEGMENT_HEADER_BYTES, crc, record_size};
-use crate::group::{Group, Releases};
+use crate::group::{Group, Releases, Slot};
 use crate::pool::{Pool, SpareSegment};
 use crate::record::{Completion, GroupKey};
 use crate::vfs::VfsFile;
@@ -89,7 +89,12 @@ impl Pending {
 pub(crate) struct CacheQueue {
     entries: VecDeque<CachedEntry>,
     bytes: usize,
+    /// The length of `entries` after purged entries were last removed from it.
+    swept_len: usize,
 }
+
+/// Below this length the cache's queue is not searched for purged entries.
+const SWEEP_LEN_MIN: usize = 1024;
 
 #[derive(Debug)]
 struct CachedEntry {
@@ -244,8 +249,43 @@ impl State {
         self.recent.entries.push_back(cached);
     }
 
+    /// Removes purged and truncated entries from the cache's queue. A log of small entries would otherwise collect up to
+    /// a million of them, over hours, before the cache's bound removes the first.
+    fn sweep(&mut self) {
+        let CacheQueue {
+            entries,
+            bytes,
+            swept_len,
+        } = &mut self.recent;
+        entries.retain(|cached| {
+            let slot = self
+                .groups
+                .get(&cached.group)
+                .and_then(|group| group.slot(cached.index));
+            let is_held = slot.is_some_and(|slot| slot.at == cached.at);
+            if !is_held {
+                *bytes -= cached.cost();
+            }
+            is_held
+        });
+        *swept_len = entries.len();
+    }
+
+    /// The memory of the entries' index and of the cached payloads. Visits the cached entries.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        let slots: usize = self.groups.values().map(|group| group.slots.capacity()).sum();
+        let payloads = self.recent.entries.iter().filter_map(|cached| {
+            let slot = self.groups.get(&cached.group)?.slot(cached.index)?;
+            Some(slot.payload.as_ref().filter(|_| slot.at == cached.at)?.len())
+        });
+        slots * size_of::<Slot>() + self.recent.entries.capacity() * size_of::<CachedEntry>() + payloads.sum::<usize>()
+    }
+
     /// Evicts durable payloads, oldest first, until the cache is within its bound.
     pub(crate) fn evict(&mut self, bytes_max: usize) {
+        if self.recent.entries.len() >= SWEEP_LEN_MIN.max(2 * self.recent.swept_len) {
+            self.sweep();
+        }
         while self.recent.bytes > bytes_max
             && let Some(cached) = self.recent.entries.pop_front_if(|cached| cached.at < self.durable)
         {

@@ -218,6 +218,11 @@ impl Wal {
         self.log.usage_of(&self.log.state.lock())
     }
 
+    /// Returns the memory of the log's index and of its cache of recent entries.
+    pub fn heap_bytes(&self) -> usize {
+        self.log.state.lock().heap_bytes()
+    }
+
     /// The duration so far of the running write and sync; zero if there is none. Milliseconds on a healthy disk;
     /// seconds mean that the disk is stalled.
     pub fn writing_for(&self) -> Duration {

@@ -348,3 +348,21 @@ fn a_wipe_on_a_full_disk_blocks_no_write_and_resumes_later() {
         wal.wipe().unwrap().is_empty()
     }));
 }
+
+#[test]
+fn purged_entries_leave_no_memory_behind() {
+    let options = WalOptions {
+        cache_bytes_max: 64 << 20,
+        ..small()
+    };
+    let (wal, _) = open_ok(&SimVfs::new(1), options);
+    // The idle group's entry stays at the front of the cache's queue.
+    append(&wal, 2, 0, 5_000);
+    for index in 0..20_000 {
+        append(&wal, 1, index, 10);
+        if index % 100 == 99 {
+            purge(&wal, 1, index);
+        }
+    }
+    assert!((1..150_000).contains(&wal.heap_bytes()), "{}", wal.heap_bytes());
+}

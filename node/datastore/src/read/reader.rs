@@ -65,7 +65,7 @@ pub(crate) struct Reader {
     /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
-    day_sums: DaySums,
+    pub(crate) day_sums: DaySums,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
 }

@@ -76,12 +76,18 @@ impl StoredBlocks {
         })
     }
 
-    /// Evicts from the caches the objects that have left the catalog, whichever node deleted them.
+    /// Evicts from the caches the blocks and objects that have left the catalog, whichever node deleted them.
     pub(super) async fn evict(&self, view: Arc<CatalogView>) {
-        let store = self.store.clone();
-        let listing = tokio::task::spawn_blocking(move || Objects::named(&view, &store));
-        let named = listing.await.expect("listing a catalog does not panic");
-        self.columns.keep_only(&named);
+        let stored = self.clone();
+        let evicting = tokio::task::spawn_blocking(move || {
+            let named = Objects::named(&view, &stored.store);
+            stored.columns.keep_only(&named);
+            stored.blocks.keep_only(&view);
+            stored.query_caches.keep_only(&view, &named);
+            named
+        });
+        // An error means that the runtime is shutting down.
+        let Ok(named) = evicting.await else { return };
         if let Some(on_disk) = &self.on_disk {
             let files = on_disk.keep_only(named).await;
             if files > 0 {

@@ -19,9 +19,12 @@ use model::TraceId;
 use model::column::{Column, ColumnRef, Note, Seconds};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use shard::range_cache::Objects;
 
-/// Memory overhead per entry.
-const ENTRY_BYTES: usize = 256;
+/// Memory overhead per entry: its slot in the cache, and the headers of its allocations.
+const ENTRY_BYTES: usize = 320;
+/// Memory overhead per column: its own fields and those of its dictionary. It exceeds the rows of a small block.
+const COLUMN_BYTES: usize = 192;
 /// The size of a column of 64k rows, used to estimate the number of entries.
 const TYPICAL_BYTES: u64 = 256 << 10;
 
@@ -122,7 +125,11 @@ impl Weighter<Key, CachedItem> for ByBytes {
             Part::Rows(_, rows) => size_of_val(&**rows),
             _ => 0,
         };
-        (item.decoded.heap_bytes() + rows + size_of_val(&*item.read_columns) + ENTRY_BYTES) as u64
+        let columns = match &item.decoded {
+            Decoded::Columns(columns) => columns.len() * COLUMN_BYTES,
+            _ => 0,
+        };
+        (item.decoded.heap_bytes() + rows + columns + size_of_val(&*item.read_columns) + ENTRY_BYTES) as u64
     }
 }
 
@@ -146,6 +153,11 @@ impl DecodedCache {
 
     pub fn kept_bytes(&self) -> u64 {
         self.entries.weight()
+    }
+
+    /// Evicts the entries of every object that is not in `objects`.
+    pub(super) fn keep_only(&self, objects: &Objects) {
+        self.entries.retain(|key, _| objects.has(&key.object));
     }
 
     /// Parts of row groups that were found in the cache.
@@ -239,5 +251,16 @@ mod tests {
         // Larger than the whole cache.
         cache.keep(key("b", 0, Part::Traces), column(1 << 20), Arc::default());
         assert!(cache.kept_bytes() <= capacity);
+    }
+
+    #[test]
+    fn entries_of_deleted_objects_are_evicted() {
+        let cache = DecodedCache::new(1 << 20);
+        let keys = ["a", "b"].map(|object| key(object, 0, Part::Traces));
+        for key in &keys {
+            cache.keep(key.clone(), column(10), Arc::new([]));
+        }
+        cache.keep_only(&["a"].into_iter().collect());
+        assert_eq!(keys.map(|key| cache.has(&key)), [true, false]);
     }
 }

@@ -3,9 +3,10 @@
 //! Out of scope: the list of shared traces that a flush or merge records for a new block ([`shard::blocks::shared_traces`]).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use block::TraceFilter;
-use catalog::{BlockRecord, GroupKey, SplitTraces};
+use catalog::{BlockRecord, CatalogView, GroupKey, SplitTraces};
 use hashbrown::{HashMap, HashSet};
 use model::{BlockId, LogIndex, TenantId, TraceId};
 use parking_lot::Mutex;
@@ -17,6 +18,8 @@ use twox_hash::XxHash3_128;
 const PARTS_MAX: usize = 4096;
 /// Maximum number of cached block pairs, about 100 bytes each.
 const PAIRS_MAX: usize = 64 * 1024;
+/// Memory limit of the pairs' lists of traces. The lists of duplicates are parts of them.
+const PAIR_LIST_BYTES_MAX: usize = 16 << 20;
 /// Memory limit of [`SharedTraces::listed`].
 const LISTED_BYTES_MAX: u64 = 16 << 20;
 
@@ -71,6 +74,8 @@ pub(crate) struct SharedTraces {
     checked: Mutex<HashMap<PartKey, Checked>>,
     /// Traces that two blocks share.
     pairs: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
+    /// The bytes of the lists in `pairs`; changed under its lock.
+    pair_list_bytes: AtomicUsize,
     /// For block pairs compared span by span: the traces with a span in both blocks. Usually none.
     duplicates: Mutex<HashMap<Pair, Arc<[TraceId]>>>,
 }
@@ -81,12 +86,45 @@ impl Default for SharedTraces {
             listed: Cache::with_weighter(256, LISTED_BYTES_MAX, ListedByBytes),
             checked: Mutex::default(),
             pairs: Mutex::default(),
+            pair_list_bytes: AtomicUsize::new(0),
             duplicates: Mutex::default(),
         }
     }
 }
 
 impl SharedTraces {
+    /// Evicts the entries of blocks that are not in the catalog, and of tail parts that are.
+    pub(super) fn keep_only(&self, view: &CatalogView) {
+        // A union's key does not name its blocks. One that is still in use is cheap to build again.
+        self.listed.clear();
+        let is_live = |id: &BlockId| view.block(*id).is_some();
+        self.checked.lock().retain(|part, checked| {
+            checked.retain(|id, _| is_live(id));
+            view.watermark(part.group).is_some_and(|flushed| part.from >= flushed)
+        });
+        let are_live = |(one, other): &Pair, _: &mut Arc<[TraceId]>| is_live(one) && is_live(other);
+        self.duplicates.lock().retain(are_live);
+        let mut pairs = self.pairs.lock();
+        pairs.retain(are_live);
+        self.pair_list_bytes.store(list_bytes(&pairs), Ordering::Relaxed);
+    }
+
+    pub(super) fn heap_bytes(&self) -> u64 {
+        let of_part = |checked: &Checked| {
+            let found: usize = checked.values().map(|(_, found)| found.capacity()).sum();
+            checked.allocation_size() + found * size_of::<usize>()
+        };
+        let checked = {
+            let parts = self.checked.lock();
+            parts.allocation_size() + parts.values().map(of_part).sum::<usize>()
+        };
+        let pairs = [&self.pairs, &self.duplicates].map(|pairs| {
+            let pairs = pairs.lock();
+            pairs.allocation_size() + list_bytes(&pairs)
+        });
+        self.listed.weight() + (checked + pairs.iter().sum::<usize>()) as u64
+    }
+
     /// The union of the split traces that these blocks list.
     pub(crate) fn listed(&self, records: &[Arc<BlockRecord>]) -> Arc<HashSet<TraceId>> {
         let lists = || {
@@ -159,12 +197,19 @@ impl SharedTraces {
         shared.sort_unstable();
         shared.dedup();
         let shared: Arc<[TraceId]> = shared.into();
-        let mut pairs = self.pairs.lock();
-        if pairs.len() >= PAIRS_MAX {
-            pairs.clear();
-        }
-        pairs.insert(key, Arc::clone(&shared));
+        self.keep_pair(key, Arc::clone(&shared));
         Some(shared)
+    }
+
+    fn keep_pair(&self, key: Pair, shared: Arc<[TraceId]>) {
+        let (mut pairs, bytes) = (self.pairs.lock(), size_of_val(&*shared));
+        let before = self.pair_list_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if pairs.len() >= PAIRS_MAX || before + bytes > PAIR_LIST_BYTES_MAX {
+            pairs.clear();
+            self.duplicates.lock().clear();
+            self.pair_list_bytes.store(bytes, Ordering::Relaxed);
+        }
+        pairs.insert(key, shared);
     }
 
     /// Traces with a span in both blocks; `None` until a query has compared the blocks.
@@ -184,4 +229,51 @@ impl SharedTraces {
 
 pub(crate) fn pair(one: &BlockRecord, other: &BlockRecord) -> Pair {
     (one.id.min(other.id), one.id.max(other.id))
+}
+
+fn list_bytes(pairs: &HashMap<Pair, Arc<[TraceId]>>) -> usize {
+    pairs.values().map(|traces| size_of_val(&**traces)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn traces(count: usize) -> Arc<[TraceId]> {
+        vec![TraceId([1; 16]); count].into()
+    }
+
+    #[test]
+    fn long_lists_of_few_pairs_stay_within_the_limit() {
+        let known = SharedTraces::default();
+        for n in 0..100 {
+            known.keep_pair((BlockId(n), BlockId(n + 1)), traces(1 << 16));
+            assert!((1..=PAIR_LIST_BYTES_MAX).contains(&list_bytes(&known.pairs.lock())));
+        }
+    }
+
+    #[test]
+    fn entries_of_merged_blocks_and_retired_tails_are_evicted() {
+        let part = |generation| PartKey {
+            group: GroupKey {
+                shard: model::ShardId(1),
+                generation: model::Generation(generation),
+            },
+            from: LogIndex(0),
+            to: None,
+            tenant: TenantId::new("a").unwrap(),
+        };
+        let (known, merged) = (SharedTraces::default(), (BlockId(1), BlockId(2)));
+        known.keep_pair(merged, traces(3));
+        known.duplicates.lock().insert(merged, traces(1));
+        for generation in [1, 2] {
+            let checked = Checked::from_iter([(merged.0, (1, vec![0]))]);
+            known.checked.lock().insert(part(generation), checked);
+        }
+        let mut catalog = catalog::Catalog::new();
+        catalog.open_group(part(2).group);
+        known.keep_only(catalog.view());
+        assert!(known.pairs.lock().is_empty() && known.duplicates.lock().is_empty());
+        assert_eq!(*known.checked.lock(), HashMap::from_iter([(part(2), Checked::new())]));
+    }
 }

@@ -366,6 +366,10 @@ impl DaySums {
         Self(Mutex::new(Cache::with_weighter(1024, capacity, ByBytes)))
     }
 
+    pub fn kept_bytes(&self) -> u64 {
+        self.0.lock().weight()
+    }
+
     pub(super) fn get(&self, key: &DayKey) -> Option<Arc<DaySum>> {
         self.0.lock().get(key).cloned()
     }

@@ -67,6 +67,30 @@ fn set_split(fixture: &Fixture, id: BlockId, split_traces: SplitTraces) {
 }
 
 #[tokio::test]
+async fn merged_blocks_leave_the_block_cache() {
+    let (fixture, a) = (Fixture::new(), tenant("a"));
+    for trace in 1..=4 {
+        fixture.flush(&[(&a, &[(trace, 1, START)])]).await;
+    }
+    let inputs = fixture.view();
+    for record in inputs.blocks() {
+        fixture.blocks.trace_filter(&inputs, record).await.unwrap();
+        fixture.blocks.open(&inputs, record).await.unwrap();
+    }
+    let cached = fixture.blocks.cached_bytes();
+    fixture.blocks.keep_only(&inputs);
+    assert_eq!(fixture.blocks.cached_bytes(), cached);
+    fixture.advance(DAY);
+    merge_all(&fixture.compactor(CompactionSettings::default(), "scratch")).await;
+    fixture.blocks.keep_only(&fixture.view());
+    assert!(
+        inputs
+            .blocks()
+            .all(|record| !fixture.blocks.has_trace_filter(record.id))
+    );
+}
+
+#[tokio::test]
 async fn a_merged_block_holds_the_same_traces_as_its_inputs() {
     let fixture = Fixture::new();
     let (a, b) = (tenant("a"), tenant("b*"));

@@ -1,0 +1,71 @@
+//! The owners of a node's memory, for `vivace_memory_bytes`.
+//!
+//! Invariant: no byte has two owners, so that the rest of the heap can be computed. A new structure that lives as long
+//! as the node, and may take megabytes, gets a row here and in the manual's page on sizing.
+
+use std::sync::{Arc, Weak};
+
+use context::NodeContext;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+use shard::catalog_client::CatalogClient as _;
+use wal::Wal;
+
+use crate::read::ReadPath;
+use crate::read::live_tails::LiveTails;
+use crate::read::reader::Reader;
+use crate::storage::Storage;
+use crate::storage::stored_blocks::StoredBlocks;
+
+struct MemoryGauges {
+    /// Weak, as the next, because it holds the registry that holds this collector.
+    reader: Weak<Reader>,
+    tails: Weak<LiveTails>,
+    stored: StoredBlocks,
+    wal: Wal,
+}
+
+pub(crate) fn register(context: &NodeContext, storage: &Storage, read: &ReadPath) {
+    let gauges = Box::new(MemoryGauges {
+        reader: Arc::downgrade(&read.reader),
+        tails: Arc::downgrade(&read.tails),
+        stored: storage.stored.clone(),
+        wal: storage.wal.clone(),
+    });
+    context.metrics.register(|registry| registry.register_collector(gauges));
+}
+
+impl std::fmt::Debug for MemoryGauges {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MemoryGauges").finish_non_exhaustive()
+    }
+}
+
+impl Collector for MemoryGauges {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let (Some(reader), Some(tails)) = (self.reader.upgrade(), self.tails.upgrade()) else {
+            return Ok(());
+        };
+        let (stored, context) = (&self.stored, &reader.node_context);
+        let caches = &stored.query_caches;
+        let disk_index = stored.on_disk.as_ref().map_or(0, |cache| cache.index_bytes());
+        let owners = [
+            ("live_spans", tails.shards.heap_bytes() as u64),
+            ("mirrors", tails.bytes() as u64),
+            ("requests", context.metrics.in_flight_bytes.get().unsigned_abs()),
+            ("queries", reader.memory.held()),
+            ("span_metrics", context.span_counters.heap_bytes() as u64),
+            ("log", self.wal.heap_bytes() as u64),
+            ("dedup", shard::dedup::heap_bytes() as u64),
+            ("catalog", reader.ring.view().heap_bytes() as u64),
+            ("block_cache", stored.blocks.cached_bytes() + caches.name_bytes()),
+            ("column_cache", stored.columns.kept_bytes()),
+            ("decoded_cache", caches.decoded.kept_bytes()),
+            ("summaries", reader.day_sums.kept_bytes()),
+            ("shared_traces", caches.trace_list_bytes()),
+            ("read_cache_index", disk_index),
+        ];
+        let anonymous = process::memory::resident_anonymous_bytes().unwrap_or(0);
+        telemetry::memory::encode(&mut encoder, &owners, anonymous)
+    }
+}
