@@ -22,10 +22,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{LogIndex, NodeId};
-use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::EntryPayload;
 use openraft::metrics::WaitError;
 use openraft::raft::ClientWriteResult;
-use openraft::{EntryPayload, ReadPolicy};
 use tokio::sync::oneshot;
 
 pub(crate) use self::core::{Core, stopped_by};
@@ -160,23 +159,7 @@ impl<M: Machine> Group<M> {
     /// Takes one round trip to a majority, shared by all waiting calls. A newly elected leader also waits for the
     /// entries of its predecessors.
     pub async fn read_index(&self) -> Result<LogIndex, ConsensusError> {
-        let core = &self.core;
-        let barrier = core
-            .raft
-            .get_read_linearizer(ReadPolicy::ReadIndex)
-            .await
-            .map_err(|error| match error {
-                RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => core.not_leader(&forward),
-                RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
-                    ConsensusError::NoQuorum { group: core.id }
-                }
-                RaftError::Fatal(fatal) => core.fatal(fatal),
-            })?;
-        let ready = barrier
-            .await_ready(&core.raft)
-            .await
-            .map_err(|fatal| core.fatal(fatal))?;
-        Ok(LogIndex(ready.read_log_id().index() + 1))
+        self.core.read_index().await
     }
 
     /// Returns the committed entries in `(after, upto]`, oldest first and up to about `bytes_max`, and the last index

@@ -27,7 +27,7 @@ use crate::error::ConsensusError;
 use crate::group::proposal::Budget;
 use crate::group::{Core, GROUP_IN_FLIGHT_BYTES_MAX, Group, NODE_IN_FLIGHT_BYTES_MAX, Raft, stopped_by};
 use crate::log_store::{EntryCache, LogStore, awaited_completion, group_key, group_of};
-use crate::network::{PeerError, PeerMessage, PeerNetwork, Peers, StreamLimits};
+use crate::network::{Contacts, PeerError, PeerMessage, PeerNetwork, Peers, StreamLimits};
 use crate::payload::GroupId;
 use crate::raft::{Timing, index_of};
 use crate::snapshot::SnapshotFile;
@@ -182,10 +182,12 @@ impl Groups {
             stall_max: inner.options.timing.election_max,
             snapshot_max: SNAPSHOT_TRANSFER_MAX,
         };
+        let contacts = Arc::new(Contacts::new(inner.options.timing.heartbeat));
         let peers = Peers {
             network: inner.network.clone(),
             group: id,
             limits,
+            contacts: contacts.clone(),
         };
         let node = inner.options.node;
         let raft = Raft::new(node.0, inner.config.clone(), peers, log.clone(), machine).await;
@@ -194,6 +196,7 @@ impl Groups {
             id,
             node,
             raft,
+            contacts,
             machine: tasks,
             log,
             wal: inner.wal.clone(),

@@ -238,3 +238,32 @@ fn a_newer_format_is_a_format_error() {
     assert_eq!(decode_vote(&bytes), Err(CodecError::Format { found: 9 }));
     assert_eq!(decode_log_id(&bytes), Err(CodecError::Format { found: 9 }));
 }
+
+/// Nodes of every release exchange these bytes, whatever fields openraft's own types have.
+#[test]
+fn the_encoding_of_vote_messages_is_unchanged() {
+    let (vote, last) = (
+        RaftVote::new(3, 0x0102),
+        LogId::new(LeaderId { term: 2, node_id: 9 }, 6),
+    );
+    let (vote_hex, last_hex) = (
+        "0300000000000000020100000000000000",
+        "070000000000000002000000000000000900000000000000",
+    );
+    for (leadership_transfer, flag) in [(false, "00"), (true, "01")] {
+        let mut request = VoteRequest::new(vote, Some(last));
+        request.leadership_transfer = leadership_transfer;
+        for (request, kind) in [
+            (Request::Vote(request.clone()), "01"),
+            (Request::PreVote(request), "02"),
+        ] {
+            let message = request.encode();
+            assert_eq!(hex(&message.head), format!("01{kind}{vote_hex}{last_hex}{flag}"));
+            assert_eq!(Request::decode(&message).unwrap().encode(), message);
+        }
+    }
+    for (granted, flag) in [(false, "00"), (true, "01")] {
+        let message = encode_vote_response(&VoteResponse::new(vote, Some(last), granted));
+        assert_eq!(hex(&message.head), format!("0101{vote_hex}{flag}{last_hex}"));
+    }
+}

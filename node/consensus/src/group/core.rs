@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use model::NodeId;
+use model::{LogIndex, NodeId};
+use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use seeded_bugs::SeededBug;
 use tokio_util::task::TaskTracker;
 use wal::Wal;
@@ -15,6 +16,7 @@ use super::proposal::Budget;
 use super::{GroupStatus, LeadershipWatch, Raft, SNAPSHOT_RETRY};
 use crate::error::{ConsensusError, Source};
 use crate::log_store::LogStore;
+use crate::network::Contacts;
 use crate::payload::GroupId;
 use crate::raft::{LogId, Types, index_of};
 use crate::snapshot::SnapshotFile;
@@ -23,6 +25,7 @@ pub(crate) struct Core {
     pub(crate) id: GroupId,
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
+    pub(crate) contacts: Arc<Contacts>,
     /// Tracks the state machine, which reads the log, and its snapshot builders. They outlive openraft's core.
     pub(crate) machine: TaskTracker,
     pub(crate) log: LogStore,
@@ -71,6 +74,30 @@ impl Core {
             .with_raft_state(is_only_voter)
             .await
             .map_err(|fatal| self.fatal(fatal))
+    }
+
+    /// Returns the read index, once it is applied and a majority has confirmed this leader by requests that were sent
+    /// after this call began.
+    pub(crate) async fn read_index(&self) -> Result<LogIndex, ConsensusError> {
+        let read = self.contacts.begin_read();
+        loop {
+            let barrier = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+            let barrier = barrier.map_err(|error| match error {
+                RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => self.not_leader(&forward),
+                RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
+                    ConsensusError::NoQuorum { group: self.id }
+                }
+                RaftError::Fatal(fatal) => self.fatal(fatal),
+            })?;
+            let ready = barrier.await_ready(&self.raft).await;
+            let ready = ready.map_err(|fatal| self.fatal(fatal))?;
+            let leader = *ready.read_log_id().committed_leader_id();
+            let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+            // Otherwise openraft has counted a response to an earlier request; another round needs new responses.
+            if self.contacts.confirms(read, leader, members.membership()) {
+                return Ok(LogIndex(ready.read_log_id().index() + 1));
+            }
+        }
     }
 
     pub(crate) fn may_campaign(&self) -> bool {

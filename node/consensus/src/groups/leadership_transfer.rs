@@ -5,15 +5,18 @@
 //! ends, the next one [`CANDIDATE_DELAY`] later. openraft's own timeouts remain as a fallback.
 //!
 //! Invariants: a member first requests a pre-vote, which members refuse if they have heard from the leader within its
-//! lease. A slow disk does not silence a leader, because heartbeats need no sync.
+//! lease. A slow disk does not silence a leader, because heartbeats need no sync. Each group is checked on its
+//! own, because a check waits for as long as the group's state machine is behind with a full queue.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use openraft::type_config::alias::InstantOf;
 use openraft::{Instant as _, ServerState};
+use tokio::time::{MissedTickBehavior, interval_at};
 
 use super::Groups;
 use crate::group::Core;
@@ -29,25 +32,33 @@ const CANDIDATE_DELAY: Duration = Duration::from_millis(200);
 impl Groups {
     /// Starts elections soon after a leader falls silent. Never returns.
     pub(super) async fn replace_silent_leaders(&self) {
-        let mut next_checks = BTreeMap::<GroupId, Instant>::new();
+        let (mut watched, mut watches) = (BTreeSet::new(), FuturesUnordered::new());
+        // A group that is opened meanwhile has a whole lease before its first deadline.
+        let period = self.inner.options.timing.election_min;
+        let mut discovery = interval_at(tokio::time::Instant::now() + period, period);
+        discovery.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            // A group that is opened meanwhile has a whole lease before its first deadline.
-            let latest = Instant::now() + self.inner.options.timing.election_min;
-            let next = next_checks.values().copied().fold(latest, Instant::min);
-            tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
-            let now = Instant::now();
-            let checks = self.cores().into_iter().map(|core| {
-                let next = next_checks.get(&core.id).copied().filter(|next| *next > now);
-                async move {
-                    let next = match next {
-                        Some(next) => next,
-                        None => core.campaign_if_silent(self.inner.options.timing).await,
-                    };
-                    (core.id, next)
+            tokio::select! {
+                biased;
+                Some(closed) = watches.next() => {
+                    watched.remove(&closed);
                 }
-            });
-            next_checks = join_all(checks).await.into_iter().collect();
+                _ = discovery.tick() => {
+                    let opened = self.cores().into_iter().filter(|core| watched.insert(core.id));
+                    watches.extend(opened.map(|core| self.watch_leader(core.id)));
+                }
+            }
         }
+    }
+
+    /// Checks one group at each of its deadlines, and returns its id when it is closed.
+    async fn watch_leader(&self, id: GroupId) -> GroupId {
+        while let Ok(core) = self.open_core(id) {
+            let next = core.campaign_if_silent(self.inner.options.timing).await;
+            drop(core);
+            tokio::time::sleep(next.saturating_duration_since(Instant::now())).await;
+        }
+        id
     }
 }
 

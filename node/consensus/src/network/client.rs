@@ -3,14 +3,14 @@
 //! openraft's own multi-group helper overrides neither the append stream nor pre-votes, so it would send one append at a
 //! time and grant every pre-vote; hence this adapter.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt as _, Stream, StreamExt, stream};
+use futures::{Stream, StreamExt, stream};
 use model::NodeId;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
@@ -21,8 +21,10 @@ use openraft::raft::{
     AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 
+use super::contacts::{Contacts, Stamp};
 use super::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use crate::codec::wire::{
     Request, decode_append_response, decode_snapshot_response, decode_transfer_response, decode_vote_response,
@@ -49,6 +51,7 @@ pub(crate) struct Peers {
     pub(crate) network: Arc<dyn PeerNetwork>,
     pub(crate) group: GroupId,
     pub(crate) limits: StreamLimits,
+    pub(crate) contacts: Arc<Contacts>,
 }
 
 impl Peers {
@@ -61,6 +64,7 @@ impl Peers {
             },
             class,
             limits: self.limits,
+            contacts: self.contacts.clone(),
         }
     }
 }
@@ -69,6 +73,8 @@ impl RaftNetworkFactory<Types> for Peers {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> PeerClient {
+        // A new leader, or a new member, need not wait for the first heartbeat.
+        self.contacts.mark_active(target);
         self.client(target, TrafficClass::Entries)
     }
 
@@ -88,6 +94,7 @@ pub(crate) struct PeerClient {
     to: Peer,
     class: TrafficClass,
     limits: StreamLimits,
+    contacts: Arc<Contacts>,
 }
 
 impl PeerClient {
@@ -108,6 +115,29 @@ impl PeerClient {
             Err(_) => return Err(stalled()),
         };
         decode(&response).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    }
+
+    async fn heartbeat(&self, request: AppendEntriesRequest<Types>, within: Duration) -> Appended {
+        let (member, previous) = (self.to.node.0, request.prev_log_id);
+        self.contacts.mark_active(member);
+        let stamp = self.contacts.stamp(&request.vote);
+        let response = match self
+            .call(Request::Append(request), within, decode_append_response)
+            .await
+        {
+            Err(_) if seeded_bugs::is(SeededBug::HeartbeatVouches) => Ok(previous),
+            response => response?,
+        };
+        self.contacts.on_response(member, stamp, &response);
+        Ok(response)
+    }
+
+    /// Refuses to begin a stream or a snapshot while the leader is silent for want of a majority. openraft retries.
+    fn check_active(&self) -> Result<(), RPCError<Types>> {
+        match self.contacts.is_active(self.to.node.0) {
+            true => Ok(()),
+            false => Err(rpc_error(PeerError::Unreachable("heartbeats are paused".into()))),
+        }
     }
 }
 
@@ -141,25 +171,30 @@ impl NetStreamAppend<Types> for PeerClient {
         if self.class == TrafficClass::Control {
             // Heartbeats are not pipelined: each is a single call.
             let this = &*self;
-            let responses = input.then(move |request| {
-                let previous = request.prev_log_id;
-                let response = this.call(Request::Append(request), option.soft_ttl(), decode_append_response);
-                response.map(move |response| match response {
-                    Err(_) if seeded_bugs::is(SeededBug::HeartbeatVouches) => Ok(Ok(previous)),
-                    response => response,
-                })
-            });
+            let responses = input.then(move |request| this.heartbeat(request, option.soft_ttl()));
             return Box::pin(async move { Ok(Box::pin(responses) as BoxStream<'s, Appended>) });
         }
         let pipeline = Pipeline::Waiting {
-            network: self.network.clone(),
-            to: self.to,
-            input: Box::pin(end_when_stuck(input)),
+            input: Box::pin(end_when_stuck(end_when_deposed(input))),
         };
-        let stall_max = self.limits.stall_max;
-        let appended = stream::unfold(pipeline, move |pipeline| pipeline.next(stall_max));
+        let this = &*self;
+        let appended = stream::unfold(pipeline, move |pipeline| pipeline.next(this));
         Box::pin(async move { Ok(Box::pin(appended) as BoxStream<'s, Appended>) })
     }
+}
+
+/// Ends a stream before a request that carries the commit index of a later leadership.
+///
+/// openraft checks that it still leads and only then reads the commit index. If the node loses and regains the group in
+/// between, a follower of the old term would apply entries that were never committed. A leader publishes only commits
+/// of its own entries, so the entry's leader id tells the two apart.
+fn end_when_deposed(
+    input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
+) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
+    input.take_while(|request| {
+        let committed_by = request.leader_commit.map(|commit| commit.leader_id);
+        futures::future::ready(committed_by <= Some(request.vote.leader_id))
+    })
 }
 
 /// Ends a stream that would never send anything again.
@@ -183,52 +218,55 @@ fn end_when_stuck(
 
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 type Responses = BoxStream<'static, Result<PeerMessage, PeerError>>;
+/// The requests of a stream that await their response, oldest first.
+type Outstanding = Arc<Mutex<VecDeque<Stamp>>>;
 
 /// The state of a stream of appends, from its first request to its last response.
 enum Pipeline {
     /// Nothing to send yet. openraft backs off inside its stream of requests, so the connection must not be opened
     /// before the first request arrives: a peer that is down would otherwise be retried in a tight loop.
-    Waiting {
-        network: Arc<dyn PeerNetwork>,
-        to: Peer,
-        input: Requests,
-    },
+    Waiting { input: Requests },
     /// Many requests may be in flight.
     Open {
         responses: Responses,
-        outstanding: Arc<AtomicUsize>,
+        outstanding: Outstanding,
     },
     /// An error was the last item.
     Ended,
 }
 
 impl Pipeline {
-    async fn next(self, stall_max: Duration) -> Option<(Appended, Self)> {
+    async fn next(self, client: &PeerClient) -> Option<(Appended, Self)> {
         match self {
-            Self::Waiting { network, to, mut input } => {
+            Self::Waiting { mut input } => {
                 let first = input.next().await?;
+                if let Err(error) = client.check_active() {
+                    return Some((Err(error), Self::Ended));
+                }
                 let last = first.entries.last().map(|entry| entry.log_id).or(first.prev_log_id);
-                let outstanding = Arc::new(AtomicUsize::new(1));
-                let sent = outstanding.clone();
+                let outstanding = Outstanding::default();
+                let (to, sent, contacts) = (client.to, outstanding.clone(), client.contacts.clone());
                 // A shard's followers only store its entries, so they learn of a commit with the next entry or
                 // heartbeat. This halves the messages. The ring's members wait for their commands to be applied.
                 let is_urgent = move |request: &AppendEntriesRequest<Types>| {
                     futures::future::ready(to.group == GroupId::Ring || !request.entries.is_empty())
                 };
-                let rest = input.filter(is_urgent).inspect(move |_| {
-                    sent.fetch_add(1, Ordering::AcqRel);
+                sent.lock().push_back(contacts.stamp(&first.vote));
+                let rest = input.filter(is_urgent).inspect(move |request| {
+                    sent.lock().push_back(contacts.stamp(&request.vote));
                 });
                 let requests = stream::iter([first])
                     .chain(rest)
                     .map(|request| Request::Append(request).encode());
-                match tokio::time::timeout(stall_max, network.stream(to, Box::pin(requests))).await {
-                    Ok(Ok(responses)) => next_response(responses, outstanding, stall_max).await,
+                let opening = client.network.stream(to, Box::pin(requests));
+                match tokio::time::timeout(client.limits.stall_max, opening).await {
+                    Ok(Ok(responses)) => next_response(responses, outstanding, client).await,
                     Ok(Err(_)) if seeded_bugs::is(SeededBug::CountUnreachable) => Some((Ok(Ok(last)), Self::Ended)),
                     Ok(Err(error)) => Some((Err(rpc_error(error)), Self::Ended)),
                     Err(_) => Some((Err(stalled()), Self::Ended)),
                 }
             }
-            Self::Open { responses, outstanding } => next_response(responses, outstanding, stall_max).await,
+            Self::Open { responses, outstanding } => next_response(responses, outstanding, client).await,
             Self::Ended => None,
         }
     }
@@ -238,27 +276,29 @@ impl Pipeline {
 /// last half of `stall_max`, so a request sent just before the check gets its full time.
 async fn next_response(
     mut responses: Responses,
-    outstanding: Arc<AtomicUsize>,
-    stall_max: Duration,
+    outstanding: Outstanding,
+    client: &PeerClient,
 ) -> Option<(Appended, Pipeline)> {
     let mut was_outstanding = false;
     let response = loop {
-        match tokio::time::timeout(stall_max / 2, responses.next()).await {
+        match tokio::time::timeout(client.limits.stall_max / 2, responses.next()).await {
             Ok(response) => break response?,
-            Err(_) if outstanding.load(Ordering::Acquire) == 0 => was_outstanding = false,
+            Err(_) if outstanding.lock().is_empty() => was_outstanding = false,
             Err(_) if was_outstanding => return Some((Err(stalled()), Pipeline::Ended)),
             Err(_) => was_outstanding = true,
         }
     };
-    outstanding.fetch_sub(1, Ordering::AcqRel);
-    match response {
-        Ok(message) => match decode_append_response(&message) {
-            Ok(result) if result.is_ok() => Some((Ok(result), Pipeline::Open { responses, outstanding })),
-            // A conflict or a higher vote ends the stream; openraft may open a new one at another index.
-            Ok(result) => Some((Ok(result), Pipeline::Ended)),
-            Err(error) => Some((Err(RPCError::Unreachable(Unreachable::new(&error))), Pipeline::Ended)),
-        },
-        Err(error) => Some((Err(rpc_error(error)), Pipeline::Ended)),
+    let stamp = outstanding.lock().pop_front();
+    let result = response.map_err(rpc_error).and_then(|message| {
+        decode_append_response(&message).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
+    });
+    if let (Some(stamp), Ok(response)) = (stamp, &result) {
+        client.contacts.on_response(client.to.node.0, stamp, response);
+    }
+    match result {
+        Ok(Ok(_)) => Some((result, Pipeline::Open { responses, outstanding })),
+        // An error, a conflict or a higher vote ends the stream; openraft may open a new one at another index.
+        _ => Some((result, Pipeline::Ended)),
     }
 }
 
@@ -292,6 +332,7 @@ impl NetSnapshot<Types> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        self.check_active()?;
         let snapshot = encode_snapshot(self.to.group, &snapshot.meta, &snapshot.snapshot);
         let request = Request::Snapshot { vote, snapshot };
         let sending = self.call(request, self.limits.snapshot_max, decode_snapshot_response);
@@ -317,6 +358,7 @@ impl NetTransferLeader<Types> for PeerClient {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use openraft::EntryPayload;
 
     use super::*;
@@ -338,6 +380,16 @@ mod tests {
             entries: (previous + 1..=previous + entries).map(entry).collect(),
             leader_commit: Some(log_id(committed)),
         }
+    }
+
+    #[test]
+    fn a_commit_of_a_later_leadership_is_not_sent() {
+        let later = AppendEntriesRequest {
+            leader_commit: Some(LogId::new(LeaderId { term: 3, node_id: 1 }, 6)),
+            ..append(5, 1, 5)
+        };
+        let requests = stream::iter([append(4, 1, 4), later, append(6, 1, 5)]);
+        assert_eq!(end_when_deposed(requests).count().now_or_never(), Some(1));
     }
 
     #[test]

@@ -4,12 +4,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::{LogIndex, NodeId};
+use model::{Generation, LogIndex, NodeId, ShardId};
+use openraft::raft::TransferLeaderRequest;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
 use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, Node, TIMEOUT, fast_timing, propose, until};
+use crate::raft::Vote;
 use crate::{ConsensusError, Group, GroupId, GroupsOptions, Kind, Payload, Timing};
 
 struct Member {
@@ -21,6 +24,8 @@ struct Member {
 struct Cluster {
     network: MemoryNetwork,
     timing: Timing,
+    /// While true, no shard applies entries.
+    apply_paused: watch::Sender<bool>,
     members: Vec<Member>,
     /// The proposals that were acknowledged.
     acknowledged: Vec<String>,
@@ -36,6 +41,7 @@ impl Cluster {
         let mut cluster = Self {
             network: MemoryNetwork::new(),
             timing,
+            apply_paused: watch::Sender::new(false),
             members: Vec::new(),
             acknowledged: Vec::new(),
         };
@@ -51,6 +57,7 @@ impl Cluster {
     async fn start(&mut self, id: u64, disk: SimVfs) {
         let options = GroupsOptions {
             timing: self.timing,
+            apply_paused: Some(self.apply_paused.subscribe()),
             ..Node::options(NodeId(id))
         };
         let node = Node::start_simulated(options, disk, &self.network);
@@ -169,6 +176,7 @@ async fn t10_three_members_apply_the_same_entries() {
 #[tokio::test(start_paused = true)]
 async fn t10_all_members_may_found_at_once() {
     let mut cluster = Cluster {
+        apply_paused: watch::Sender::new(false),
         network: MemoryNetwork::new(),
         timing: fast_timing(),
         members: Vec::new(),
@@ -189,6 +197,7 @@ async fn t10_all_members_may_found_at_once() {
 #[tokio::test(start_paused = true)]
 async fn t10_a_founder_leads_soon_after_the_others_have_opened_the_group() {
     let mut cluster = Cluster {
+        apply_paused: watch::Sender::new(false),
         network: MemoryNetwork::new(),
         timing: Timing::default(),
         members: Vec::new(),
@@ -701,7 +710,7 @@ async fn t50_an_idle_leader_keeps_its_lease() {
 impl Cluster {
     /// Opens a shard's group on every member; the first one leads it.
     async fn open_shard(&self, shard: u32) -> Vec<Group<JournalMachine>> {
-        let id = GroupId::Shard(model::ShardId(shard), model::Generation(1));
+        let id = GroupId::Shard(ShardId(shard), Generation(1));
         let mut groups = Vec::new();
         for member in &self.members {
             let machine = JournalMachine(Journal::default());
@@ -750,5 +759,89 @@ async fn t40_an_entry_of_a_shard_is_one_request_to_each_follower() {
         shard.iter().all(|group| group.status().applied == last)
     })
     .await;
+    cluster.stop().await;
+}
+
+/// The first acknowledgement commits the entry, for which openraft queues an empty request to the other follower. It
+/// credits that follower's acknowledgement with the empty request's time, which is after the start of the read.
+#[tokio::test(start_paused = true)]
+async fn t50_a_delayed_acknowledgement_does_not_confirm_a_deposed_leader() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
+    cluster.write_many("before", 3).await;
+    let old = cluster.member(cluster.leader().await);
+    let others: Vec<&Member> = cluster.members.iter().filter(|it| it.node.id != old.node.id).collect();
+    for (follower, millis) in others.iter().zip([300, 600]) {
+        let link = Link::Slow(Duration::from_millis(millis));
+        cluster.network.set_link(follower.node.id, old.node.id, link);
+    }
+    old.ring.submit(Payload::new("delayed")).await.unwrap();
+    tokio::time::sleep(Duration::from_millis(20)).await;
+    cluster.network.set_all_links(old.node.id, Link::Cut);
+    // The followers elect at once, as they would after the lease of a frozen leader.
+    let vote = Vote::new_committed(old.ring.status().leadership.term, old.node.id.0);
+    for follower in others.iter().rev() {
+        let request = TransferLeaderRequest::new(vote, others[0].node.id.0, None);
+        let raft = &follower.ring.core.raft;
+        raft.handle_transfer_leader(request).await.unwrap().unwrap();
+    }
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    propose(&others[0].ring, "acknowledged by the successor").await.unwrap();
+
+    assert!(old.ring.is_leader());
+    let read = old.ring.read_index().await;
+    assert!(matches!(read, Err(ConsensusError::NoQuorum { .. })), "{read:?}");
+    assert_eq!(old.journal.texts().last().unwrap(), "delayed");
+    cluster.stop().await;
+}
+
+/// Each retry of the entry reaches the followers, and would renew their leases.
+#[tokio::test(start_paused = true)]
+async fn t50_a_leader_that_gets_no_responses_stops_retrying_and_is_replaced() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
+    cluster.write("before").await;
+    let old = cluster.member(cluster.leader().await);
+    let others = || cluster.members.iter().filter(|it| it.node.id != old.node.id);
+    for follower in others() {
+        cluster.network.set_link(follower.node.id, old.node.id, Link::Cut);
+    }
+    old.ring.submit(Payload::new("retried")).await.unwrap();
+    until("another leader", || others().any(|member| member.ring.is_leader())).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn t50_a_blocked_group_does_not_delay_the_election_of_another() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
+    let mut blocked = Vec::new();
+    for (member, shard) in cluster.members.iter().zip(0..) {
+        let id = GroupId::Shard(ShardId(shard), Generation(1));
+        let group = member.node.groups.open(id, JournalMachine(Journal::default()));
+        let group = group.await.unwrap();
+        group.found(&BTreeSet::from([member.node.id])).await.unwrap();
+        propose(&group, "first").await.unwrap();
+        blocked.push(group);
+    }
+    cluster.apply_paused.send_replace(true);
+    // Each commit takes one of the 1,024 places in the state machine's queue.
+    for _ in 0..1_100 {
+        for group in &blocked {
+            group.submit(Payload::new("entry")).await.unwrap();
+        }
+        tokio::time::sleep(Duration::from_millis(3)).await;
+    }
+    for group in &blocked {
+        let state = tokio::time::timeout(Duration::from_secs(3), group.core.is_sole_voter()).await;
+        assert!(state.is_err(), "the group is not blocked");
+    }
+    let leader = cluster.leader().await;
+    cluster.network.set_all_links(leader, Link::Cut);
+    until("another leader", || {
+        let mut others = cluster.members.iter().filter(|it| it.node.id != leader);
+        others.any(|member| member.ring.is_leader())
+    })
+    .await;
+    cluster.apply_paused.send_replace(false);
+    cluster.network.set_all_links(leader, Link::Up);
+    cluster.write("after").await;
     cluster.stop().await;
 }
