@@ -38,6 +38,7 @@ impl Core {
                 Ok(encode_vote_response(&response))
             }
             Request::PreVote(request) => {
+                self.contacts.mark_active(request.vote.leader_id.node_id);
                 let response = self.raft.pre_vote(request).await.map_err(refused)?;
                 Ok(encode_vote_response(&response))
             }

@@ -6,7 +6,8 @@
 //!   confirm a leader that was deposed meanwhile.
 //! - **A leader without a majority falls silent** (CheckQuorum). openraft then pauses its heartbeats but still retries
 //!   entries and snapshots, and each retry renews a follower's lease. If only the responses are lost, that holds off
-//!   the election for ever. So entries and snapshots go to a member only while heartbeats do, or while it responds.
+//!   the election for ever. So entries and snapshots go to a member only while heartbeats do, or while it responds
+//!   or campaigns. A leader whose transfer has failed sends no heartbeats either, and must let a candidate catch up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +32,7 @@ struct State {
     reads: u64,
     /// The newest request that each member has accepted.
     accepted: BTreeMap<u64, Stamp>,
-    /// The last heartbeat to each member, or response from it.
+    /// The last heartbeat to each member, or response or pre-vote from it.
     active: BTreeMap<u64, Instant>,
 }
 
@@ -89,7 +90,7 @@ impl Contacts {
         }
     }
 
-    pub(super) fn mark_active(&self, member: u64) {
+    pub(crate) fn mark_active(&self, member: u64) {
         self.state.lock().active.insert(member, Instant::now());
     }
 

@@ -809,6 +809,25 @@ async fn t50_a_leader_that_gets_no_responses_stops_retrying_and_is_replaced() {
     cluster.stop().await;
 }
 
+/// The leader refuses writes until another member is elected, and its vote to a member that lacks entries.
+#[tokio::test(start_paused = true)]
+async fn t50_after_a_transfer_to_a_dead_member_a_lagging_one_catches_up_and_leads() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
+    cluster.write("before").await;
+    let old = cluster.member(cluster.leader().await);
+    let others: Vec<&Member> = cluster.members.iter().filter(|it| it.node.id != old.node.id).collect();
+    let (lagging, dead) = (others[0], others[1].node.id);
+    cluster.network.set_all_links(lagging.node.id, Link::Cut);
+    propose(&old.ring, "missed").await.unwrap();
+    cluster.network.set_all_links(dead, Link::Cut);
+    assert!(old.ring.transfer_leader(dead, Duration::from_secs(5)).await.is_err());
+    for (from, to) in [(lagging.node.id, old.node.id), (old.node.id, lagging.node.id)] {
+        cluster.network.set_link(from, to, Link::Up);
+    }
+    until("another leader", || lagging.ring.is_leader()).await;
+    cluster.stop().await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn t50_a_blocked_group_does_not_delay_the_election_of_another() {
     let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
