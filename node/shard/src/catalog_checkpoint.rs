@@ -284,7 +284,7 @@ pub enum Outcome {
         /// The number of manifests written with it.
         manifests: usize,
     },
-    /// The bucket has a newer root, written from a newer copy of this node's disk or by another leader.
+    /// The bucket has a newer root, which this ring never had: it was written from a newer copy of the disks.
     Newer {
         /// The revision of that root.
         revision: u64,
@@ -334,7 +334,7 @@ impl CatalogCheckpointer {
     /// Writes manifests and a root unless the newest root already equals this catalog, then removes the manifests that
     /// no kept root names.
     ///
-    /// Errors: those of the object store. Objects already written are harmless; the next run starts over. Cancel: the
+    /// Errors: those of the object store or the ring. Objects already written are harmless; the next run starts over. Cancel: the
     /// same.
     pub async fn run(&self) -> Result<Outcome> {
         let outcome = self.run_counted().await;
@@ -351,7 +351,7 @@ impl CatalogCheckpointer {
     }
 
     async fn run_counted(&self) -> Result<Outcome> {
-        let (view, now) = (self.catalog.view(), self.catalog.now().unix_nanos);
+        let (mut view, now) = (self.catalog.view(), self.catalog.now().unix_nanos);
         let known = self.copy.0.lock().clone();
         if known
             .as_ref()
@@ -360,17 +360,11 @@ impl CatalogCheckpointer {
             return Ok(Outcome::Unchanged);
         }
         let mut roots = revisions(&self.store).await?;
-        if let Some(newest) = roots.last().copied()
-            && newest >= view.revision()
-        {
-            let kept = read_newest(&self.store, self.cluster).await?;
-            let is_current = |kept: &Newest| newest == view.revision() && matches_view(kept, &view);
-            let Some(kept) = kept.filter(is_current) else {
-                return Ok(Outcome::Newer { revision: newest });
-            };
-            let named = kept.root.manifests.iter().map(|manifest| Arc::clone(&manifest.path));
-            *self.copy.0.lock() = Some((view, named.collect()));
-            return Ok(Outcome::Unchanged);
+        if roots.last().is_some_and(|newest| *newest >= view.revision()) {
+            if let Some(outcome) = self.compare_with_newest().await? {
+                return Ok(outcome);
+            }
+            view = self.catalog.view();
         }
         let cluster = self.cluster;
         let checkpointed_view = Arc::clone(&view);
@@ -389,7 +383,8 @@ impl CatalogCheckpointer {
         }
         let revision = view.revision();
         if !self.store.create(&Root::key(revision), root).await? {
-            return Ok(Outcome::Newer { revision });
+            // Another leader has written this revision meanwhile. If the catalog has moved on, the next run writes it.
+            return Ok(self.compare_with_newest().await?.unwrap_or(Outcome::Unchanged));
         }
         let manifests = checkpoint.root.manifests.iter();
         let manifests: BTreeSet<_> = manifests.map(|manifest| Arc::clone(&manifest.path)).collect();
@@ -397,6 +392,24 @@ impl CatalogCheckpointer {
         roots.push(revision);
         self.prune(&roots, manifests, now).await?;
         Ok(Outcome::Written { manifests: written })
+    }
+
+    /// Compares the newest root with a view that is confirmed after the root was read, and which therefore includes
+    /// whatever another leader of this ring has written. `None` if the catalog is newer than the root.
+    async fn compare_with_newest(&self) -> Result<Option<Outcome>> {
+        let Some(kept) = read_newest(&self.store, self.cluster).await? else {
+            return Ok(None);
+        };
+        let (revision, view) = (kept.root.recent.view().revision(), self.catalog.confirmed_view().await?);
+        if revision < view.revision() {
+            return Ok(None);
+        }
+        if revision > view.revision() || !matches_view(&kept, &view) {
+            return Ok(Some(Outcome::Newer { revision }));
+        }
+        let named = kept.root.manifests.iter().map(|manifest| Arc::clone(&manifest.path));
+        *self.copy.0.lock() = Some((view, named.collect()));
+        Ok(Some(Outcome::Unchanged))
     }
 
     /// Removes old roots, and the manifests that only they referenced.

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use catalog::{Catalog, CatalogView, Change, Command, RingTime};
+use catalog::{Catalog, CatalogView, Change, Command, DeleteReason, RingTime};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
@@ -22,6 +22,19 @@ pub trait CatalogClient: Send + Sync + 'static {
     /// Errors: [`crate::Error::Refused`] when the catalog refused and nothing changed; [`crate::Error::Ring`] when it
     /// is unknown whether the change happened: check the view before repeating it.
     fn change(&self, command: Command) -> BoxFuture<'_, Result<Change>>;
+
+    /// A view with every change that was committed before the call (a read barrier). Whatever the store held before the
+    /// call may be judged by it; [`CatalogClient::view`] can be arbitrarily old on a node that was paused or cut off.
+    ///
+    /// Errors: those of [`CatalogClient::change`].
+    fn confirmed_view(&self) -> BoxFuture<'_, Result<Arc<CatalogView>>> {
+        Box::pin(async move {
+            // Changes nothing, not even the revision.
+            let (ids, reason) = (Vec::new(), DeleteReason::Operator);
+            self.change(Command::Delete { ids, reason }).await?;
+            Ok(self.view())
+        })
+    }
 
     /// The ring's time.
     fn now(&self) -> RingTime;

@@ -33,7 +33,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use catalog::{CatalogView, Command, DeleteReason, NAME_AGE_MAX_NANOS, ObjectId, RingTime};
+use catalog::{CatalogView, Command, NAME_AGE_MAX_NANOS, ObjectId, RingTime};
 use futures::TryStreamExt;
 use seeded_bugs::SeededBug;
 use settings::RetentionSettings;
@@ -47,8 +47,7 @@ use crate::store::{Store, object_of};
 /// An orphan is kept this much longer than the catalog accepts its name, to allow for clock skew and commands in
 /// flight.
 pub const NAME_MARGIN_NANOS: u64 = 3_600 * 1_000_000_000;
-/// Maximum number of unknown objects that are rechecked against a newer catalog. Concurrent uploads cannot explain
-/// more.
+/// Maximum number of unknown objects whose keys are kept for the message; of the others only the ids are.
 const UNKNOWN_MAX: usize = 1_000;
 const NANOS_PER_MILLI: u64 = 1_000_000;
 
@@ -63,7 +62,7 @@ pub struct CollectorRun {
     pub foreign: u64,
     /// Objects with keys in our format that this catalog neither named nor announced.
     pub unknown: u64,
-    /// The key of one unknown object.
+    /// The key of one unknown object, or the id in its key.
     pub first_unknown_key: Option<Arc<str>>,
     /// Objects that the catalog names and the store lacks.
     pub lost: u64,
@@ -110,15 +109,10 @@ impl Collector {
         let now = self.catalog.now();
         let before = self.catalog.view();
         let listed = self.list(now, &before).await?;
-        if !listed.matches_catalog() {
-            // A no-op used as a read barrier: once it is committed, the view includes every earlier change.
-            let barrier = Command::Delete {
-                ids: Vec::new(),
-                reason: DeleteReason::Operator,
-            };
-            self.catalog.change(barrier).await?;
-        }
-        let view = self.catalog.view();
+        let view = match listed.matches_catalog() {
+            true => self.catalog.view(),
+            false => self.catalog.confirmed_view().await?,
+        };
         let mut run = listed.recheck(&view);
         set_gauge(&self.metrics.foreign_objects, run.foreign);
         set_gauge(&self.metrics.unknown_objects, run.unknown);
@@ -208,7 +202,7 @@ impl Collector {
             if candidates.len() < max {
                 candidates.push((key, object));
             } else if !before.is_announced(object) {
-                listed.more_unknown += 1;
+                listed.more_unknown.push(object);
             }
         }
         Ok(listed)
@@ -239,7 +233,7 @@ struct Listed {
     /// Objects with keys in our format that are neither announced nor in the catalog.
     unknown: Vec<(String, ObjectId)>,
     /// Unknown objects beyond [`UNKNOWN_MAX`].
-    more_unknown: u64,
+    more_unknown: Vec<ObjectId>,
     /// Objects of the catalog that the listing lacks.
     lost: HashSet<ObjectId>,
     /// Objects that were announced long ago and that the listing lacks.
@@ -257,12 +251,14 @@ impl Listed {
     fn recheck(&self, view: &CatalogView) -> CollectorRun {
         let is_unknown = |object: ObjectId| !view.knows_object(object) && !view.is_announced(object);
         let mut unknown = self.unknown.iter().filter(|(_, object)| is_unknown(*object));
-        let first_unknown_key = unknown.next();
+        let mut more = self.more_unknown.iter().filter(|object| is_unknown(**object));
+        let first_unknown_key = unknown.next().map(|(key, _)| Arc::from(key.as_str()));
+        let first_unknown_key = first_unknown_key.or_else(|| more.next().map(|object| object.0.to_string().into()));
         CollectorRun {
             objects: self.objects,
             foreign: self.foreign,
-            unknown: first_unknown_key.iter().count() as u64 + unknown.count() as u64 + self.more_unknown,
-            first_unknown_key: first_unknown_key.map(|(key, _)| Arc::from(key.as_str())),
+            unknown: (first_unknown_key.iter().count() + unknown.count() + more.count()) as u64,
+            first_unknown_key,
             lost: self
                 .lost
                 .iter()

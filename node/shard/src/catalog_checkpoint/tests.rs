@@ -7,7 +7,7 @@ use settings::CompactionSettings;
 use tokio::sync::watch;
 
 use super::*;
-use crate::housekeeping::fixture::faults::Refuse;
+use crate::housekeeping::fixture::faults::{Lose, Refuse};
 use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, tenant};
 use crate::retention::Retention;
 
@@ -89,6 +89,26 @@ async fn an_older_catalog_never_overwrites_a_newer_checkpoint() {
         other.announce(ObjectId(other.names.next())).await;
     }
     assert_eq!(other.checkpointer().run().await.unwrap(), Outcome::Newer { revision });
+    assert_eq!(newest(&fixture).await.catalog.view().block_count(), 2);
+}
+
+#[tokio::test]
+async fn a_deposed_leader_does_not_take_the_root_of_its_successor_for_a_newer_copy() {
+    let fixture = Fixture::new();
+    let a = tenant("a");
+    let stale = fixture.view();
+    fixture.flush(&[(&a, &[(1, 1, START)])]).await;
+    fixture.checkpointer().run().await.unwrap();
+    let deposed = async || {
+        *fixture.catalog.stale.lock() = Some(Arc::clone(&stale));
+        fixture.checkpointer().run().await.map_err(|error| error.kind())
+    };
+    assert_eq!(deposed().await, Ok(Outcome::Unchanged));
+    *fixture.catalog.lose.lock() = Lose::Command;
+    assert_eq!(deposed().await, Err(crate::Kind::Unavailable), "cut off from the ring");
+    *fixture.catalog.stale.lock() = None;
+    fixture.flush(&[(&a, &[(2, 1, START)])]).await;
+    assert_eq!(deposed().await, Ok(Outcome::Written { manifests: 0 }));
     assert_eq!(newest(&fixture).await.catalog.view().block_count(), 2);
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use catalog::Catalog;
+use catalog::{Catalog, DeleteReason};
 use model::{BlockId, LogIndex};
 use object_store::memory::InMemory;
 use object_store::path::Path;

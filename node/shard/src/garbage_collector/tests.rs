@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use catalog::{GroupKey, LogRange};
+use catalog::{DeleteReason, GroupKey, LogRange};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use model::{BlockId, Generation, LogIndex, ShardId, TenantId};
@@ -261,6 +261,18 @@ async fn a_node_with_a_stale_view_deletes_no_committed_object() {
     *fixture.catalog.lose.lock() = Lose::Command;
     assert_eq!(fixture.collector().run().await.unwrap_err().kind(), Kind::Unavailable);
     assert_eq!(fixture.objects().len(), 2);
+}
+
+#[tokio::test]
+async fn a_view_that_lacks_any_number_of_objects_is_not_taken_for_an_older_copy() {
+    let fixture = Fixture::new();
+    let stale = fixture.view();
+    for _ in 0..=UNKNOWN_MAX {
+        orphan(&fixture, "a").await;
+    }
+    *fixture.catalog.stale.lock() = Some(stale);
+    let run = fixture.collector().run().await.unwrap();
+    assert_eq!((run.objects, run.unknown, run.held), (UNKNOWN_MAX as u64 + 1, 0, None));
 }
 
 #[tokio::test]
