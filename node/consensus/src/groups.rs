@@ -208,6 +208,13 @@ impl Groups {
             has_resigned: AtomicBool::new(false),
             hears_leader: AtomicBool::new(false),
         });
+        let failure = core.failure();
+        // Ends with the group.
+        tokio::spawn(async move {
+            if let Some(error) = failure.await {
+                tracing::error!(group = %id, %error, "a Raft group has failed and stopped on this node");
+            }
+        });
         if core.is_sole_voter().await? {
             core.elect().await?;
         }

@@ -44,17 +44,17 @@ pub fn levels(settings: &LogSettings) -> Result<EnvFilter, String> {
         .map_err(|error| format!("{:?} is neither a level nor directives: {error}", settings.level))
 }
 
-/// A bare level applies to the workspace's crates. Libraries log only problems, and openraft would otherwise log every
-/// election of a single-member group.
+/// A bare level applies to the workspace's crates. Libraries log only problems. openraft is silent unless a directive
+/// names it: it logs errors whenever a group is closed, and `consensus` logs the failure of a group itself.
 fn directives(level: &str) -> String {
     if level.contains(['=', ',']) {
-        level
-            .split(',')
+        std::iter::once("openraft=off")
+            .chain(level.split(','))
             .flat_map(in_server_crates)
             .collect::<Vec<_>>()
             .join(",")
     } else {
-        format!("warn,openraft=error,{}", own_crates(level))
+        format!("warn,openraft=off,{}", own_crates(level))
     }
 }
 
@@ -248,6 +248,22 @@ mod tests {
         assert_eq!(enabled("server::receiver=debug"), [false, true, false]);
         assert_eq!(enabled("server::node::read=debug"), [false, false, true]);
         assert_eq!(enabled("server=debug,server::node=info"), [true, true, false]);
+    }
+
+    #[test]
+    fn openraft_logs_only_if_a_directive_names_it() {
+        let enabled = |level: &str| {
+            let filter = EnvFilter::new(directives(level));
+            tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
+                [
+                    tracing::enabled!(target: "openraft::raft", tracing::Level::ERROR),
+                    tracing::enabled!(target: "consensus::group", tracing::Level::ERROR),
+                ]
+            })
+        };
+        assert_eq!(enabled("info"), [false, true]);
+        assert_eq!(enabled("info,shard=debug"), [false, true]);
+        assert_eq!(enabled("info,openraft=warn"), [true, true]);
     }
 
     struct Sink(Arc<Mutex<Vec<u8>>>);

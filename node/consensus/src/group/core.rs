@@ -57,6 +57,18 @@ impl Core {
         }
     }
 
+    /// Waits until the group stops, and returns its failure; `None` after a shutdown or a panic, which the panic hook
+    /// reports. The future does not keep the group alive.
+    pub(crate) fn failure(&self) -> impl Future<Output = Option<Fatal<Types>>> + use<> {
+        let (mut changes, metrics) = (self.raft.server_metrics(), self.raft.metrics());
+        async move {
+            // These metrics rarely change, and their sender is dropped with openraft's core.
+            while changes.changed().await.is_ok() {}
+            let state = metrics.borrow_watched().running_state.clone();
+            state.err().filter(|fatal| !matches!(fatal, Fatal::Stopped))
+        }
+    }
+
     pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
