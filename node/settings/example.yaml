@@ -289,12 +289,12 @@ compaction:
 
 # Deleting. How long spans are kept is limits.*.retention.
 retention:
-  delete_grace: 1h # between leaving the catalog and being deleted
+  delete_grace: 1h # between leaving the catalog and being deleted; acts as 1h at least
   interval: 10m
   clock_jump_max: 10m # a wall clock that jumps further stops deletion until a restart
   drops_per_run_max: 1000 # blocks, or a fifth of all if that is more
   large_drop_wait: 1d # before more than a fifth of a tenant's blocks is deleted at once; 0s: do not wait
-  orphan_age: 1d
+  orphan_age: 1d # acts as 13h at least
 
 query:
   expression_bytes_max: 128KiB

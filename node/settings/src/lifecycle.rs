@@ -44,6 +44,7 @@ section! {
     /// Deletion, and its safeguards.
     pub struct RetentionSettings {
         /// Time between leaving the catalog and being deleted from the object store; longer than the longest query.
+        /// A value below 1h acts as 1h, and `/status` says so.
         delete_grace: Period = Period::hours(1),
         /// How often the node checks for expired blocks.
         interval: Period = Period::minutes(10),
@@ -56,7 +57,8 @@ section! {
         /// shortened or a clock is wrong; `/status` reports it. 0: no delay. Does not apply to the minimum retention of an
         /// hour, which is how a tenant is deleted.
         large_drop_wait: Period = Period::hours(24),
-        /// An object that no catalog record names is deleted when it is older than this.
+        /// An object that no catalog record names is deleted when it is older than this. A value below 13h acts as
+        /// 13h, and `/status` says so.
         orphan_age: Period = Period::hours(24),
     }
 }

@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use settings::Period;
+use settings::{Period, RetentionSettings};
 use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
 use shard::catalog_client::CatalogClient;
 use shard::compaction::{Compactor, CompactorOptions};
-use shard::garbage_collector::{Collector, CollectorRun};
+use shard::garbage_collector::{Collector, CollectorRun, NAME_MARGIN_NANOS};
 use shard::housekeeping::HousekeepingMetrics;
 use shard::jobs::{Scheduler, Worker};
 use shard::retention::Retention;
@@ -58,6 +58,7 @@ const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
 const STORE_NOTICE: &str = "object store";
 const CATALOG_NOTICE: &str = "catalog";
 pub(crate) const RETENTION_NOTICE: &str = "retention";
+const MINIMUM_NOTICE: &str = "minimum wait";
 const BUDGET_NOTICE: &str = "size budget";
 
 /// Whether this node leads the ring; checked before each job.
@@ -74,6 +75,10 @@ pub(super) fn start(
     background: &Background,
 ) -> anyhow::Result<Arc<Worker>> {
     let (settings, stored, ring) = (&context.settings, &storage.stored, &membership.ring);
+    for (part, notice) in (0..).zip(raised_settings(&settings.retention)) {
+        tracing::warn!("{notice}");
+        context.notices.set_of(MINIMUM_NOTICE, part, Some(notice));
+    }
     let catalog = Arc::clone(ring) as Arc<dyn CatalogClient>;
     let group = ring.group().clone();
     let is_leader: IsLeader = Arc::new(move || group.is_leader());
@@ -187,6 +192,30 @@ pub(super) fn start(
     };
     background.spawn(|stop| deleters.run(is_leader, stop));
     Ok(worker)
+}
+
+/// A notice for each wait that is set below the minimum that the catalog's rules need. Such values are accepted, because
+/// released versions accept them.
+fn raised_settings(settings: &RetentionSettings) -> Vec<String> {
+    let waits = [
+        (
+            "delete_grace",
+            settings.delete_grace,
+            catalog::DELETE_GRACE_NANOS,
+            "queries and merges on any node may read a replaced object for that long",
+        ),
+        (
+            "orphan_age",
+            settings.orphan_age,
+            catalog::NAME_AGE_MAX_NANOS + NAME_MARGIN_NANOS,
+            "a slow upload may still enter the catalog until an hour before that",
+        ),
+    ];
+    let notices = waits.into_iter().filter_map(|(name, written, minimum_nanos, why)| {
+        let minimum = Period(Duration::from_nanos(minimum_nanos));
+        (written < minimum).then(|| format!("retention.{name} is {written}, but {minimum} is in effect: {why}"))
+    });
+    notices.collect()
 }
 
 async fn evict(stored: StoredBlocks, catalog: Arc<dyn CatalogClient>, interval: Duration, stop: CancellationToken) {

@@ -537,3 +537,23 @@ async fn damage_in_the_log_is_found_while_its_spans_are_in_memory() {
     assert!(!node.page("/status").await.contains("damaged on disk"));
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_names_waits_that_are_longer_than_their_settings() {
+    let raised = [
+        "minimum wait: retention.delete_grace is 1m, but 1h is in effect",
+        "minimum wait: retention.orphan_age is 2m, but 13h is in effect",
+    ];
+    for (settings, expected) in [
+        ("retention: {delete_grace: 1m, orphan_age: 2m}", &raised[..]),
+        ("retention: {delete_grace: 1h, orphan_age: 13h}", &[]),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let node = start_with(folder.path(), settings).await;
+        let page = strict::get(format!("http://{}/status", node.http)).await.unwrap();
+        let page = page.text().await.unwrap();
+        assert_eq!(page.matches("minimum wait").count(), expected.len(), "{page}");
+        assert!(expected.iter().all(|notice| page.contains(notice)), "{page}");
+        node.stop().await;
+    }
+}
