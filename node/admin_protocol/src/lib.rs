@@ -23,7 +23,8 @@ pub use status::{
 };
 
 /// `GET` returns a [`NodeStatus`]. With the query `brief`, a follower lists only itself and the leader as members, so
-/// that a poll of n nodes reads 3n members and not n².
+/// that a poll of n nodes reads 3n members and not n². With the query `leader`, a follower returns the status of the
+/// ring's leader if it can get it.
 pub const STATUS_PATH: &str = "/admin/v1/status";
 /// `POST` runs a [`Command`].
 pub const COMMAND_PATH: &str = "/admin/v1/command";

@@ -16,8 +16,8 @@ pub struct DiskUsage {
 }
 
 pub trait AdminService: Send + Sync + 'static {
-    /// See [`admin_protocol::STATUS_PATH`].
-    fn status(&self, is_brief: bool) -> BoxFuture<'_, NodeStatus>;
+    /// The answer to [`admin_protocol::STATUS_PATH`] with this query string.
+    fn status<'a>(&'a self, query: Option<&'a str>) -> BoxFuture<'a, NodeStatus>;
 
     /// Runs a command that arrived on the query port.
     ///

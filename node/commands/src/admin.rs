@@ -1,7 +1,7 @@
 //! `vivace admin`: the command-line client of a node's admin API.
 //!
-//! Owns [`AdminArgs`]. The request is built without I/O ([`command_body`]). A command that only the ring's leader can
-//! execute is refused with the leader's id, and must be sent to that node.
+//! Owns [`AdminArgs`]. The request is built without I/O ([`command_body`]). Any node will do: it forwards to the
+//! ring's leader what only that can execute or knows.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -69,7 +69,7 @@ pub enum Action {
     Transfer { to: String },
     /// Take Raft snapshots, and purge the log that they cover
     Snapshot,
-    /// Reset the cluster's time to its nodes' clocks, after those were corrected; run it against the ring's leader
+    /// Reset the cluster's time to its nodes' clocks, after those were corrected
     ResetClock,
     /// Raise the cluster's feature level; older releases cannot join afterwards
     Finalize { format: u32 },
@@ -154,7 +154,11 @@ pub async fn command(args: AdminArgs, out: &mut (dyn Write + Send)) -> anyhow::R
         anyhow::ensure!(code.is_success(), "{settings}");
         return Ok(write!(out, "{settings}")?);
     }
-    let status = client.get(format!("{base}{STATUS_PATH}")).send().await;
+    let query = match args.action {
+        Action::Members | Action::Shards => "?leader",
+        _ => "",
+    };
+    let status = client.get(format!("{base}{STATUS_PATH}{query}")).send().await;
     let status = status.with_context(|| format!("{base} does not answer"))?;
     let document: Value = status.error_for_status()?.json().await?;
     if args.action == Action::Status {

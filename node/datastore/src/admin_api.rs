@@ -12,10 +12,11 @@
 //! | 200 | the command was executed, now or earlier |
 //! | 400 | the request is malformed |
 //! | 409, with the reason | the command is refused |
-//! | 421, with the leader | send the command to the ring's leader |
+//! | 421, with the leader | the command cannot be [`forward`]ed: the ring has no leader, or one of an older release |
 //! | 503, with the reason | the outcome is unknown; retry |
 
 mod command;
+mod forward;
 pub(crate) mod gauges;
 mod join;
 mod listener;
@@ -111,11 +112,30 @@ impl Admin {
     fn me(&self) -> NodeId {
         self.ring.node()
     }
+
+    /// A member's name for messages, with its id if the name alone does not identify it.
+    fn name_of(&self, node: NodeId) -> String {
+        let nodes = &self.ring.ring_view().state.nodes;
+        let Some(name) = nodes.get(&node).map(|record| &record.pod) else {
+            return format!("id {}", node.0);
+        };
+        match nodes.values().filter(|other| other.pod == *name).count() {
+            1 => name.to_string(),
+            _ => format!("{name} (id {})", node.0),
+        }
+    }
 }
 
 impl AdminService for Admin {
-    fn status(&self, is_brief: bool) -> BoxFuture<'_, NodeStatus> {
-        Box::pin(self.node_status(is_brief))
+    fn status<'a>(&'a self, query: Option<&'a str>) -> BoxFuture<'a, NodeStatus> {
+        Box::pin(async move {
+            if query == Some("leader")
+                && let Some(status) = self.status_of_leader().await
+            {
+                return status;
+            }
+            self.node_status(query == Some("brief")).await
+        })
     }
 
     /// The query port may be open to every client, so it takes no command that moves or deletes data.

@@ -157,6 +157,9 @@ impl Node {
         let remote_write = RemoteWrite::new(context.clone(), Arc::new(move || counters.collect()), name);
         background.spawn(|stop| Arc::clone(&remote_write).run(stop));
         let admin = Admin::new(&context, &membership, &storage, &read, &remote_write);
+        if let Some(peers) = &membership.peers {
+            peers.service.serve_admin(&admin);
+        }
         let admin_address = admin.start(&background).await?;
         let view = membership.ring.view();
         let stored_tenants = view.tenants().map(|(tenant, _)| tenant.clone());

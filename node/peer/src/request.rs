@@ -57,6 +57,10 @@ pub enum PeerRequest {
     DiskUsage,
     /// To any member: its part of the progress of erasure. A release that does not know it refuses it.
     Erasure,
+    /// To the ring's leader: run this [`admin_protocol::Command`], as JSON. A release that does not know it refuses it.
+    AdminCommand(Bytes),
+    /// To the ring's leader: its admin status. A release that does not know it refuses it.
+    AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
     Received(Vec<TenantId>),
     /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
@@ -93,6 +97,8 @@ pub enum PeerResponse {
     Job(Bytes),
     /// A member's part of the progress of erasure, as JSON.
     Erasure(Bytes),
+    /// An [`admin_protocol::NodeStatus`], as JSON.
+    AdminStatus(Bytes),
     /// The number of lagging shard replicas, by node.
     Behind(Vec<(NodeId, u32)>),
     DiskUsage(DiskUsage),
@@ -155,6 +161,11 @@ impl PeerRequest {
             Self::Behind => out.put_u8(7),
             Self::DiskUsage => out.put_u8(45),
             Self::Erasure => out.put_u8(55),
+            Self::AdminCommand(command) => {
+                out.put_u8(60);
+                out.put_slice(command);
+            }
+            Self::AdminStatus => out.put_u8(61),
             Self::Received(tenants) => {
                 out.put_u8(50);
                 out.put_u32_le(u32::try_from(tenants.len()).unwrap_or(u32::MAX));
@@ -237,6 +248,8 @@ impl PeerRequest {
             7 => Self::Behind,
             45 => Self::DiskUsage,
             55 => Self::Erasure,
+            60 => Self::AdminCommand(reader.rest()),
+            61 => Self::AdminStatus,
             50 => Self::Received(
                 (0..reader.bytes.u32()?)
                     .map(|_| reader.tenant())
@@ -316,6 +329,10 @@ impl PeerResponse {
             Self::Erasure(report) => {
                 out.put_u8(55);
                 out.put_slice(report);
+            }
+            Self::AdminStatus(status) => {
+                out.put_u8(61);
+                out.put_slice(status);
             }
             Self::Behind(behind) => {
                 out.put_u8(8);
@@ -416,6 +433,7 @@ impl PeerResponse {
             }
             9 => Self::ScanResult(reader.rest()),
             55 => Self::Erasure(reader.rest()),
+            61 => Self::AdminStatus(reader.rest()),
             50 => Self::Received(
                 (0..reader.bytes.u32()?)
                     .map(|_| reader.received())
@@ -593,6 +611,8 @@ mod tests {
             PeerRequest::Behind,
             PeerRequest::DiskUsage,
             PeerRequest::Erasure,
+            PeerRequest::AdminCommand(Bytes::from_static(b"{}")),
+            PeerRequest::AdminStatus,
             PeerRequest::Received(vec![TenantId::single()]),
             PeerRequest::RemoteScan(Bytes::from_static(b"remote_scan")),
             PeerRequest::LiveScan(Bytes::from_static(b"live_scan")),
@@ -671,6 +691,7 @@ mod tests {
                 },
             }),
             PeerResponse::Erasure(Bytes::new()),
+            PeerResponse::AdminStatus(Bytes::new()),
             PeerResponse::Received(vec![(
                 TenantId::single(),
                 Received {

@@ -33,7 +33,7 @@ impl Admin {
     /// Runs a command and logs its outcome.
     pub(super) async fn execute(&self, command: Command) -> Result<(), CommandError> {
         let description = truncated(&format!("{command:?}"));
-        let outcome = self.dispatch(command).await;
+        let outcome = self.run_anywhere(&command).await;
         match &outcome {
             Ok(()) => tracing::info!(command = description, "executed an admin command"),
             Err(error) => tracing::warn!(command = description, ?error, "an admin command failed"),
@@ -41,7 +41,8 @@ impl Admin {
         outcome
     }
 
-    async fn dispatch(&self, command: Command) -> Result<(), CommandError> {
+    /// Runs a command on this node.
+    pub(super) async fn dispatch(&self, command: Command) -> Result<(), CommandError> {
         match command {
             Command::Remove { member, lost } => self.remove(NodeId(member.0), lost).await,
             Command::TransferLeadership { to } => self.transfer(NodeId(to.0)).await,
@@ -95,6 +96,10 @@ impl Admin {
             Ok(Err(RingCommandError::NodeInUse { .. })) => Err(CommandError::refused(
                 "the node still has copies of shards: drain it with mode \"remove\" and wait until it has none",
             )),
+            Ok(Err(RingCommandError::NodeTooOld { node, level })) => Err(CommandError::refused(format!(
+                "node {} understands feature level {level}",
+                self.name_of(node)
+            ))),
             Ok(Err(refusal)) => Err(CommandError::refused(refusal.to_string())),
             Err(RingError::Refused(refusal)) => Err(CommandError::refused(refusal.to_string())),
             Err(error) => Err(CommandError::Unknown(error.to_string())),
@@ -147,7 +152,7 @@ impl Admin {
         let sole_copies = held().filter(|(_, members)| members.len() == 1).count();
         if sole_copies > 0 {
             tracing::warn!(
-                node = node.0,
+                node = self.name_of(node),
                 shards = sole_copies,
                 "the lost node had the only copy of some shards"
             );
@@ -186,7 +191,8 @@ impl Admin {
                 let is_other_member = |other: &NodeId| *other != node && view.state.nodes.contains_key(other);
                 if let Some(other) = restarting_nodes(&view).into_iter().find(is_other_member) {
                     return Err(CommandError::refused(format!(
-                        "node {other} is being restarted; restart one at a time, or shards lose their majority"
+                        "node {} is being restarted; restart one at a time, or shards lose their majority",
+                        self.name_of(other)
                     )));
                 }
                 let held = Body::AcquireLease {
@@ -266,7 +272,8 @@ impl Admin {
         if let Some(left) = sealed.members.iter().find(|node| is_not_lost(node)) {
             if !is_salvaged {
                 return Err(CommandError::refused(format!(
-                    "node {left} has a copy: start it and wait until its spans are in blocks; {SALVAGE_ADVICE}"
+                    "node {} has a copy: start it and wait until its spans are in blocks; {SALVAGE_ADVICE}",
+                    self.name_of(*left)
                 )));
             }
             if self.tails.has_leader(key).await {

@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::{Admin, CommandError};
+use backend::admin::AdminService as _;
 use net::{response, text_response};
 use peer::tls::PeerTls;
 
@@ -89,8 +90,7 @@ async fn handle(admin: &Admin, request: Request<Incoming>) -> Response<Full<Byte
     let (head, body) = request.into_parts();
     match (head.uri.path(), &head.method) {
         (STATUS_PATH, &Method::GET) => {
-            let is_brief = head.uri.query() == Some("brief");
-            let status = serde_json::to_string(&admin.node_status(is_brief).await);
+            let status = serde_json::to_string(&admin.status(head.uri.query()).await);
             response(StatusCode::OK, JSON, status.expect("a status has only strings as keys"))
         }
         ("/admin/v1/join", &Method::GET) => match admin.join_settings() {
@@ -120,8 +120,9 @@ async fn run_command(admin: &Admin, command: Command) -> Response<Full<Bytes>> {
         Err(CommandError::Refused(message)) => text_response(StatusCode::CONFLICT, message),
         Err(CommandError::Unknown(message)) => text_response(StatusCode::SERVICE_UNAVAILABLE, message),
         Err(CommandError::NotLeader(leader)) => {
-            let leader = leader.map(|leader| format!(", which is node {}", leader.0));
-            let message = format!("only the leader of the ring can do this{}", leader.unwrap_or_default());
+            let leader = leader.map(|leader| format!("send the command to {}", admin.name_of(leader)));
+            let advice = leader.as_deref().unwrap_or("it has none at the moment");
+            let message = format!("only the leader of the ring can do this: {advice}");
             text_response(StatusCode::MISDIRECTED_REQUEST, message)
         }
     }

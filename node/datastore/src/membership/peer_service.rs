@@ -1,6 +1,6 @@
 //! The handler of peer RPC requests.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use consensus::ConsensusError;
@@ -15,6 +15,7 @@ use wire::ingest::TraceExcess;
 
 use super::replica_lag;
 use super::ring::RingClient;
+use crate::admin_api::Admin;
 use crate::read::live_tails::{LiveTails, LogBound};
 use crate::read::reader::Reader;
 use crate::write::proposal_batcher::WriteError;
@@ -30,6 +31,7 @@ use peer::request::{PeerRequest, PeerResponse};
 pub(crate) struct PeerService {
     parts: RwLock<Option<Arc<PeerServiceParts>>>,
     worker: RwLock<Option<Arc<Worker>>>,
+    admin: RwLock<Weak<Admin>>,
 }
 
 pub(crate) struct PeerServiceParts {
@@ -57,9 +59,15 @@ impl PeerService {
         *self.worker.write() = Some(worker);
     }
 
+    /// Starts taking the admin requests that other nodes forward to the ring's leader.
+    pub(crate) fn serve_admin(&self, admin: &Arc<Admin>) {
+        *self.admin.write() = Arc::downgrade(admin);
+    }
+
     /// Stops serving requests.
     pub(crate) fn close(&self) {
         *self.worker.write() = None;
+        *self.admin.write() = Weak::new();
         *self.parts.write() = None;
     }
 }
@@ -67,6 +75,7 @@ impl PeerService {
 impl RequestHandler for PeerService {
     fn answer(&self, caller: Arc<Hello>, request: Bytes) -> BoxFuture<'static, Result<Bytes, Status>> {
         let (parts, worker) = (self.parts.read().clone(), self.worker.read().clone());
+        let admin = self.admin.read().upgrade();
         async move {
             let parts = parts.ok_or_else(|| Status::unavailable("the node is starting or stopping"))?;
             let request = PeerRequest::decode(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
@@ -74,7 +83,12 @@ impl RequestHandler for PeerService {
                 let job = LeaseRequest::decode(job).map_err(|error| Status::invalid_argument(error.to_string()))?;
                 return Ok(PeerResponse::Job(worker.handle(job).await.encode().into()).encode());
             }
-            Ok(parts.reply(&caller, request).await.encode())
+            let response = match (request, admin) {
+                (PeerRequest::AdminCommand(command), Some(admin)) => admin.serve_command(&command).await,
+                (PeerRequest::AdminStatus, Some(admin)) => admin.serve_status().await,
+                (request, _) => parts.reply(&caller, request).await,
+            };
+            Ok(response.encode())
         }
         .boxed()
     }
@@ -121,7 +135,9 @@ impl PeerServiceParts {
                 self.position(self.ring.propose_for(caller.from, command).await)
             }
             (PeerRequest::RingIndex, _) => self.position(self.ring.group().read_index().await),
-            (PeerRequest::Job(_), _) => PeerResponse::Refused(ApiError::new(Kind::Unavailable, "the node is starting")),
+            (PeerRequest::Job(_) | PeerRequest::AdminCommand(_) | PeerRequest::AdminStatus, _) => {
+                PeerResponse::Refused(ApiError::new(Kind::Unavailable, "the node is starting"))
+            }
             // All other requests are for shards.
             (_, None) => self.not_leader(None),
             (PeerRequest::Trace(request), Some(shards)) => {

@@ -265,6 +265,7 @@ impl Router {
                 | PeerResponse::Received(_)
                 | PeerResponse::DiskUsage(_)
                 | PeerResponse::Erasure(_)
+                | PeerResponse::AdminStatus(_)
                 | PeerResponse::ScanResult(_),
             )
             | Err(_) => Err(WriteError::NotLeader(None)),

@@ -15,7 +15,7 @@ impl Api {
     }
 
     pub(super) async fn admin_status(&self, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
-        let status = self.admin()?.status(query == Some("brief")).await;
+        let status = self.admin()?.status(query).await;
         let text = serde_json::to_string(&status).expect("a status has only strings as keys");
         Ok(EncodedAnswer::json(text))
     }

@@ -143,6 +143,48 @@ async fn the_query_port_takes_only_the_finalize_of_a_node_without_an_admin_port(
 
 /// The operator polls every node, and would otherwise read n² members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_forwards_what_only_the_leader_can_do() {
+    let bucket = tempfile::tempdir().unwrap();
+    let start = async |join: &[Arc<str>]| {
+        let folder = tempfile::tempdir().unwrap();
+        cluster::start_with(folder, bucket.path(), join, "127.0.0.1:0", cluster::LIVE).await
+    };
+    let first = start(&[]).await;
+    let join = [Arc::clone(&first.peer)];
+    let (second, third) = (start(&join).await, start(&join).await);
+    let status = async |member: &cluster::Member| -> NodeStatus {
+        serde_json::from_str(&member.admin(Action::Status).await.unwrap()).unwrap()
+    };
+    let id = async |member| status(member).await.raft_id.unwrap().to_string();
+    cluster::until("a follower lists three reachable voters", async || {
+        let members = second.admin(Action::Members).await.unwrap();
+        (members.matches("Voter").count(), members.matches(" true ").count()) == (3, 3)
+    })
+    .await;
+    second.admin(Action::Shards).await.unwrap();
+
+    second.admin(Action::Transfer { to: id(&third).await }).await.unwrap();
+    let leader = status(&third).await;
+    assert_eq!(leader.view.unwrap().leader, leader.raft_id);
+
+    let remove = Action::Remove {
+        node: id(&first).await,
+        lost: true,
+    };
+    cluster::until("the leader's refusal arrives", async || {
+        let outcome = second.admin(remove.clone()).await;
+        outcome.unwrap_err().contains("the node still answers")
+    })
+    .await;
+    first.stop().await;
+    cluster::until("the lost node is removed", async || {
+        second.admin(remove.clone()).await.is_ok()
+    })
+    .await;
+    tokio::join!(second.stop(), third.stop());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_a_brief_status_only_the_leader_lists_all_members() {
     let bucket = tempfile::tempdir().unwrap();
     let start = async |join: &[Arc<str>]| {
