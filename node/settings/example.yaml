@@ -29,7 +29,7 @@ listen:
   inflate_ratio_max: 100 # decompressed bytes per sent byte after the first MiB
   body_rate_min: 1KiB # bytes per second; a slower body is aborted after body_rate_grace
   body_rate_grace: 10s
-  shutdown_grace: 30s # for requests in flight after SIGTERM
+  shutdown_grace: 10s # for requests in flight after SIGTERM
 
 # Protocols other than OTLP; each is off until it is named. A port alone is on 127.0.0.1; 0.0.0.0:9411 is open to other machines.
 receivers:

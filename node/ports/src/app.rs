@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -47,6 +48,9 @@ use telemetry::metrics::Metrics;
 
 /// How often gauges are updated and suppressed log lines are summarized.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
+/// The time that a shutdown may take beyond `listen.shutdown_grace`. With the default grace that makes 20 s, well within
+/// the 30 s after which Kubernetes kills a pod by default.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node with its sockets bound.
 #[derive(Debug)]
@@ -212,18 +216,38 @@ impl App {
         stop.cancelled().await;
         readiness.set(false);
         let last_scrape = LastScrape::begin(&context, last_http, limits, last_api);
-        tracing::info!("stopping: waiting for requests in flight");
-        if tokio::time::timeout(grace, tasks.wait()).await.is_err() {
-            tracing::warn!(
-                connections = tasks.len(),
-                "stopping without waiting any longer for clients"
-            );
-        }
-        close().await;
-        if let Some(last_scrape) = last_scrape {
-            last_scrape.finish().await;
-        }
+        shut_down(grace, &tasks, async { close().await }, last_scrape).await;
         Ok(())
+    }
+}
+
+/// Drains the requests in flight for at most `grace`, closes the backend and serves the last scrape, all by one deadline.
+///
+/// A backend that is cut off loses what a crash loses: nothing acknowledged, because that was synced before the
+/// acknowledgement.
+async fn shut_down(
+    grace: Duration,
+    requests: &TaskTracker,
+    close: impl Future<Output = ()>,
+    last_scrape: Option<LastScrape>,
+) {
+    let began = Instant::now();
+    let deadline = began + grace + CLOSE_TIMEOUT;
+    tracing::info!("stopping: waiting for requests in flight");
+    if tokio::time::timeout(grace, requests.wait()).await.is_err() {
+        tracing::warn!(
+            connections = requests.len(),
+            "stopping without waiting any longer for clients"
+        );
+    }
+    if timeout_at(deadline, close).await.is_err() {
+        tracing::warn!(
+            "stopping without waiting any longer for peers or the object store; the log has every acknowledged span"
+        );
+    } else if let Some(last_scrape) = last_scrape {
+        // Only a scrape interval that is longer than the whole shutdown extends it.
+        let deadline = deadline.max(began + last_scrape.wait_max);
+        let _ = timeout_at(deadline, last_scrape.finish()).await;
     }
 }
 
@@ -274,4 +298,27 @@ pub fn stop_on_signal() -> std::io::Result<CancellationToken> {
         token.cancel();
     });
     Ok(stop)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn neither_a_request_nor_the_backend_holds_a_shutdown_beyond_its_deadline() {
+        let grace = settings::NodeSettings::default().listen.shutdown_grace.duration();
+        let requests = TaskTracker::new();
+        requests.spawn(pending::<()>());
+        requests.close();
+        let mut has_begun_to_close = false;
+        let close = async {
+            has_begun_to_close = true;
+            pending::<()>().await;
+        };
+        // In simulated time; Kubernetes kills a pod after 30 s.
+        let stopped = tokio::time::timeout(Duration::from_secs(21), shut_down(grace, &requests, close, None)).await;
+        assert_eq!((stopped, has_begun_to_close), (Ok(()), true));
+    }
 }

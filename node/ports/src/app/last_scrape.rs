@@ -36,7 +36,7 @@ pub(crate) struct LastScrape {
     counters: Arc<SpanCounters>,
     /// The tenants that were scraped before the node began to stop.
     tenants: HashSet<TenantId>,
-    wait_max: Duration,
+    pub(super) wait_max: Duration,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
