@@ -57,6 +57,9 @@ impl std::fmt::Debug for Platform {
 pub(super) fn abort(wal_driver: Option<&dyn WalDriver>, error: &WalError) {
     match wal_driver {
         Some(wal_driver) => wal_driver.failed(error),
-        None => std::process::abort(),
+        None => {
+            telemetry::output::flush();
+            std::process::abort()
+        }
     }
 }

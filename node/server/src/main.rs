@@ -5,7 +5,7 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
-use std::io::{Stdout, Write as _};
+use std::io::Write as _;
 use std::sync::Arc;
 
 use access::exposure::Exposure;
@@ -16,6 +16,7 @@ use context::NodeContext;
 use datastore::Node;
 use ports::app::{App, stop_on_signal};
 use process::clock::SystemClock;
+use telemetry::output::{STDERR, STDOUT};
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
@@ -72,11 +73,15 @@ fn run(command: Command) -> anyhow::Result<()> {
                 telemetry::memory::set_allocator(allocator::stats);
             }
             let (runtime, query_runtime) = (runtime()?, process::cpu::query_runtime()?);
-            let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone(), out));
+            let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone()));
             // Threads of cancelled queries are not waited for.
             query_runtime.shutdown_background();
             runtime.shutdown_timeout(std::time::Duration::from_secs(1));
-            outcome
+            if let Err(error) = &outcome {
+                writeln!(&*STDERR, "{error:#}")?;
+            }
+            telemetry::output::flush();
+            std::process::exit(outcome.is_err().into())
         }
     }
 }
@@ -85,8 +90,9 @@ async fn standalone(
     settings: settings::NodeSettings,
     args: &StandaloneArgs,
     query_runtime: tokio::runtime::Handle,
-    out: &mut Output<Stdout>,
 ) -> anyhow::Result<()> {
+    let out = &mut &*STDOUT;
+    telemetry::output::queue_panics();
     let repeats = telemetry::logging::install(&settings.log)?;
     tracing::info!(version = telemetry::VERSION, config = ?args.config, "starting");
     context::reload::warn_without_effect(&settings.span_metrics);
@@ -133,7 +139,7 @@ async fn standalone(
         stop.clone(),
     ));
     if let Some(path) = &args.config {
-        // Ends with the stop token; a reload takes a millisecond, so the task is not awaited.
+        // Ends with the stop token. It is not awaited, because its file may be on a hung mount.
         tokio::spawn(context::reload::watch(path.clone(), context, stop.clone()));
     }
     app.run(node.backend(), stop, out).await

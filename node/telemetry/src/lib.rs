@@ -12,6 +12,7 @@ pub mod logging;
 pub mod memory;
 pub mod metrics;
 pub mod notice;
+pub mod output;
 pub mod refusals;
 
 use std::sync::OnceLock;

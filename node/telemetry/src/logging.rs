@@ -24,7 +24,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 pub fn install(settings: &LogSettings) -> anyhow::Result<Arc<RepeatGuard>> {
     let levels = levels(settings).map_err(|error| anyhow::anyhow!("log.level: {error}"))?;
     let guard = Arc::new(RepeatGuard::new(settings.repeats_per_minute));
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| &*crate::output::STDERR);
     let filter = RepeatFilter(Arc::clone(&guard));
     let registry = tracing_subscriber::registry().with(levels);
     match settings.format {

@@ -179,6 +179,10 @@ impl Metrics {
         let request_duration = Family::<RequestLabels, Histogram>::new_with_constructor(duration_buckets);
         let help = "Time from the request's headers to the response's headers";
         registry.register_with_unit("request_duration", help, Unit::Seconds, request_duration.clone());
+        let help = "Own log lines lost because stderr was not read in time, or refused them";
+        registry.register("log_lines_lost", help, crate::output::STDERR.lost());
+        let help = "Lines of the query log lost because stdout was not read in time, or refused them";
+        registry.register("query_log_lines_lost", help, crate::output::STDOUT.lost());
         let mut registry = Registrar(registry, Vec::new());
         let metrics = Self {
             request_duration,

@@ -4,9 +4,9 @@
 //! client leaves. The requester travels there in a header that [`Api::note_requester`] always overwrites, as the
 //! tenant does.
 //!
-//! Invariants: a line holds no credential and no result; unlike the node's log, it is never rate-limited.
+//! Invariants: a line holds no credential and no result; unlike the node's log, it is never rate-limited. It is lost
+//! only if stdout is not read ([`telemetry::output`]).
 
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -134,9 +134,9 @@ impl<T> Drop for Entry<'_, T> {
             outcome: self.outcome,
             error: self.error.as_deref(),
         };
-        let written = serde_json::to_string(&line).map(|line| writeln!(std::io::stdout().lock(), "{line}"));
-        if !matches!(written, Ok(Ok(()))) {
-            tracing::warn!("cannot write the query log to stdout");
+        match serde_json::to_string(&line) {
+            Ok(line) => telemetry::output::STDOUT.push((line + "\n").into_bytes()),
+            Err(error) => tracing::warn!(%error, "cannot encode a line of the query log"),
         }
     }
 }
