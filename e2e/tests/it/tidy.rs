@@ -94,10 +94,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-net",
         &["backend", "compat", "model", "process", "settings", "telemetry", "wire"],
     ),
-    ("vivace-access", &["backend", "model", "net", "settings", "telemetry"]),
+    (
+        "vivace-access",
+        &["backend", "model", "net", "process", "settings", "telemetry"],
+    ),
     (
         "vivace-object-store-client",
-        &["admin-protocol", "block", "settings", "shard", "telemetry"],
+        &["admin-protocol", "block", "process", "settings", "shard", "telemetry"],
     ),
     (
         "vivace-peer",
@@ -140,6 +143,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "context",
             "model",
             "object-store-client",
+            "process",
             "settings",
             "span-metrics",
             "telemetry",

@@ -18,6 +18,7 @@ use arc_swap::ArcSwapOption;
 use jiff::{SignedDuration, Timestamp};
 use model::Clock;
 use parking_lot::Mutex;
+use process::blocking;
 use reqwest::{Client, Url, redirect};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -194,8 +195,9 @@ impl IssuerKeys {
     }
 
     async fn fetch(&self, now: Timestamp) {
-        if self.cache_file.is_none() {
-            self.read_jwks_file(now);
+        if let Some(file) = self.settings.jwks_file.clone() {
+            let json = blocking::call(move || read(&file)).await;
+            self.finish_fetch(json.and_then(|json| self.install(json, now)));
         } else {
             let json = download(&self.settings).await;
             let outcome = json.and_then(|json| self.install(json, now));
@@ -325,7 +327,7 @@ pub(super) fn read(file: &Path) -> Result<Vec<u8>, String> {
 }
 
 async fn download(settings: &IssuerSettings) -> Result<Vec<u8>, String> {
-    let http = client(settings.ca_file.as_deref())?;
+    let http = client(settings.ca_file.clone()).await?;
     let url = match &settings.jwks_url {
         Some(address) => parse_url(address)?,
         None => {
@@ -405,7 +407,12 @@ pub(super) async fn read_body(mut response: reqwest::Response) -> Result<Vec<u8>
     Ok(body)
 }
 
-pub(super) fn client(ca_file: Option<&Path>) -> Result<Client, String> {
+pub(super) async fn client(ca_file: Option<PathBuf>) -> Result<Client, String> {
+    blocking::call(move || build_client(ca_file.as_deref())).await
+}
+
+/// Reads `ca_file`, or else the system's authorities.
+fn build_client(ca_file: Option<&Path>) -> Result<Client, String> {
     let mut builder = Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())

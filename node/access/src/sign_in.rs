@@ -168,7 +168,7 @@ impl Access {
 }
 
 async fn find_endpoints(issuer: &IssuerSettings, settings: &SignInSettings) -> Result<Endpoints, String> {
-    let http = client(issuer.ca_file.as_deref())?;
+    let http = client(issuer.ca_file.clone()).await?;
     let document = discover(&http, &issuer.issuer).await?;
     let authorization = Url::parse(&document.authorization_endpoint)
         .ok()

@@ -13,10 +13,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::NodeContext;
 use access::exposure::Exposure;
-use process::sleep_unless_stopped;
+use process::{blocking, sleep_unless_stopped};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const NOTICE: &str = "settings";
+/// How long a status request waits for the file.
+const READ_TIME_MAX: Duration = Duration::from_secs(2);
 const REFUSED: &str = "the settings file is invalid, so the former settings are in effect: see the log";
 
 /// The result of checking the file.
@@ -90,7 +92,10 @@ fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
 /// than an edit. The problems themselves are left out, because they may quote a secret.
 pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
     let path = context.settings_file.get()?.clone();
-    let Ok(Ok(NodeSettings { limits: written, .. })) = tokio::task::spawn_blocking(move || read(&path)).await else {
+    let Ok(settings) = tokio::time::timeout(READ_TIME_MAX, blocking::call(move || read(&path))).await else {
+        return Some("the settings file cannot be read at the moment");
+    };
+    let Ok(NodeSettings { limits: written, .. }) = settings else {
         return Some(REFUSED);
     };
     let in_effect = context.limits.load();
@@ -127,7 +132,8 @@ pub async fn watch(path: PathBuf, context: NodeContext, stop: CancellationToken)
     let mut last_problems = String::new();
     context.settings_file.get_or_init(|| path.clone());
     while sleep_unless_stopped(POLL_INTERVAL, &stop).await {
-        match reload(&path, &context) {
+        let (file, context) = (path.clone(), context.clone());
+        match blocking::call(move || reload(&file, &context)).await {
             Reload::Unchanged => last_problems.clear(),
             Reload::Applied => {
                 last_problems.clear();

@@ -14,7 +14,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_util::sync::CancellationToken;
 
-use process::sleep_unless_stopped;
+use process::{blocking, sleep_unless_stopped};
 use telemetry::error_chain;
 use telemetry::metrics::{CertificateLabels, Metrics};
 use telemetry::notice::Notices;
@@ -91,13 +91,13 @@ impl<T, const N: usize> FromFiles<T, N> {
 /// Polls the files that a setting names until stopped.
 pub async fn watch(
     setting: &'static str,
-    reload: impl Fn() -> Result<bool, TlsError> + Send,
+    reload: impl Fn() -> Result<bool, TlsError> + Clone + Send + 'static,
     metrics: Arc<Metrics>,
     notices: Arc<Notices>,
     stop: CancellationToken,
 ) {
-    loop {
-        report(setting, reload(), &metrics, &notices);
+    while let Some(reloaded) = stop.run_until_cancelled(blocking::call(reload.clone())).await {
+        report(setting, reloaded, &metrics, &notices);
         if !sleep_unless_stopped(POLL_INTERVAL, &stop).await {
             return;
         }

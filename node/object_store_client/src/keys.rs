@@ -1,8 +1,8 @@
 //! Rotation of S3 credentials: keys are read from their files for each request.
 //!
 //! A mounted Secret changes while the node runs, and temporary keys expire. Nothing is cached for a time, so all clients
-//! of a node change keys together. Invariants: if a file cannot be read, the previous keys stay in effect; keys are
-//! never logged.
+//! of a node change keys together. Invariants: if a file cannot be read within a second, the previous keys stay in
+//! effect; keys are never logged.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::BoxFuture;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
-use parking_lot::Mutex;
+use process::blocking::LastKnown;
 
 use super::read_secret;
 
@@ -24,37 +24,32 @@ pub(super) struct Files {
 }
 
 pub(super) struct KeyFiles {
-    files: Files,
-    last_read: Mutex<Arc<AwsCredential>>,
-    is_unreadable: AtomicBool,
+    files: Arc<Files>,
+    keys: LastKnown<Arc<AwsCredential>>,
+    is_unreadable: Arc<AtomicBool>,
 }
 
 impl KeyFiles {
     /// Errors: a file that cannot be read.
     pub(super) fn open(files: Files) -> anyhow::Result<Self> {
         Ok(Self {
-            last_read: Mutex::new(Arc::new(read(&files)?)),
-            files,
-            is_unreadable: AtomicBool::new(false),
+            keys: LastKnown::new(Arc::new(read(&files)?)),
+            files: Arc::new(files),
+            is_unreadable: Arc::default(),
         })
     }
 
-    fn current(&self) -> Arc<AwsCredential> {
-        let keys = read(&self.files);
-        let was_unreadable = self.is_unreadable.swap(keys.is_err(), Ordering::Relaxed);
-        match keys {
-            Ok(keys) => {
-                let keys = Arc::new(keys);
-                *self.last_read.lock() = Arc::clone(&keys);
-                keys
+    async fn current(&self) -> Arc<AwsCredential> {
+        let (files, is_unreadable) = (Arc::clone(&self.files), Arc::clone(&self.is_unreadable));
+        let reload = move || {
+            let keys = read(&files);
+            let was_unreadable = is_unreadable.swap(keys.is_err(), Ordering::Relaxed);
+            if let (Err(error), false) = (&keys, was_unreadable) {
+                tracing::warn!("cannot reload the object store's keys; keeping the former ones: {error:#}");
             }
-            Err(error) => {
-                if !was_unreadable {
-                    tracing::warn!("cannot reload the object store's keys; keeping the former ones: {error:#}");
-                }
-                Arc::clone(&self.last_read.lock())
-            }
-        }
+            keys.ok().map(Arc::new)
+        };
+        self.keys.refresh(reload).await
     }
 }
 
@@ -69,14 +64,12 @@ fn read(files: &Files) -> anyhow::Result<AwsCredential> {
 impl CredentialProvider for KeyFiles {
     type Credential = AwsCredential;
 
-    // Three files of a few bytes: handing them to another thread would take longer than reading them.
     fn get_credential<'a, 'f>(&'a self) -> BoxFuture<'f, object_store::Result<Arc<AwsCredential>>>
     where
         'a: 'f,
         Self: 'f,
     {
-        let keys = self.current();
-        Box::pin(async { Ok(keys) })
+        Box::pin(async { Ok(self.current().await) })
     }
 }
 
@@ -92,8 +85,8 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn keys_are_reloaded_at_once_and_kept_when_their_files_vanish() {
+    #[tokio::test]
+    async fn keys_are_reloaded_at_once_and_kept_when_their_files_vanish() {
         let folder = tempfile::tempdir().unwrap();
         let [id, secret, token] = ["id", "secret", "token"].map(|name| folder.path().join(name));
         let write = |keys: [&str; 3]| {
@@ -108,15 +101,41 @@ mod tests {
             token: Some(token.clone()),
         };
         let keys = KeyFiles::open(files).unwrap();
-        let current = || {
-            let keys = keys.current();
+        let current = async || {
+            let keys = keys.current().await;
             format!("{} {} {:?}", keys.key_id, keys.secret_key, keys.token)
         };
-        assert_eq!(current(), r#"i1 s1 Some("t1")"#);
+        assert_eq!(current().await, r#"i1 s1 Some("t1")"#);
         write(["i2", "s2", "t2"]);
-        assert_eq!(current(), r#"i2 s2 Some("t2")"#);
+        assert_eq!(current().await, r#"i2 s2 Some("t2")"#);
         std::fs::remove_file(&token).unwrap();
-        assert_eq!(current(), r#"i2 s2 Some("t2")"#);
+        assert_eq!(current().await, r#"i2 s2 Some("t2")"#);
         assert!(!format!("{keys:?}").contains("s2"), "{keys:?}");
+    }
+
+    #[tokio::test]
+    async fn hung_key_files_leave_the_former_keys_in_effect() {
+        let folder = tempfile::tempdir().unwrap();
+        let [id, secret] = ["id", "secret"].map(|name| folder.path().join(name));
+        for path in [&id, &secret] {
+            std::fs::write(path, "former").unwrap();
+        }
+        let files = Files {
+            id: id.clone(),
+            secret,
+            token: None,
+        };
+        let keys = KeyFiles::open(files).unwrap();
+        // Reading a named pipe hangs until its writer closes it.
+        std::fs::remove_file(&id).unwrap();
+        assert!(
+            std::process::Command::new("mkfifo")
+                .arg(&id)
+                .status()
+                .unwrap()
+                .success()
+        );
+        assert_eq!(keys.get_credential().await.unwrap().key_id, "former");
+        std::fs::write(&id, "late").unwrap();
     }
 }

@@ -6,6 +6,7 @@
 )]
 
 pub mod batch_queue;
+pub mod blocking;
 pub mod clock;
 pub mod cpu;
 pub mod memory;

@@ -4,6 +4,7 @@
 //! their files for each request and certificates once per round, and neither appears in a message.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
@@ -82,12 +83,9 @@ impl Client {
     }
 
     /// Sends a request once.
-    pub(super) async fn send(&self, batch: &WriteBatch) -> Outcome {
-        let http = match &self.http {
-            Ok(http) => http,
-            Err(why) => return Outcome::Pause(why.clone()),
-        };
-        let request = match self.request(http, batch) {
+    pub(super) async fn send(self: &Arc<Self>, batch: &WriteBatch) -> Outcome {
+        let (client, copy) = (Arc::clone(self), batch.clone());
+        let request = match process::blocking::call(move || client.request(&copy)).await {
             Ok(request) => request,
             Err(why) => return Outcome::Pause(why),
         };
@@ -112,8 +110,11 @@ impl Client {
         response::read(batch.version, status, &headers, &body)
     }
 
-    /// Errors: a secret cannot be read or is not a valid header value.
-    fn request(&self, http: &reqwest::Client, batch: &WriteBatch) -> Result<reqwest::RequestBuilder, String> {
+    /// Reads the secret files.
+    ///
+    /// Errors: the client is unusable, or a secret cannot be read or is not a valid header value.
+    fn request(&self, batch: &WriteBatch) -> Result<reqwest::RequestBuilder, String> {
+        let http = self.http.as_ref()?;
         let mut headers = HeaderMap::new();
         if let Some(tenant) = &batch.stream.tenant {
             headers.insert(HeaderName::from_static(TENANT_HEADER), value(tenant.as_str())?);

@@ -175,7 +175,7 @@ impl RemoteWrite {
 
     async fn round(&self) {
         let settings = self.context.span_metrics.load_full();
-        self.configure(&settings);
+        self.configure(&settings).await;
         let targets = self.targets();
         if targets.is_empty() {
             return;
@@ -204,7 +204,7 @@ impl RemoteWrite {
     }
 
     /// Starts, reconfigures and stops receivers to match the settings.
-    fn configure(&self, settings: &SpanMetricsSettings) {
+    async fn configure(&self, settings: &SpanMetricsSettings) {
         let of_all = settings.remote_write.iter().map(|one| (None, one));
         let of_tenants = settings.tenants.iter().flat_map(|(name, tenant)| {
             let tenant_id = TenantId::new(name).ok();
@@ -215,8 +215,7 @@ impl RemoteWrite {
             .chain(of_tenants)
             .map(|(tenant, one)| ((tenant, one.label().to_owned()), one))
             .collect();
-        let mut targets = self.targets.lock();
-        targets.retain(|key, running| {
+        self.targets.lock().retain(|key, running| {
             let is_wanted = wanted.contains_key(key);
             if !is_wanted {
                 running.stop.cancel();
@@ -225,19 +224,17 @@ impl RemoteWrite {
             is_wanted
         });
         for (key, one) in wanted {
-            if let Some(running) = targets.get(&key) {
-                running.target.configure(one, RESPONSE_TIMEOUT);
+            let (one, clock) = (one.clone(), Arc::clone(&self.context.clock));
+            let known = self.targets.lock().get(&key).map(|running| Arc::clone(&running.target));
+            if let Some(target) = known {
+                process::blocking::call(move || target.configure(&one, RESPONSE_TIMEOUT)).await;
                 continue;
             }
-            let target = Arc::new(Target::new(
-                one.clone(),
-                Arc::clone(&self.context.clock),
-                RESPONSE_TIMEOUT,
-            ));
+            let target = Arc::new(process::blocking::call(move || Target::new(one, clock, RESPONSE_TIMEOUT)).await);
             let stop = CancellationToken::new();
             // Ends with its token; an in-flight request is sent again by `finish`.
             tokio::spawn(Arc::clone(&target).run(stop.clone()));
-            targets.insert(key, Running { target, stop });
+            self.targets.lock().insert(key, Running { target, stop });
         }
     }
 

@@ -50,9 +50,12 @@ impl Target {
         }
     }
 
-    /// Applies changed settings and keeps the queued requests.
+    /// Applies changed settings and certificates, and keeps the queued requests. Reads files, as [`Target::new`] does.
     pub(super) fn configure(&self, settings: &RemoteWriteSettings, timeout: Duration) {
         if self.client.load().settings() == settings {
+            if let Some(renewed) = self.client.load().renewed() {
+                self.client.store(Arc::new(renewed));
+            }
             return;
         }
         self.queue.lock().reset_receiver_state(version(settings));
@@ -69,9 +72,6 @@ impl Target {
 
     /// Queues the series of a round. CPU-bound: milliseconds for ten thousand series.
     pub(super) fn add(&self, at_ms: u64, interval: Duration, tenants: &[TenantSeries<'_>]) {
-        if let Some(renewed) = self.client.load().renewed() {
-            self.client.store(Arc::new(renewed));
-        }
         let now = self.now();
         let plan = self.queue.lock().plan(now);
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);

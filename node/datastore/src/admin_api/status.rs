@@ -175,7 +175,7 @@ impl Admin {
 
     /// The disk usage of this node, and of those `others` that answer.
     async fn disk_usages(&self, view: &RingView, others: Vec<NodeId>) -> BTreeMap<NodeId, DiskUsage> {
-        let mut usages = BTreeMap::from([(self.me(), self.shards.disk_usage())]);
+        let mut usages = BTreeMap::from([(self.me(), self.shards.disk_usage().await)]);
         if let Some(peers) = &self.peers
             && view.state.feature_level >= feature_level::SCALE_OUT
         {

@@ -151,7 +151,7 @@ impl PeerServiceParts {
             (PeerRequest::Copy { group, after }, Some(shards)) => {
                 self.tail(shards.tails.serve_tail(group, after, LogBound::Unconfirmed).await)
             }
-            (PeerRequest::DiskUsage, Some(shards)) => PeerResponse::DiskUsage(shards.tails.shards.disk_usage()),
+            (PeerRequest::DiskUsage, Some(shards)) => PeerResponse::DiskUsage(shards.tails.shards.disk_usage().await),
             (PeerRequest::Erasure, Some(shards)) => PeerResponse::Erasure(shards.reader.serve_erasure()),
             (PeerRequest::Behind, Some(shards)) => {
                 let lag = replica_lag::local_lag(&shards.tails.shards, self.ring.node());

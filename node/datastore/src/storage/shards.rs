@@ -22,10 +22,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::Volume;
 use catalog::GroupKey;
 use consensus::{Group, GroupId, Groups};
 use model::{BlockId, NodeId, TenantId};
 use parking_lot::{Mutex, RwLock};
+use process::blocking::LastKnown;
 use seeded_bugs::SeededBug;
 use shard::catalog_client::CatalogClient;
 use shard::flush::Flusher;
@@ -85,6 +87,7 @@ pub(crate) struct Shards {
     replicas: RwLock<BTreeMap<GroupKey, Arc<Replica>>>,
     /// Generations whose log is damaged on this disk.
     damaged: Mutex<BTreeSet<GroupKey>>,
+    volume: LastKnown<Volume>,
 }
 
 impl Shards {
@@ -93,6 +96,7 @@ impl Shards {
             shared,
             replicas: RwLock::default(),
             damaged: Mutex::default(),
+            volume: LastKnown::new(Volume::default()),
         }
     }
 
@@ -147,7 +151,9 @@ impl Shards {
             .sum()
     }
 
-    pub(crate) fn disk_usage(&self) -> DiskUsage {
+    pub(crate) async fn disk_usage(&self) -> DiskUsage {
+        let data_dir = self.shared.context.settings.node.data_dir.clone();
+        let volume = self.volume.refresh(move || process::volume(&data_dir)).await;
         let (view, me) = (self.shared.ring.ring_view(), self.shared.ring.node());
         // Log bytes that no generation needs do not count as data at risk.
         let holds_copies = view.state.map.uses(me);
@@ -155,7 +161,7 @@ impl Shards {
         DiskUsage {
             wal_bytes: if holds_copies { self.shared.wal.usage().used } else { 0 },
             uploads: u32::try_from(uploads).unwrap_or(u32::MAX),
-            volume: process::volume(&self.shared.context.settings.node.data_dir).unwrap_or_default(),
+            volume,
         }
     }
 

@@ -54,9 +54,12 @@ impl Sampling {
                 .await
                 .is_some()
         {
-            let problem = read(&self.settings)
-                .map(|new| self.strategies.store(Arc::new(new)))
-                .err();
+            let this = Arc::clone(&self);
+            let reading = process::blocking::call(move || read(&this.settings));
+            let Some(read) = stop.run_until_cancelled(reading).await else {
+                return;
+            };
+            let problem = read.map(|new| self.strategies.store(Arc::new(new))).err();
             notices.set(
                 NOTICE,
                 problem.map(|error| format!("the previous strategies stay in effect: {error:#}")),

@@ -26,6 +26,7 @@ mod mcp;
 mod metrics_api;
 mod metrics_from_spans;
 mod migration;
+mod neighbours;
 mod otlp_browsers;
 mod otlp_grpc;
 mod otlp_http;
