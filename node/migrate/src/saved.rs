@@ -52,9 +52,20 @@ pub enum Item {
 
 /// Passes the contents of `file` to `each`, until that returns false. At most `inflated_bytes_max` are decompressed.
 pub fn read(file: &mut dyn Read, inflated_bytes_max: u64, each: &mut dyn FnMut(Item) -> bool) {
+    read_until(file, inflated_bytes_max, &|| false, each);
+}
+
+/// As [`read`], and ends with a problem once `is_cancelled` returns true. It is asked for each buffer of each layer.
+pub fn read_until(
+    file: &mut dyn Read,
+    inflated_bytes_max: u64,
+    is_cancelled: &dyn Fn() -> bool,
+    each: &mut dyn FnMut(Item) -> bool,
+) {
     let inflatable = Cell::new(inflated_bytes_max);
     let mut reader = Reader {
         each,
+        is_cancelled,
         inflatable: &inflatable,
         member: String::new(),
         has_spans: false,
@@ -86,6 +97,7 @@ pub(crate) fn is_auxiliary(path: &str) -> bool {
 
 struct Reader<'a> {
     each: &'a mut dyn FnMut(Item) -> bool,
+    is_cancelled: &'a dyn Fn() -> bool,
     /// Bytes that may still be decompressed.
     inflatable: &'a Cell<u64>,
     /// The archive's member that is being read, as a prefix of messages.
@@ -99,7 +111,8 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn layer(&mut self, input: &mut dyn Read, depth: u32) -> Result<()> {
         ensure!(depth <= LAYERS_MAX, "archives are nested more than {LAYERS_MAX} deep");
-        let mut head = Vec::new();
+        let (mut head, is_cancelled) = (Vec::new(), self.is_cancelled);
+        let input = &mut Cancellable { input, is_cancelled };
         (&mut *input).take(SIGNATURE_BYTES).read_to_end(&mut head)?;
         let mut input = BufReader::with_capacity(BUFFER_BYTES, head.as_slice().chain(input));
         if let Some((_, name)) = UNSUPPORTED.iter().find(|(signature, _)| head.starts_with(signature)) {
@@ -208,6 +221,20 @@ impl Reader<'_> {
         self.is_stopped = self.is_stopped || !(self.each)(item);
         ensure!(!self.is_stopped, "stopped");
         Ok(())
+    }
+}
+
+struct Cancellable<'a> {
+    input: &'a mut dyn Read,
+    is_cancelled: &'a dyn Fn() -> bool,
+}
+
+impl Read for Cancellable<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if (self.is_cancelled)() {
+            return Err(io::Error::other("reading was cancelled"));
+        }
+        self.input.read(buffer)
     }
 }
 

@@ -123,6 +123,8 @@ pub struct Api {
     pub(crate) admin: Option<Arc<dyn AdminService>>,
     /// Held while a posted file is read and converted.
     file_turn: Arc<tokio::sync::Semaphore>,
+    /// Converts posted files, which may take seconds.
+    file_pool: CpuPool,
 }
 
 impl std::fmt::Debug for Api {
@@ -147,6 +149,7 @@ impl Api {
             metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
             readiness,
+            file_pool: cpu.with_own_limit(1),
             encoding_pool: cpu.with_own_limit(half),
             cpu,
             queue: query_queue::QueryQueue::new(

@@ -50,6 +50,8 @@ use telemetry::metrics::Metrics;
 /// Bodies up to this size (about 0.5 ms of gzip on one core) are inflated inline; larger bodies are worth the handoff
 /// to the CPU pool.
 const INLINE_BYTES_MAX: usize = 128 << 10;
+/// A small body that inflates to more than this starts again on the CPU pool: it may hold a hundred times its size.
+const INLINE_INFLATED_BYTES_MAX: usize = 1 << 20;
 
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -260,20 +262,32 @@ impl Receiver {
             return Ok((message, String::new()));
         }
         let limits = self.inflate_limits;
-        let work = move |body: Bytes| -> Result<(Bytes, String), wire::Error> {
-            let message = inflate(encoding, body, &limits)?;
-            match format {
-                BodyFormat::Protobuf => Ok((message, String::new())),
-                BodyFormat::Json => wire::json::export(&message).map(|request| (request.message.into(), request.note)),
-            }
-        };
-        let message = if body.len() <= INLINE_BYTES_MAX {
-            work(body)
-        } else {
-            self.cpu.run(move || work(body)).await?
+        let message = match decode_inline(encoding, format, &body, limits) {
+            Some(message) => message,
+            None => self.cpu.run(move || decode(encoding, format, body, &limits)).await?,
         };
         message.map_err(refuse)
     }
+}
+
+/// A request as protobuf, and warnings about its format.
+type Decoded = Result<(Bytes, String), wire::Error>;
+
+fn decode(encoding: Encoding, format: BodyFormat, body: Bytes, limits: &InflateLimits) -> Decoded {
+    let message = inflate(encoding, body, limits)?;
+    match format {
+        BodyFormat::Protobuf => Ok((message, String::new())),
+        BodyFormat::Json => wire::json::export(&message).map(|request| (request.message.into(), request.note)),
+    }
+}
+
+/// `None` if the body is too much work for an I/O thread.
+fn decode_inline(encoding: Encoding, format: BodyFormat, body: &Bytes, limits: InflateLimits) -> Option<Decoded> {
+    let bytes_max = limits.bytes_max.min(INLINE_INFLATED_BYTES_MAX);
+    let small = InflateLimits { bytes_max, ..limits };
+    let decoded = (body.len() <= INLINE_BYTES_MAX).then(|| decode(encoding, format, body.clone(), &small));
+    // Any error may be due to the lower limit.
+    decoded.filter(Result::is_ok)
 }
 
 fn respond<B: From<Bytes>>(status: StatusCode, content_type: &'static str, body: String) -> Response<B> {
@@ -298,4 +312,25 @@ fn refuse(error: wire::Error) -> ApiError {
         error => return error.into(),
     };
     ApiError::new(Kind::TooLarge, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_body_that_inflates_to_megabytes_is_left_to_the_cpu_pool() {
+        let limits = InflateLimits {
+            ratio_max: usize::MAX,
+            ..InflateLimits::default()
+        };
+        let is_inline = |bytes: usize| {
+            let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            std::io::Write::write_all(&mut gzip, &vec![0; bytes]).unwrap();
+            let body = Bytes::from(gzip.finish().unwrap());
+            assert!(decode(Encoding::Gzip, BodyFormat::Protobuf, body.clone(), &limits).is_ok());
+            decode_inline(Encoding::Gzip, BodyFormat::Protobuf, &body, limits).is_some()
+        };
+        assert!(is_inline(INLINE_INFLATED_BYTES_MAX) && !is_inline(INLINE_INFLATED_BYTES_MAX + 1));
+    }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 use backend::api_error::{ApiError, Kind};
 
@@ -66,7 +67,18 @@ impl CpuPool {
         Self::on(self.threads.clone(), at_once)
     }
 
-    /// Runs `work` and waits for it.
+    /// As [`CpuPool::run`], for work that may take seconds: the token is cancelled when the caller stops waiting, because
+    /// its client has left or its deadline has passed. The work must check it often.
+    pub async fn run_cancellable<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&CancellationToken) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let abandoned = CancellationToken::new();
+        let _on_drop = abandoned.clone().drop_guard();
+        self.run(move || work(&abandoned)).await
+    }
+
+    /// Runs `work` and waits for it. The work must be linear in an input of bounded size.
     ///
     /// Cancel safety: a job that has started runs to its end, and its result is dropped.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
@@ -106,5 +118,19 @@ mod tests {
         let of_queries = runtime.block_on(runtime.spawn_blocking(nested)).unwrap();
         let nicer = of_queries - niceness();
         assert!(nicer == NICENESS || of_queries == NICENESS_MAX, "{nicer}");
+    }
+
+    #[tokio::test]
+    async fn work_whose_caller_has_left_gives_its_thread_back() {
+        let (pool, (begin, has_begun)) = (CpuPool::new(1), tokio::sync::oneshot::channel());
+        let endless = pool.run_cancellable(|abandoned| {
+            begin.send(()).unwrap();
+            futures::executor::block_on(abandoned.cancelled());
+        });
+        tokio::select! {
+            _ = endless => panic!("the work ended by itself"),
+            _ = has_begun => {}
+        }
+        assert_eq!(pool.run(|| 7).await.unwrap(), 7);
     }
 }

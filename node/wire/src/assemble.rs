@@ -37,7 +37,7 @@ pub struct TraceAssembler {
     bytes_max: usize,
     bytes: usize,
     resources: Vec<ResourceGroup>,
-    known_resources: BTreeMap<OwnedBlob, usize>,
+    known_resources: BTreeMap<GroupKey, usize>,
     seen_hashes: BTreeSet<u128>,
     span_count: usize,
     duplicate_count: usize,
@@ -53,12 +53,34 @@ enum Purpose {
 }
 
 type OwnedBlob = (Option<Vec<u8>>, Vec<u8>);
+/// Whether a resource or scope has a message, and the hash of its contents.
+type GroupKey = (bool, u128);
+
+/// A resource or scope with its hash. A megabyte of resource may have thousands of small spans, so a caller that hashes
+/// it once, and not for each span, does work that is linear in the trace's size.
+#[derive(Debug, Clone, Copy)]
+pub struct HashedBlob<'a> {
+    blob: Blob<'a>,
+    hash: u128,
+}
+
+impl<'a> HashedBlob<'a> {
+    pub fn new(blob: Blob<'a>) -> Self {
+        let seed = XxHash3_64::oneshot(blob.schema_url);
+        let hash = XxHash3_128::oneshot_with_seed(seed, blob.message.unwrap_or_default());
+        Self { blob, hash }
+    }
+
+    fn key(&self) -> GroupKey {
+        (self.blob.message.is_some(), self.hash)
+    }
+}
 
 #[derive(Debug)]
 struct ResourceGroup {
     blob: OwnedBlob,
     scopes: Vec<ScopeGroup>,
-    known_scopes: BTreeMap<OwnedBlob, usize>,
+    known_scopes: BTreeMap<GroupKey, usize>,
 }
 
 #[derive(Debug)]
@@ -113,6 +135,16 @@ impl TraceAssembler {
     ///
     /// Errors: the span is not protobuf, which ingest would have refused.
     pub fn push(&mut self, resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<(), Malformed> {
+        self.push_hashed(HashedBlob::new(resource), HashedBlob::new(scope), span)
+    }
+
+    /// As [`TraceAssembler::push`]; it reads a resource or scope only when that is new to the trace.
+    pub fn push_hashed(
+        &mut self,
+        mut resource: HashedBlob<'_>,
+        mut scope: HashedBlob<'_>,
+        span: &[u8],
+    ) -> Result<(), Malformed> {
         let Identity {
             hash,
             has_status,
@@ -122,23 +154,26 @@ impl TraceAssembler {
             self.duplicate_count += 1;
             return Ok(());
         }
-        let (mut resource, mut scope) = (owned(resource), owned(scope));
         let mut missing_status: &[u8] = &[];
         let mut span = Cow::Borrowed(span);
         if self.purpose == Purpose::Response {
             if has_invalid_ids {
                 span = Cow::Owned(without_invalid_ids(&span)?);
             }
-            resource.0.get_or_insert_default();
-            scope.0.get_or_insert_default();
+            resource.blob.message.get_or_insert_default();
+            scope.blob.message.get_or_insert_default();
             missing_status = if has_status { &[] } else { &UNSET_STATUS };
         }
-        let index = self.known_resources.get(&resource).copied();
-        let scope_index = index.and_then(|index| self.resources[index].known_scopes.get(&scope).copied());
+        let index = self.known_resources.get(&resource.key()).copied();
+        let scope_index = index.and_then(|index| self.resources[index].known_scopes.get(&scope.key()).copied());
         let length = span.len() + missing_status.len();
         let mut cost = 1 + varint_len(length as u64) + length;
-        cost += if index.is_none() { group_bytes(&resource) } else { 0 };
-        cost += if scope_index.is_none() { group_bytes(&scope) } else { 0 };
+        cost += if index.is_none() { group_bytes(resource.blob) } else { 0 };
+        cost += if scope_index.is_none() {
+            group_bytes(scope.blob)
+        } else {
+            0
+        };
         self.truncated |= self.bytes + cost > self.bytes_max;
         if self.truncated {
             return Ok(());
@@ -182,11 +217,11 @@ impl TraceAssembler {
         }
     }
 
-    fn add_resource(&mut self, blob: OwnedBlob) -> usize {
+    fn add_resource(&mut self, owner: HashedBlob<'_>) -> usize {
         let index = self.resources.len();
-        self.known_resources.insert(blob.clone(), index);
+        self.known_resources.insert(owner.key(), index);
         self.resources.push(ResourceGroup {
-            blob,
+            blob: owned(owner.blob),
             scopes: Vec::new(),
             known_scopes: BTreeMap::new(),
         });
@@ -195,11 +230,11 @@ impl TraceAssembler {
 }
 
 impl ResourceGroup {
-    fn add_scope(&mut self, blob: OwnedBlob) -> usize {
+    fn add_scope(&mut self, owner: HashedBlob<'_>) -> usize {
         let index = self.scopes.len();
-        self.known_scopes.insert(blob.clone(), index);
+        self.known_scopes.insert(owner.key(), index);
         self.scopes.push(ScopeGroup {
-            blob,
+            blob: owned(owner.blob),
             spans: Vec::new(),
         });
         index
@@ -210,8 +245,8 @@ fn owned(blob: Blob<'_>) -> OwnedBlob {
     (blob.message.map(<[u8]>::to_vec), blob.schema_url.to_vec())
 }
 
-fn group_bytes((message, schema_url): &OwnedBlob) -> usize {
-    3 * PREFIX_BYTES_MAX + message.as_ref().map_or(0, Vec::len) + schema_url.len()
+fn group_bytes(blob: Blob<'_>) -> usize {
+    3 * PREFIX_BYTES_MAX + blob.message.map_or(0, <[u8]>::len) + blob.schema_url.len()
 }
 
 /// Writes a group: the resource or scope in field 1, then the members, then the schema url in field 3.
@@ -237,12 +272,11 @@ struct Identity {
 ///
 /// Trace id, span id, kind and start are part of the content. The order of fields and explicitly encoded zeros are not:
 /// a span that was rebuilt from a block's columns equals the original encoding that is still in a head.
-fn identity(resource: Blob<'_>, scope: Blob<'_>, span: &[u8]) -> Result<Identity, Malformed> {
-    let mut key = Vec::with_capacity(40);
-    for blob in [resource, scope] {
-        let seed = if blob.message.is_some() { 1 } else { 0 };
-        key.extend_from_slice(&XxHash3_64::oneshot_with_seed(seed, blob.message.unwrap_or_default()).to_le_bytes());
-        key.extend_from_slice(&XxHash3_64::oneshot(blob.schema_url).to_le_bytes());
+fn identity(resource: HashedBlob<'_>, scope: HashedBlob<'_>, span: &[u8]) -> Result<Identity, Malformed> {
+    let mut key = Vec::with_capacity(50);
+    for (has_message, hash) in [resource.key(), scope.key()] {
+        key.push(has_message.into());
+        key.extend_from_slice(&hash.to_le_bytes());
     }
     let (mut content, mut has_status, mut has_invalid_ids) = (0u128, false, false);
     let mut fields = Fields::new(span);

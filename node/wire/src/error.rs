@@ -35,6 +35,14 @@ pub enum Error {
         /// The accepted ratio.
         ratio: usize,
     },
+    /// The request's resources and scopes are too large to be copied for each shard that has spans of them.
+    #[error(
+        "the request's resources and scopes exceed {limit} bytes when repeated for each shard: send smaller batches"
+    )]
+    Repeated {
+        /// The accepted size.
+        limit: usize,
+    },
     /// The compressed stream is broken.
     #[error("cannot decompress {encoding} body")]
     Decompress {
@@ -148,7 +156,7 @@ impl Error {
     pub fn kind(&self) -> Kind {
         match self {
             Self::UnknownEncoding(_) => Kind::UnknownEncoding,
-            Self::BodyTooLarge { .. } | Self::Bomb { .. } => Kind::TooLarge,
+            Self::BodyTooLarge { .. } | Self::Repeated { .. } | Self::Bomb { .. } => Kind::TooLarge,
             Self::Decompress { .. } | Self::TrailingBytes { .. } | Self::Otlp { .. } | Self::Json { .. } => {
                 Kind::Rejected
             }

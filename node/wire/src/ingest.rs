@@ -12,7 +12,7 @@
 //! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`server`).
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::otlp::{self, Fault, Owner, SpanView, Visit};
 use model::proto::Malformed;
@@ -85,6 +85,7 @@ pub struct Routed {
 /// Blocking CPU work of about 0.3 µs per span: callers run it on their CPU pool.
 ///
 /// Errors: [`Error::Otlp`] when anything in the body is malformed; then none of it was accepted.
+/// [`Error::Repeated`] when its sub-batches would be too large together.
 ///
 /// ```
 /// use model::{ShardId, TenantId};
@@ -143,8 +144,17 @@ pub fn scan<'a>(
         assigned.map_err(|source| Error::Otlp { position: 0, source })?;
     }
     scan.runs.sort_by_key(|run| (run.shard, run.part, run.trace_id));
+    if scan.repeats_more_than(REPEATED_BYTES_MAX) {
+        return Err(Error::Repeated {
+            limit: REPEATED_BYTES_MAX,
+        });
+    }
     Ok(scan)
 }
+
+/// Maximum bytes of resources and scopes in all sub-batches of one request. Each sub-batch has its own copies, so large
+/// resources with a small span in every shard would multiply the request by the number of shards.
+const REPEATED_BYTES_MAX: usize = 256 << 20;
 
 /// Maximum number of distinct resources in one request, and also of distinct scopes. Real requests have tens; without a
 /// bound, a request of tiny resources would grow tenfold in memory.
@@ -410,6 +420,30 @@ impl<'a> Scan<'a> {
             cut: self.outcome.cut,
             repaired: self.outcome.repaired,
         }
+    }
+
+    /// Whether the sub-batches would hold more than `bytes_max` of resources and scopes.
+    fn repeats_more_than(&self, bytes_max: usize) -> bool {
+        let sub_batches = || self.runs.chunk_by(|a, b| (a.shard, a.part) == (b.shard, b.part));
+        let sizes = [self.resources.sizes(), self.scopes.sizes()];
+        // Nearly every request is within the limit even if each sub-batch holds everything.
+        if sizes
+            .iter()
+            .flatten()
+            .sum::<usize>()
+            .saturating_mul(sub_batches().count())
+            <= bytes_max
+        {
+            return false;
+        }
+        let bytes = sub_batches().map(|runs| {
+            let rows = runs.iter().flat_map(|run| rows_of(&self.rows, run));
+            let used: BTreeSet<(usize, u32)> = rows.flat_map(|row| [(0, row.resource), (1, row.scope)]).collect();
+            used.into_iter()
+                .map(|(kind, at)| sizes[kind][at as usize])
+                .sum::<usize>()
+        });
+        bytes.sum::<usize>() > bytes_max
     }
 
     /// Rejects the spans accepted since `start`, because their resource or scope is rejected.

@@ -2,13 +2,18 @@
 //!
 //! The functions are pure and their cost grows with the trace, so [`super::trace_lookup`] runs them on query threads.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
+
+use model::proto::Malformed;
+use model::table::Interner;
 use model::tree::{Node, ShownAs, distinct_ids};
 use model::{SpanTable, TraceId};
 use prost::Message as _;
 use query::budget::Budget;
 use search::chunk::TableChunk;
-use wire::assemble::{AssembledTrace, TraceAssembler};
+use wire::assemble::{AssembledTrace, HashedBlob, TraceAssembler};
 use wire::frame::Blob;
 use wire::tempopb::Trace;
 
@@ -85,21 +90,33 @@ fn push_table(
     };
     // Sorted, so that the output does not depend on the order in which the spans were found.
     rows.sort_by_key(|row| (spans.start_unix_nanos()[*row as usize], spans.span_id()[*row as usize]));
-    let malformed = |error: model::proto::Malformed| ApiError::new(Kind::Internal, error.to_string());
-    let mut span = Vec::new();
+    let malformed = |error: Malformed| ApiError::new(Kind::Internal, error.to_string());
+    let (mut span, mut resources, mut scopes) = (Vec::new(), HashMap::new(), HashMap::new());
     for row in &rows {
         let at = *row as usize;
-        let owner = |blob| model::table::read_owner(blob).map_err(malformed);
-        let (message, schema_url) = owner(spans.resources().get(spans.resource()[at]))?;
-        let resource = Blob { message, schema_url };
-        let (message, schema_url) = owner(spans.scopes().get(spans.scope()[at]))?;
-        let scope = Blob { message, schema_url };
+        let resource = hashed_owner(spans.resources(), spans.resource()[at], &mut resources).map_err(malformed)?;
+        let scope = hashed_owner(spans.scopes(), spans.scope()[at], &mut scopes).map_err(malformed)?;
         span.clear();
         match shown.binary_search_by_key(row, |shown| shown.row) {
             Ok(found) => spans.write_span_as(&shown[found], &mut span),
             Err(_) => spans.write_span(*row, &mut span),
         }
-        into.push(resource, scope, &span).map_err(malformed)?;
+        into.push_hashed(resource, scope, &span).map_err(malformed)?;
     }
     Ok(rows.len() < spans.len())
+}
+
+/// A resource or scope by its number. It may be large and have many spans, so it is hashed once.
+fn hashed_owner<'a>(
+    owners: &'a Interner,
+    number: u32,
+    known: &mut HashMap<u32, HashedBlob<'a>>,
+) -> Result<HashedBlob<'a>, Malformed> {
+    if let Some(owner) = known.get(&number) {
+        return Ok(*owner);
+    }
+    let (message, schema_url) = model::table::read_owner(owners.get(number))?;
+    Ok(*known
+        .entry(number)
+        .or_insert(HashedBlob::new(Blob { message, schema_url })))
 }

@@ -131,7 +131,9 @@ impl Resource {
         let before = chunk.len();
         let read = field(&table::OTLP_SPAN, 2, &mut chunk, scanner, reader);
         self.held_bytes += chunk.len() - before;
-        self.last().list.push(chunk);
+        if !chunk.is_empty() {
+            self.last().list.push(chunk);
+        }
         read?;
         self.limit(scanner, reader)
     }
@@ -152,13 +154,23 @@ impl Resource {
 
     /// Passes the held spans on. The last scope stays, because more of its spans may follow.
     fn flush(&mut self, reader: &mut Reader<'_>) -> Result<()> {
+        let (resource, mut scopes) = (self.group.fields.as_slice(), Vec::new());
+        let mut pass_on = |scopes: Vec<u8>| {
+            let mut message = Vec::new();
+            write_bytes(&mut message, 1, &[resource, &scopes].concat());
+            reader.spans(message)
+        };
         for scope in &mut self.group.list {
             for chunk in std::mem::take(&mut scope.list) {
-                let (mut resource, mut message) = (self.group.fields.clone(), Vec::new());
-                write_bytes(&mut resource, 2, &[scope.fields.as_slice(), &chunk].concat());
-                write_bytes(&mut message, 1, &resource);
-                reader.spans(message)?;
+                write_bytes(&mut scopes, 2, &[scope.fields.as_slice(), &chunk].concat());
+                // Each message repeats the resource. With as many bytes of scopes, the copies at most double the output.
+                if scopes.len() >= CHUNK_BYTES.max(resource.len()) {
+                    pass_on(std::mem::take(&mut scopes))?;
+                }
             }
+        }
+        if !scopes.is_empty() {
+            pass_on(scopes)?;
         }
         self.group.list.drain(..self.group.list.len().saturating_sub(1));
         (self.held_bytes, self.is_flushed) = (0, true);

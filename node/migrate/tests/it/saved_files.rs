@@ -377,3 +377,33 @@ fn saved_file() {
         texts.chain(archives).collect()
     });
 }
+
+#[test]
+fn a_large_resource_is_not_repeated_for_each_scope() {
+    let span = r#"{"traceId":"0af7651916cd43dd8448eb211c80319c","spanId":"b7ad6b7169203331"}"#;
+    let scopes = [format!(r#"{{"spans":[{span}]}}"#), r#"{"spans":[null]}"#.to_owned()].join(",");
+    let file = format!(
+        r#"{{"resourceSpans":[{{"resource":{{"attributes":[{{"key":"k","value":{{"stringValue":"{}"}}}}]}},"scopeSpans":[{}]}}]}}"#,
+        "x".repeat(1 << 20),
+        vec![scopes; 200].join(",")
+    );
+    let mut messages = Vec::new();
+    read(&mut file.as_bytes(), 0, &mut |item| {
+        let Item::Spans(message) = item else { panic!("{item:?}") };
+        messages.push(otlp::spans(&message).count());
+        true
+    });
+    assert_eq!(messages, [200]);
+}
+
+#[test]
+fn a_cancelled_read_stops_within_a_compressed_file() {
+    let file = zstd::encode_all(&vec![b' '; 8 << 20][..], 1).unwrap();
+    let (asked, mut items) = (Cell::new(0), Vec::new());
+    let is_cancelled = || asked.replace(asked.get() + 1) >= 20;
+    migrate::saved::read_until(&mut file.as_slice(), u64::MAX, &is_cancelled, &mut |item| {
+        items.push(item);
+        true
+    });
+    assert_eq!(items, [Item::Problem("reading was cancelled".to_owned())]);
+}

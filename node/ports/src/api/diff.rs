@@ -83,7 +83,7 @@ impl Api {
             .cpu
             .run(move || {
                 let decode = |bytes: bytes::Bytes| Trace::decode(bytes).map_err(|error| unreadable(&error));
-                document(&decode(base)?, &decode(compared)?, format).map_err(|error| unreadable(&error))
+                document(&decode(base)?, &decode(compared)?, format)
             })
             .await??;
         Ok(EncodedAnswer::json(body))

@@ -128,8 +128,11 @@ impl Pruning {
         // A running span has no duration to sum up.
         let has_end = |at: usize| spans[at].end_time_unix_nano != 0 || spans[at].start_time_unix_nano == 0;
         let leaves = (0..spans.len()).filter(|at| tree.children[*at].is_empty() && has_end(*at));
+        // Names are numbered, so that a parent's long name is not hashed again for each of its children.
+        let mut numbers = HashMap::new();
+        let names = Vec::from_iter((0..spans.len()).map(|at| *numbers.entry(&spans[at].name).or_insert(at)));
         let leaves = group_by_key(leaves, |at| {
-            let parent = tree.parent[at].map(|parent| spans[parent].name.as_str());
+            let parent = tree.parent[at].map(|parent| names[parent]);
             (parent, group_key(spans[at]), self.values(spans[at]))
         });
         let mut level: Vec<usize> = Vec::new();

@@ -1,7 +1,8 @@
 //! `POST /api/file`: converts a file of saved traces for the web UI, and stores nothing.
 //!
 //! The response is `{"traces":[…]}`, each as `trace` of `/api/v2/traces`; with the status `PARTIAL` and a message if a part
-//! of the file was left out. A node works on one file at a time, which bounds the memory.
+//! of the file was left out. A node works on one file at a time, which bounds the memory, and on a thread that
+//! no answer waits for. The work ends when the client leaves.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use migrate::saved::{self, Item};
 use model::proto::Malformed;
 use model::{ShardId, TenantId, otlp};
 use prost::Message as _;
-use wire::assemble::{TraceAssembler, separate_shared_ids};
+use tokio_util::sync::CancellationToken;
+use wire::assemble::{HashedBlob, TraceAssembler, separate_shared_ids};
 use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, scan};
 use wire::tempopb::{self, Trace};
@@ -25,12 +27,14 @@ use net::small_body::read_bounded;
 
 const FILE_BYTES_MAX: usize = 16 << 20;
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
+const CONVERSION_TIME_MAX: Duration = Duration::from_secs(30);
 const INFLATED_BYTES_MAX: u64 = 64 << 20;
 /// The default of `trace_bytes_max`, so that a file with any stored trace opens.
 const OTLP_BYTES_MAX: usize = 10 << 20;
 const TRACES_MAX: usize = 1_000;
 const PROBLEMS_SHOWN: usize = 3;
 const TOO_MUCH: &str = "only the first 1,000 traces and 10 MiB of spans are shown: `vivace import file` takes all";
+const TOO_SLOW: &str = "the file was not converted within 30 s: `vivace import file` has no time limit";
 
 impl Api {
     pub(super) async fn trace_file(&self, body: Received) -> Result<EncodedAnswer, ApiError> {
@@ -38,24 +42,36 @@ impl Api {
         let turn = turn.map_err(|_| ApiError::new(Kind::Throttled, "this node is busy with other files"))?;
         let file = read_bounded(body, FILE_BYTES_MAX, UPLOAD_TIME_MAX).await?;
         // The turn lasts as long as the work, even if the client leaves.
-        let (json, _turn) = self.encoding_pool.run(move || (convert(&file), turn)).await?;
+        let converting = self
+            .file_pool
+            .run_cancellable(move |abandoned| (convert(&file, abandoned), turn));
+        let converted = tokio::time::timeout(CONVERSION_TIME_MAX, converting).await;
+        let (json, _turn) = converted.map_err(|_| ApiError::new(Kind::TimedOut, TOO_SLOW))??;
         Ok(EncodedAnswer::json(json?))
     }
 }
 
-fn convert(mut file: &[u8]) -> Result<Vec<u8>, ApiError> {
+fn convert(mut file: &[u8], abandoned: &CancellationToken) -> Result<Vec<u8>, ApiError> {
     let (mut request, mut problems) = (Vec::new(), Vec::new());
-    saved::read(&mut file, INFLATED_BYTES_MAX, &mut |item| {
-        match item {
-            Item::Problem(problem) => problems.push(problem),
-            Item::Spans(spans) if request.len() + spans.len() <= OTLP_BYTES_MAX => request.extend(spans),
-            Item::Spans(_) => {
-                problems.insert(0, TOO_MUCH.to_owned());
-                return false;
+    saved::read_until(
+        &mut file,
+        INFLATED_BYTES_MAX,
+        &|| abandoned.is_cancelled(),
+        &mut |item| {
+            match item {
+                Item::Problem(problem) => problems.push(problem),
+                Item::Spans(spans) if request.len() + spans.len() <= OTLP_BYTES_MAX => request.extend(spans),
+                Item::Spans(_) => {
+                    problems.insert(0, TOO_MUCH.to_owned());
+                    return false;
+                }
             }
-        }
-        true
-    });
+            true
+        },
+    );
+    if abandoned.is_cancelled() {
+        return Err(ApiError::new(Kind::Cancelled, "nobody waits for the file"));
+    }
     let traces = assemble(&request, &mut problems)?;
     problems.truncate(PROBLEMS_SHOWN);
     let message = problems.join("; ");
@@ -95,6 +111,8 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
     let mut is_cut = false;
     for routed in scan.into_sub_batches(&tenant, BatchHash::of_request(&tenant, request)) {
         let contents = routed.sub_batch.contents()?;
+        let resources = Vec::from_iter((0..contents.resource_count()).map(|at| HashedBlob::new(contents.resource(at))));
+        let scopes = Vec::from_iter((0..contents.scope_count()).map(|at| HashedBlob::new(contents.scope(at))));
         for span in contents.spans() {
             let span = span?;
             let invalid = |error: Malformed| refuse(format!("invalid OTLP: {error}"));
@@ -110,11 +128,11 @@ fn assemble(request: &[u8], problems: &mut Vec<String>) -> Result<Vec<TraceAssem
             });
             let (trace, resource, scope) = (
                 &mut traces[place],
-                contents.resource(span.resource),
-                contents.scope(span.scope),
+                resources[span.resource as usize],
+                scopes[span.scope as usize],
             );
             let before = trace.bytes();
-            trace.push(resource, scope, span.span).map_err(invalid)?;
+            trace.push_hashed(resource, scope, span.span).map_err(invalid)?;
             bytes += trace.bytes() - before;
         }
     }

@@ -16,6 +16,8 @@ mod summary;
 use serde::Serialize;
 use wire::tempopb::Trace;
 
+use backend::api_error::{ApiError, Kind};
+use flatten::FlatTrace;
 use patch::{Patch, compare};
 use summary::Summary;
 
@@ -62,18 +64,32 @@ struct Omitted {
 }
 
 /// The document as JSON.
-pub(crate) fn document(base: &Trace, compared: &Trace, format: Format) -> serde_json::Result<Vec<u8>> {
-    let (base, compared) = (flatten::flatten(base, "base"), flatten::flatten(compared, "compare"));
-    let patch = compare(&base, &compared);
+///
+/// Errors: a trace is too deep, or its names are too long, for the number of its spans.
+pub(crate) fn document(base: &Trace, compared: &Trace, format: Format) -> Result<Vec<u8>, ApiError> {
+    let flatten = |trace, side| {
+        flatten::flatten(trace, side).ok_or_else(|| {
+            let limit = flatten::REPEATED_BYTES_MAX;
+            let message =
+                format!("the {side} trace cannot be compared: its spans' paths and names exceed {limit} bytes");
+            ApiError::new(Kind::AnswerTooLarge, message)
+        })
+    };
+    encode(&flatten(base, "base")?, &flatten(compared, "compare")?, format)
+        .map_err(|error| ApiError::new(Kind::Internal, format!("cannot compare the traces: {error}")))
+}
+
+fn encode(base: &FlatTrace, compared: &FlatTrace, format: Format) -> serde_json::Result<Vec<u8>> {
+    let patch = compare(base, compared);
     match format {
         Format::Patch => serde_json::to_vec(&patch),
-        Format::Summary => serde_json::to_vec(&Summary::of(&base, &compared, &patch)),
+        Format::Summary => serde_json::to_vec(&Summary::of(base, compared, &patch)),
         Format::Composed => {
             let bytes = serde_json::to_vec(&patch)?.len();
             let fits = bytes <= PATCH_BYTES_MAX;
             serde_json::to_vec(&Composed {
                 version: "trace-summary-v0-composed",
-                summary: Summary::of(&base, &compared, &patch),
+                summary: Summary::of(base, compared, &patch),
                 patch: fits.then_some(patch),
                 patch_omitted: (!fits).then_some(Omitted {
                     bytes,

@@ -217,6 +217,12 @@ impl<'a> SharedTable<'a> {
         index
     }
 
+    /// The bytes of each blob.
+    pub(crate) fn sizes(&self) -> Vec<usize> {
+        let size = |blob: &SharedBlob<'_>| blob.message.as_deref().map_or(0, <[u8]>::len) + blob.schema_url.len();
+        self.blobs.iter().map(size).collect()
+    }
+
     fn get(&self, index: u32) -> Blob<'_> {
         match self.blobs.get(index as usize) {
             Some(SharedBlob { message, schema_url }) => Blob {

@@ -13,6 +13,10 @@ use wire::tempopb::trace::v1::Span;
 use super::Warning;
 use crate::api::answer::llm::hex;
 
+/// Maximum bytes of a trace's paths and identities. Each span repeats its service, its parent's name and the path from
+/// the root, so a chain of 50,000 small spans would take 10 GB.
+pub(super) const REPEATED_BYTES_MAX: usize = 32 << 20;
+
 /// The key that matches spans across two traces, whose span ids always differ.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Identity {
@@ -60,8 +64,8 @@ impl FlatTrace {
     }
 }
 
-/// `side` names the trace in warnings.
-pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
+/// `side` names the trace in warnings. `None` if the trace exceeds [`REPEATED_BYTES_MAX`].
+pub(super) fn flatten(trace: &Trace, side: &str) -> Option<FlatTrace> {
     let mut spans: Vec<(&str, &Span)> = Vec::new();
     for resource in &trace.resource_spans {
         let attributes = resource.resource.iter().flat_map(|resource| &resource.attributes);
@@ -100,7 +104,8 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
         warnings: warnings(&spans, side, duplicates),
     };
     let mut seen = vec![false; spans.len()];
-    let mut top = 0;
+    let (mut top, mut bytes_left) = (0, REPEATED_BYTES_MAX);
+    let identity_bytes = |at: usize| spans[at].0.len() + spans[at].1.name.len();
     let roots = (0..spans.len()).filter(|at| parents[*at].is_none());
     // Spans in a cycle have no root and come last.
     for root in roots.chain(0..spans.len()) {
@@ -114,6 +119,8 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
                 continue;
             }
             let below: Vec<usize> = children[at].iter().copied().filter(|child| !seen[*child]).collect();
+            let paths = below.len() * (path.len() + 1) * size_of::<usize>();
+            bytes_left = bytes_left.checked_sub(paths + identity_bytes(at) + parents[at].map_or(0, identity_bytes))?;
             for (number, child) in below.into_iter().enumerate().rev() {
                 stack.push((child, [&path[..], &[number]].concat()));
             }
@@ -121,7 +128,7 @@ pub(super) fn flatten(trace: &Trace, side: &str) -> FlatTrace {
             flat.spans.push(flat_span(spans[at], parent, path));
         }
     }
-    flat
+    Some(flat)
 }
 
 fn warnings(spans: &[(&str, &Span)], side: &str, duplicates: usize) -> Vec<Warning> {

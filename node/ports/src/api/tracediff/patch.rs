@@ -211,20 +211,22 @@ pub(super) fn compare(base: &FlatTrace, compared: &FlatTrace) -> Patch {
 
 /// For each span of `compared`, the index of its match in `base`.
 fn pair_up(base: &FlatTrace, compared: &FlatTrace) -> Vec<Option<usize>> {
-    let mut by_identity: HashMap<&Identity, Vec<usize>> = HashMap::new();
-    for (at, span) in base.spans.iter().enumerate() {
-        by_identity.entry(&span.identity).or_default().push(at);
+    // A span is listed under its identity alone, and with its parent's. Each list is a stack, with its first span on top.
+    let mut candidates: HashMap<(&Identity, Option<&Identity>), Vec<usize>> = HashMap::new();
+    for (at, span) in base.spans.iter().enumerate().rev() {
+        for parent in span.parent.iter().map(Some).chain([None]) {
+            candidates.entry((&span.identity, parent)).or_default().push(at);
+        }
     }
-    let pair = |span: &FlatSpan| {
-        let candidates = by_identity.get_mut(&span.identity)?;
-        let same_parent = |at: &usize| span.parent.is_some() && base.spans[*at].parent == span.parent;
-        let chosen = candidates
-            .iter()
-            .position(same_parent)
-            .or((!candidates.is_empty()).then_some(0))?;
-        Some(candidates.remove(chosen))
+    let mut is_matched = vec![false; base.spans.len()];
+    let mut take = |key| {
+        let listed = candidates.get_mut(&key)?;
+        std::iter::from_fn(|| listed.pop()).find(|at| !std::mem::replace(&mut is_matched[*at], true))
     };
-    compared.spans.iter().map(pair).collect()
+    let spans = compared.spans.iter();
+    spans
+        .map(|span| take((&span.identity, span.parent.as_ref())).or_else(|| take((&span.identity, None))))
+        .collect()
 }
 
 fn added(span: &FlatSpan) -> UnmatchedSpan {

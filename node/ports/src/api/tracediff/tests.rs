@@ -232,3 +232,22 @@ fn malformed_traces_get_warnings() {
     assert!(ids("GET /v2/users/{id}").is_empty());
     assert_eq!(Format::from_word("x"), None);
 }
+
+#[test]
+fn traces_whose_paths_or_names_repeat_beyond_the_limit_are_refused() {
+    let shaped = |spans: u32, root: &str, parent_of: fn(u32) -> u32| {
+        let spans = (1..=spans).map(|id| Span {
+            span_id: id.to_le_bytes().to_vec(),
+            parent_span_id: parent_of(id).to_le_bytes().to_vec(),
+            ..span(1, 0, if id == 1 { root } else { "" }, 0, 1)
+        });
+        let trace = trace(&[("", spans.collect())]);
+        document(&trace, &trace, Format::Summary)
+            .map(drop)
+            .map_err(|error| error.kind)
+    };
+    let chain = |depth| shaped(depth, "", |id| id - 1);
+    assert_eq!([2_895, 2_896].map(chain), [Ok(()), Err(Kind::AnswerTooLarge)]);
+    let below_long_name = |spans| shaped(spans, &"n".repeat(1 << 20), |id| u32::from(id > 1));
+    assert_eq!([3, 32].map(below_long_name), [Ok(()), Err(Kind::AnswerTooLarge)]);
+}

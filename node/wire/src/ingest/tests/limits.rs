@@ -486,3 +486,29 @@ fn resources_in_pieces_are_limited() {
         assert_eq!(scan(&body, &IngestLimits::default(), one_shard).is_ok(), accepted);
     }
 }
+
+#[test]
+fn resources_repeated_for_shards_are_limited() {
+    use model::proto::write_bytes;
+    // Half a MiB of resource with a span in each of `shards`, and a small one with a span in each of 1,000 others.
+    let request = |shards: u16| {
+        let mut body = Vec::new();
+        for (url_bytes, traces) in [((1 << 19) - 1, 1..=shards), (0, 2_001..=3_000)] {
+            let (mut scope, mut resource) = (Vec::new(), Vec::new());
+            for trace in traces {
+                let mut span = Vec::new();
+                write_bytes(&mut span, 1, &trace.to_le_bytes().repeat(8));
+                write_bytes(&mut span, 2, &[1; 8]);
+                write_bytes(&mut scope, 2, &span);
+            }
+            write_bytes(&mut resource, 2, &scope);
+            write_bytes(&mut resource, 3, &vec![b'u'; url_bytes]);
+            write_bytes(&mut body, 1, &resource);
+        }
+        body
+    };
+    let own_shard = |trace: &TraceId| ShardId(u16::from_le_bytes([trace.0[0], trace.0[1]]).into());
+    let spans = |shards| scan(&request(shards), &IngestLimits::default(), own_shard).map(|scan| scan.span_count());
+    assert_eq!(spans(512).unwrap(), 1_512);
+    assert_eq!(spans(513).unwrap_err().kind(), Kind::TooLarge);
+}

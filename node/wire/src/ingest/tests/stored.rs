@@ -195,7 +195,7 @@ fn a_large_request_is_split_into_the_same_parts_on_every_retry() {
     assert_eq!(hashes, retry.iter().map(|part| part.header().hash).collect::<Vec<_>>());
     for (before, after) in first.iter().zip(&retry) {
         assert!(after.header().span_count < before.header().span_count);
-        let kept: std::collections::BTreeSet<_> = before
+        let kept: BTreeSet<_> = before
             .contents()
             .unwrap()
             .spans()
