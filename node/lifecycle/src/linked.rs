@@ -4,6 +4,7 @@
 //! which traces its kept ones reach through links. All its neighbours need a block's answer, so it is cached until
 //! spans arrive near that block.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -46,21 +47,24 @@ async fn linking_blocks(
 }
 
 /// The traces that the kept traces of `record` reach through links, ascending.
-async fn reached_from(host: &dyn Host, record: &BlockRecord, rules: &Arc<Rules>) -> anyhow::Result<Vec<TraceId>> {
-    let target = Target::Blocks(&[record.id]);
-    let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant, target, rules).await?);
-    let selection = select(host, &snapshot, target, rules).await;
+async fn reached_from(
+    host: &dyn Host,
+    snapshot: &Arc<Snapshot>,
+    record: &BlockRecord,
+    rules: &Arc<Rules>,
+) -> anyhow::Result<Vec<TraceId>> {
+    let selection = select(host, snapshot, Target::Blocks(&[record.id]), rules).await;
     if let Some(missing) = selection.missing.first() {
         bail!("{missing}");
     }
-    let blocks = linking_blocks(host, &snapshot, record).await?;
+    let blocks = linking_blocks(host, snapshot, record).await?;
     let mut frontier: Vec<TraceId> = selection.found.iter().map(|(trace, _)| *trace).collect();
     let mut reached = Vec::new();
     for _ in 0..HOPS_MAX {
         if frontier.is_empty() {
             break;
         }
-        let linked = linked_from(&snapshot, &blocks, frontier.into(), &host.background_context()).await?;
+        let linked = linked_from(snapshot, &blocks, frontier.into(), &host.background_context()).await?;
         frontier = sorted::difference(&linked, &reached);
         reached = sorted::union([&reached[..], &frontier]);
     }
@@ -76,7 +80,11 @@ pub(crate) async fn to_block(
     rules_key: (&[String], u64),
 ) -> anyhow::Result<Vec<TraceId>> {
     let (context, mut linked) = (host.background_context(), Vec::new());
-    for other in linking_blocks(host, snapshot, record).await? {
+    let (mut pending, mut asked) = (linking_blocks(host, snapshot, record).await?, BTreeSet::new());
+    while let Some(other) = pending.pop() {
+        if !asked.insert(other.id) {
+            continue;
+        }
         // The answer also depends on the block's neighbours. Merging and thinning them keeps their time of arrival.
         let arrived = neighbours(snapshot, &other).map(|near| near.arrived_unix_nanos()).max();
         let inputs = BuildHasherDefault::<DefaultHasher>::default().hash_one((rules_key, arrived));
@@ -84,7 +92,15 @@ pub(crate) async fn to_block(
         let reached = match cache.get(&key) {
             Some(reached) => reached,
             None => {
-                let reached: Arc<[TraceId]> = reached_from(host, &other, rules).await?.into();
+                // Leaders scan their tails for the times of one block, so each block needs a snapshot of its own.
+                let target = Target::Blocks(&[other.id]);
+                let later = Arc::new(host.unfiltered_snapshot(&other.tenant, target, rules).await?);
+                if later.view.block(other.id).is_none() {
+                    // A merge has moved its spans.
+                    pending.extend(linking_blocks(host, &later, record).await?);
+                    continue;
+                }
+                let reached: Arc<[TraceId]> = reached_from(host, &later, &other, rules).await?.into();
                 cache.insert(key, Arc::clone(&reached));
                 reached
             }

@@ -8,6 +8,7 @@ use lifecycle::Host as _;
 use lifecycle::RuleJobs;
 use model::ManualClock;
 use object_store::ObjectStoreExt as _;
+use opentelemetry_proto::tonic::trace::v1::span::Link;
 use query::source::TimeRange;
 use search::select::is_sampled;
 use settings::retention_rules::RetentionRules;
@@ -239,7 +240,6 @@ async fn a_workers_result_is_not_committed_once_a_safeguard_of_the_leader_is_on(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_kept_trace_keeps_the_chain_of_traces_that_it_links_to() {
-    use opentelemetry_proto::tonic::trace::v1::span::Link;
     let mut node = Node::new(ERRORS);
     // Two chains, each through three blocks: 2 → 1 → 0, where 2 has failed, and 12 → 11 → 10.
     for hop in 0..3 {
@@ -256,4 +256,22 @@ async fn a_kept_trace_keeps_the_chain_of_traces_that_it_links_to() {
     }
     node.run_until(4 * DAY).await;
     assert_eq!(node.stored().await, (0..3).map(|trace| (id(trace), 1)).collect());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_keeps_its_target_although_its_block_is_merged_during_the_verdict() {
+    let mut node = Node::new(ERRORS);
+    node.flush(&[span_of(0, 0, 0, 2), span_of(10, 0, 0, 2)]).await;
+    let mut failed = span_of(1, 0, 3_000, 4);
+    failed.links.push(Link {
+        trace_id: id(0).0.into(),
+        span_id: failed.span_id.clone(),
+        ..Link::default()
+    });
+    node.flush(&[failed]).await;
+    let view = node.host.catalog().view();
+    let linking = view.blocks_of(&node.host.fixture.tenant).find(|block| block.spans == 1);
+    node.host.replaced_when_asked = linking.map(|block| block.id);
+    node.run_until(4 * DAY).await;
+    assert_eq!(node.stored().await, (0..2).map(|trace| (id(trace), 1)).collect());
 }

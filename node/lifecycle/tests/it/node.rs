@@ -7,7 +7,7 @@ use std::time::Duration;
 use catalog::RingTime;
 use futures::future::BoxFuture;
 use lifecycle::{Eraser, Erasures, Host, RuleJobs, Scanner, Thinner};
-use model::{Clock, ManualClock, TenantId, TraceId};
+use model::{BlockId, Clock, ManualClock, TenantId, TraceId};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::Budget;
 use query::metrics::{Intervals, SeriesSet};
@@ -50,6 +50,8 @@ pub(crate) struct TestHost {
     pub(crate) fixture: Fixture,
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) settings: NodeSettings,
+    /// A block that is replaced, as by a merge, just before the first snapshot that is taken to scan it.
+    pub(crate) replaced_when_asked: Option<BlockId>,
 }
 
 impl TestHost {
@@ -80,9 +82,15 @@ impl Host for TestHost {
     fn unfiltered_snapshot<'a>(
         &'a self,
         tenant: &'a TenantId,
-        _: Target<'_>,
+        target: Target<'_>,
         _: &Rules,
     ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
+        if let Target::Blocks(&[block]) = target
+            && self.replaced_when_asked == Some(block)
+            && self.catalog().view().block(block).is_some()
+        {
+            self.fixture.unlist(block);
+        }
         Box::pin(async { Ok(self.everything(tenant)) })
     }
 
@@ -107,6 +115,7 @@ impl Node {
             fixture: Fixture::new(),
             clock,
             settings: NodeSettings::default(),
+            replaced_when_asked: None,
         });
         node.configure(limits);
         node
