@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | `collector` | 10,000 spans/s in batches of 512, to all nodes in turn | CPU, traffic, syncs, requests, waits, merges, idling, a first search |
 //! | `sdk` | the same rate in batches of 6 to 18, over 240 connections | the same |
+//! | `waits` | as `sdk`, at 3,000 spans/s | the same; then the rate of an exporter beside it that has one batch of 512 in flight |
 //! | `erase` | as `collector`, with an `erase` rule | the same |
 //! | `level` | as `collector`, with 2,500 spans/s for each node | the same; the cost of a span should not grow |
 //! | `merge` | as `collector`, with blocks of five seconds | the same; merges should be spread evenly |
@@ -40,9 +41,10 @@ use vivace_e2e::s3::{ACCESS_KEY, REGION, S3Options, S3Server, SECRET_KEY};
 use meter::Reading;
 use nodes::{Cluster, number};
 
-const RUNS: &str = "collector/1 collector/3 collector/6 collector/12 sdk/1 sdk/3 erase/3 level/3 level/12 merge/6";
+const RUNS: &str =
+    "collector/1 collector/3 collector/6 collector/12 sdk/1 sdk/3 waits/3 erase/3 level/3 level/12 merge/6";
 const IDLE_MAX: Duration = Duration::from_secs(15);
-/// Until senders are connected and the pacers hold writes.
+/// Until senders are connected and, with a tick, the pacers hold writes.
 const WARM_UP: Duration = Duration::from_secs(8);
 /// A log writes its spare segment once, after its first 4 MiB: this many spans for each node, in three copies.
 const FIRST_SPANS: usize = 25_000;
@@ -97,7 +99,7 @@ fn settings(kind: &str, nodes: usize, seconds: u64, bucket: &S3Server, keys: &Pa
         "flush": {"tail_age": format!("{}s", seconds.min(120))},
     });
     match kind {
-        "collector" | "sdk" | "level" => {}
+        "collector" | "sdk" | "waits" | "level" => {}
         "erase" => settings["limits"] = json!({"defaults": {"erase": ["{ span.db.password != nil }"]}}),
         "merge" => {
             settings["flush"] = json!({"tail_age": "5s"});
@@ -133,6 +135,7 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     let rate = match std::env::var("VIVACE_BENCH_RATE") {
         Ok(text) => text.parse().context("VIVACE_BENCH_RATE")?,
         Err(_) if kind == "level" => 2_500 * nodes,
+        Err(_) if kind == "waits" => 3_000,
         Err(_) => 10_000,
     };
     let endpoints = cluster.nodes.iter().flatten().map(|node| node.otlp_grpc.to_string());
@@ -146,7 +149,7 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
         "--endpoint {endpoints} --rate {rate} --duration {}s --in-flight 1 --sender {}",
         seconds + WARM_UP.as_secs(),
         match kind {
-            "sdk" => "sdk --connections 240",
+            "sdk" | "waits" => "sdk --connections 240",
             _ => "collector --connections 48",
         }
     );
@@ -181,8 +184,33 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
         search_cpu * 1e3,
         read().await?.since(&before).peer_bytes / 1e6
     );
+    if kind == "waits" {
+        let rate = serial_exporter(sender, &endpoints, rate).await?;
+        println!("  an exporter with one batch of 512 in flight: {rate:.0} spans/s");
+    }
     cluster.stop().await?;
     Ok(cpu)
+}
+
+/// The spans a second of an SDK's exporter that always has a full batch, while others send `rate` in small ones.
+async fn serial_exporter(sender: &Path, endpoints: &str, rate: usize) -> anyhow::Result<f64> {
+    let load = async |own: String| {
+        let args = format!("--endpoint {endpoints} --in-flight 1 {own}");
+        nodes::load(sender, &Vec::from_iter(args.split(' '))).await
+    };
+    let (seconds, others) = (WARM_UP.as_secs(), "--seed 2000 --sender sdk --connections 240");
+    let exporter = async {
+        tokio::time::sleep(WARM_UP).await;
+        load(format!(
+            "--seed 3000 --sender collector --connections 1 --duration {seconds}s"
+        ))
+        .await
+    };
+    let (_, report) = tokio::try_join!(
+        load(format!("{others} --rate {rate} --duration {}s", 2 * seconds)),
+        exporter
+    )?;
+    Ok(number(&report, "spans_per_second"))
 }
 
 fn print_load(load: &Reading, report: &Value) -> f64 {

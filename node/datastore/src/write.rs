@@ -45,7 +45,7 @@ impl WritePath {
             router: Arc::clone(&router),
             importer: Importer::new(context, ring, storage),
             heads_max,
-            pacer: Mutex::new(Pacer::of_gateway(context.settings.replication.tick.duration())),
+            pacer: Mutex::new(Pacer::of_gateway(context.settings.replication.tick_duration())),
         });
         Self { router, writer }
     }

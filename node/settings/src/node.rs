@@ -71,18 +71,13 @@ section! {
     pub struct ReplicationSettings {
         /// How long the leader waits for more batches while an entry is in flight.
         linger: Period = Period::millis(10),
-        /// The interval at which a busy node forwards and proposes small batches together. 0s: at once.
-        #[serde(skip_serializing_if = "is_default_tick")]
-        tick: Period = TICK,
+        /// The interval at which a busy node forwards and proposes small batches together. It saves CPU, and senders
+        /// wait for it. Absent: none.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tick: Option<Period> = None,
         /// Uncompressed bytes at which the leader proposes without waiting.
         batch_bytes: ByteSize = ByteSize::mib(1),
     }
-}
-
-const TICK: Period = Period::millis(150);
-
-fn is_default_tick(tick: &Period) -> bool {
-    *tick == TICK
 }
 
 section! {
@@ -176,9 +171,16 @@ impl ShardSettings {
 }
 
 impl ReplicationSettings {
+    /// Zero without a tick.
+    pub fn tick_duration(&self) -> std::time::Duration {
+        self.tick.map(|tick| tick.duration()).unwrap_or_default()
+    }
+
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at_most("linger", self.linger, Period::secs(1));
-        problems.at_most("tick", self.tick, Period::secs(1));
+        if let Some(tick) = self.tick {
+            problems.at_most("tick", tick, Period::secs(1));
+        }
         problems.between("batch_bytes", self.batch_bytes, ByteSize::kib(1), ByteSize::mib(4));
     }
 }

@@ -129,13 +129,13 @@ impl ProposalBatcher {
         Self {
             queue,
             in_flight,
-            pacer: Mutex::new(Pacer::of_leader(settings.tick.duration())),
+            pacer: Mutex::new(Pacer::of_leader(settings.tick_duration())),
             clock: Arc::clone(&context.clock),
             group,
             linger: settings.linger.duration(),
             sync_wait: match members {
                 ..=1 => Duration::ZERO,
-                _ => settings.tick.duration() / 10,
+                _ => settings.tick_duration() / 10,
             },
             worth_bytes: members * WORTH_PROPOSING_BYTES,
         }
