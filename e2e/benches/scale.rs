@@ -194,22 +194,19 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
 
 /// The spans a second of an SDK's exporter that always has a full batch, while others send `rate` in small ones.
 async fn serial_exporter(sender: &Path, endpoints: &str, rate: usize) -> anyhow::Result<f64> {
-    let load = async |own: String| {
+    let load = async |endpoints: &str, own: String| {
         let args = format!("--endpoint {endpoints} --in-flight 1 {own}");
         nodes::load(sender, &Vec::from_iter(args.split(' '))).await
     };
     let (seconds, others) = (WARM_UP.as_secs(), "--seed 2000 --sender sdk --connections 240");
     let exporter = async {
         tokio::time::sleep(WARM_UP).await;
-        load(format!(
-            "--seed 3000 --sender collector --connections 1 --duration {seconds}s"
-        ))
-        .await
+        let first = endpoints.split(',').next().unwrap_or_default();
+        let own = format!("--seed 3000 --sender collector --connections 1 --duration {seconds}s");
+        load(first, own).await
     };
-    let (_, report) = tokio::try_join!(
-        load(format!("{others} --rate {rate} --duration {}s", 2 * seconds)),
-        exporter
-    )?;
+    let others = format!("{others} --rate {rate} --duration {}s", 2 * seconds);
+    let (_, report) = tokio::try_join!(load(endpoints, others), exporter)?;
     Ok(number(&report, "spans_per_second"))
 }
 
