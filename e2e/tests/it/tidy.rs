@@ -268,7 +268,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         &["admin-protocol", "crds", "query", "settings", "usage"],
     ),
     ("vivace-image", &[]),
-    // It judges the product, so it shares no code with it.
+    // The oracle judges the product, so the two share no code.
     ("vivace-oracle", &[]),
     // The end-to-end tests run binaries only, some of them as containers.
     ("vivace-e2e", &["image"]),

@@ -85,7 +85,7 @@ pub trait RangeStore: Debug + Send + Sync {
     fn find(&self, object: &Arc<str>, ranges: &[Range<u64>]) -> impl Future<Output = Vec<Option<Bytes>>> + Send;
 
     /// Caches the ranges that were read; an implementation may skip some, such as those above [`CACHED_RANGE_MAX`].
-    /// It may replace the bytes in `read` by its own copy.
+    /// The cache may replace the bytes in `read` by its own copy.
     fn keep(&self, object: &Arc<str>, ranges: &[Range<u64>], read: &mut [Bytes]);
 
     /// Removes a range whose bytes turned out to be damaged.

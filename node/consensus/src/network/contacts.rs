@@ -1,4 +1,4 @@
-//! What a leader has sent to each member of its group and heard back, recorded where the messages pass.
+//! A leader's record of its requests to each member and their responses, kept by the network adapter.
 //!
 //! Two rules rest on this record, because the pinned openraft keeps neither:
 //! - **A read is confirmed only by requests that were sent after it began** (ReadIndex). openraft credits an
