@@ -9,6 +9,7 @@
 //! - `VIVACE_BENCH_ROUNDS` repeats the run, each time on a fresh node.
 //! - `VIVACE_BIN` names the binary (default: the newest build, which should be a release build).
 //! - `VIVACE_BENCH_SPAN_METRICS=1` repeats each round with span metrics and reports their cost.
+//! - `VIVACE_BENCH_REDACT=1` repeats each round with ten rules of redaction.
 //! - `VIVACE_BENCH_ACCESS=1` repeats each round with token authentication, and again while other clients send 100
 //!   invalid tokens a second.
 //!
@@ -48,6 +49,7 @@ fn main() -> anyhow::Result<()> {
     let rounds = from_env("VIVACE_BENCH_ROUNDS", 1)?;
     let has_span_metrics = from_env("VIVACE_BENCH_SPAN_METRICS", 0)? != 0;
     let has_access = from_env("VIVACE_BENCH_ACCESS", 0)? != 0;
+    let has_redaction = from_env("VIVACE_BENCH_REDACT", 0)? != 0;
     for round in 0..rounds {
         let measured = runtime.block_on(measure(spans, round, json!({}), None, 0))?;
         measured.print();
@@ -57,6 +59,14 @@ fn main() -> anyhow::Result<()> {
             let with = runtime.block_on(measure(spans, round, settings, None, 0))?;
             with.print();
             measured.compare("metrics from spans", &with, "<= 0.25 and 1.05");
+        }
+        if has_redaction {
+            let scratch = Scratch::new("bench-redact")?;
+            let key = scratch.path().join("key");
+            std::fs::write(&key, TOKEN)?;
+            let settings = json!({"limits": {"redact_key_file": key, "defaults": {"redact": ten_rules()}}});
+            let with = runtime.block_on(measure(spans, round, settings, None, 0))?;
+            measured.compare("ten rules of redaction", &with, "<= 1.15");
         }
         if has_access {
             let grant = json!({"name": "load", "token_sha256": [TOKEN_SHA256], "roles": ["write", "metrics"]});
@@ -74,6 +84,16 @@ fn main() -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The three named rules, three patterns and four keys. The keys that are hashed and dropped occur in the generated spans.
+fn ten_rules() -> serde_json::Value {
+    json!([
+        {"named": "header-credentials", "with": "drop"}, {"named": "url-credentials"}, {"named": "card-numbers"},
+        {"pattern": r"\b\d{3}-\d{2}-\d{4}\b"}, {"pattern": r"[\w.+-]+@[\w-]+\.[\w.]+", "with": "hash"}, {"pattern": "AKIA[0-9A-Z]{16}"},
+        {"attribute": "user.id", "with": "hash"}, {"attribute": "client.address", "with": "drop"},
+        {"attribute": "*.password"}, {"attribute": "gen_ai.input.*"},
+    ])
 }
 
 fn from_env(name: &str, default: u64) -> anyhow::Result<u64> {

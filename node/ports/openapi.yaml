@@ -85,6 +85,23 @@ paths:
       parameters: [*traceID, *start, *end, *mode, *tenant, *consistency]
       responses:
         "200": {description: The trace., content: {application/protobuf: {}, application/json: {schema: {type: object, properties: {batches: *resourceSpans}}}}}
+        "404": {description: There is no such trace. The response has no body.}
+        default: *error
+  /api/export:
+    get:
+      tags: [Traces]
+      operationId: exportSpans
+      summary: The spans that start in a range of at most an hour, as a Parquet file
+      parameters:
+        - {name: q, in: query, description: A TraceQL search; only spans of traces that match are returned., schema: *text}
+        - *start
+        - *end
+        - {$ref: "#/components/parameters/since"}
+        - *tenant
+        - *consistency
+      responses:
+        "200": {description: "The file. If data proves unreadable, the connection is broken.", content: {application/vnd.apache.parquet: {}}}
+        "204": {description: There are no spans.}
         default: *error
   /api/v2/traces/diff:
     post:
@@ -141,6 +158,7 @@ paths:
             X-Vivace-Partial: {description: Present if data could not be read; the reason., schema: *text}
           content:
             application/protobuf: {}
+            text/plain: &explained {schema: {type: string, description: The answer to `explain`.}}
             application/json:
               schema:
                 type: object
@@ -233,6 +251,7 @@ paths:
           description: The series.
           content:
             application/protobuf: {}
+            text/plain: *explained
             application/json:
               schema: {type: object, properties: {series: {type: array, items: {$ref: "#/components/schemas/Series"}}, status: *status, message: *message, metrics: *cost}}
         default: *error
@@ -272,6 +291,13 @@ paths:
         - &times {name: times, in: query, description: The factor on calls and times that matters., schema: {type: number, default: 2}}
         - *tenant
       responses: *object
+  /metrics/changes:
+    get:
+      tags: [Comparisons]
+      operationId: scrapeChanges
+      summary: A gauge for each open incident, for Prometheus; empty on all nodes but the leader
+      parameters: [*tenant]
+      responses: *scraped
   /api/compare:
     get:
       tags: [Comparisons]
@@ -350,7 +376,7 @@ paths:
         - {name: file, in: path, required: true, description: The file's path., schema: *text}
       responses: {"200": {description: The file.}, default: *error}
   /api/status/ui:
-    get: {tags: [Web UI], operationId: getPageSettings, summary: The link to logs and the tenant's longest ranges, parameters: [*tenant], responses: *object}
+    get: {tags: [Web UI], operationId: getPageSettings, summary: "The link to logs, the longest ranges and the reader's view", parameters: [*tenant], responses: *object}
   /api/sign-in:
     get:
       tags: [Web UI]

@@ -134,6 +134,7 @@ storage:
   retry_budget: 1m # all retries of one request together
   probe: true # write, read and delete an object before the node is ready
   # read_cache: 2GiB # of blocks, on this node's disk; absent: 2GiB, nothing with type Filesystem
+  # move_from: /var/lib/vivace/objects # the former folder of a single node; its next start moves the blocks into the bucket
   # filesystem:
   #   path: ./data/objects # absent: "objects" in node.data_dir
   # s3:
@@ -178,6 +179,7 @@ limits:
     # keep: ['{ status = error }', '{ traceDuration > 2s }']
     # keep_percent: 1 # and this percentage of all others; absent: 0
     # erase: ['{ span.db.password != nil }'] # traces that are deleted at once, regardless of age
+    # redact: [{named: card-numbers}, {attribute: user.email, with: drop}] # applied before a span is stored
     queries_concurrent_max: 20 # per node
     queries_queued_max: 2000
     query_time_max: 1m

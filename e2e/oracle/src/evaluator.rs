@@ -153,12 +153,18 @@ impl Oracle {
     /// The matching spans, if the pieces `helping` are stored where they help a match, and `hindering` where they hinder it.
     fn evaluate(&self, question: &Question, helping: Has<'_>, hindering: Has<'_>) -> BTreeSet<SpanRef> {
         let mut found = BTreeSet::new();
+        // A search also finds an earlier trace whose span is still running. All other spansets name their traces.
+        let reaches_back = question.spanset == Spanset::All && matches!(question.form, Form::Search(_));
+        let is_running = |span| helping((span, Version::Running)) && !hindering((span, Version::Finished));
         let traces = self
             .traces
             .iter()
             .enumerate()
             .take(question.traces.end)
-            .skip(question.traces.start);
+            .filter(|(trace, own)| {
+                *trace >= question.traces.start
+                    || (reaches_back && (0..own.spans.len()).any(|at| is_running((*trace, at))))
+            });
         for (trace, own) in traces.filter(|(_, trace)| TENANTS[trace.tenant] == question.tenant) {
             let spans = Vec::from_iter(
                 (0..own.spans.len())
@@ -182,7 +188,7 @@ impl Oracle {
                     Spanset::OfLargeTraces => spans.len() > 4,
                     Spanset::EarlyAndDone => has(Version::Running) && has(Version::Finished),
                     Spanset::EarlyAndLate => has(Version::Running) && has(Version::Addition),
-                    Spanset::Running => has(Version::Running) && !hindering((*at, Version::Finished)),
+                    Spanset::Running => is_running(*at),
                     Spanset::Linked => return target,
                     Spanset::Linking => target.is_some(),
                     Spanset::LinkingOrWitness => target.is_some() || span.is_witness,

@@ -51,6 +51,8 @@ pub(super) enum Denial {
     Tenant,
     /// The request names no tenant, and its grant is for several.
     NoTenant,
+    /// The request names tenants of which its grants show different views.
+    Views,
     /// The tenant header is invalid; refused as it is without access control.
     Header(ApiError),
 }
@@ -72,6 +74,7 @@ impl Denial {
             Self::Expired(_) => "credential has ended",
             Self::Role(_) => "role",
             Self::Tenant => "tenant",
+            Self::Views => "different views",
             Self::NoTenant | Self::Header(_) => "no tenant named",
         }
     }
@@ -89,7 +92,7 @@ impl Denial {
         let challenges: &[_] = match self {
             Self::Missing => &MISSING_CHALLENGES,
             Self::Invalid(_) | Self::NoMatchingGrant(_) | Self::Several | Self::Expired(_) => &INVALID_CHALLENGES,
-            Self::Role(_) | Self::Tenant => &INSUFFICIENT_CHALLENGES,
+            Self::Role(_) | Self::Tenant | Self::Views => &INSUFFICIENT_CHALLENGES,
             Self::NoTenant | Self::Unverifiable(_) | Self::Header(_) => &[],
         };
         let refusal = match self {
@@ -106,6 +109,10 @@ impl Denial {
             Self::Role(Role::Metrics) => ApiError::new(Kind::Forbidden, "credential may not see metrics"),
             Self::Role(Role::Admin) => ApiError::new(Kind::Forbidden, "credential may not administer"),
             Self::Tenant => ApiError::new(Kind::Forbidden, "credential is not for that tenant"),
+            Self::Views => ApiError::new(
+                Kind::Forbidden,
+                "credential has different views of these tenants: read one at a time",
+            ),
             Self::NoTenant => ApiError::new(Kind::Rejected, NO_TENANT_TEXT),
             Self::Unverifiable(_) => ApiError {
                 retry_after: Some(RETRY_AFTER),

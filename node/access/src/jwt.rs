@@ -176,13 +176,17 @@ pub(super) fn matches(proof: &JwtProof, issuer: &str, claims: &Claims) -> bool {
     proof.issuer == issuer && has_subject && proof.claims.iter().all(has_claim)
 }
 
-/// The string values of a claim, which is a string or a list.
+/// The values of a claim, which is a string, a boolean or a list.
 pub(super) fn texts<'c>(claims: &'c Claims, name: &str) -> impl Iterator<Item = &'c str> {
     let (one, list) = match claim(claims, name) {
         Some(Value::Array(list)) => (None, list.as_slice()),
         one => (one, &[][..]),
     };
-    one.into_iter().chain(list).filter_map(Value::as_str)
+    one.into_iter().chain(list).filter_map(|value| match value {
+        Value::Bool(true) => Some("true"),
+        Value::Bool(false) => Some("false"),
+        value => value.as_str(),
+    })
 }
 
 /// A claim by its name or dotted path. Names may themselves contain dots: `kubernetes.io.namespace`.

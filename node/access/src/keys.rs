@@ -411,12 +411,36 @@ pub(super) async fn client(ca_file: Option<PathBuf>) -> Result<Client, String> {
     blocking::call(move || build_client(ca_file.as_deref())).await
 }
 
+/// The proxy in `HTTPS_PROXY`, for issuers outside the cluster that `NO_PROXY` does not name.
+fn egress_proxy() -> Result<reqwest::Proxy, String> {
+    let mut variables = ["HTTPS_PROXY", "https_proxy"].into_iter();
+    let address = variables.find_map(|name| std::env::var(name).ok().filter(|address| !address.is_empty()));
+    let with_scheme = |address: String| {
+        if address.contains("://") {
+            address
+        } else {
+            format!("http://{address}")
+        }
+    };
+    // The address may hold a password, so the error does not quote it.
+    let proxy = address.map(|address| Url::parse(&with_scheme(address))).transpose();
+    let proxy = proxy.map_err(|_| "HTTPS_PROXY is not a URL")?;
+    let choose = move |url: &Url| proxy.clone().filter(|_| is_outside_cluster(url));
+    Ok(reqwest::Proxy::custom(choose).no_proxy(reqwest::NoProxy::from_env()))
+}
+
+fn is_outside_cluster(url: &Url) -> bool {
+    let is_inside = |name: &str| !name.contains('.') || name.ends_with(".svc") || name.ends_with(".cluster.local");
+    url.scheme() == "https" && url.domain().is_some_and(|name| !is_inside(name))
+}
+
 /// Reads `ca_file`, or else the system's authorities.
 fn build_client(ca_file: Option<&Path>) -> Result<Client, String> {
     let mut builder = Client::builder()
         .user_agent(concat!("vivace/", env!("CARGO_PKG_VERSION")))
         .redirect(redirect::Policy::none())
         .no_proxy()
+        .proxy(egress_proxy()?)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(RESPONSE_TIMEOUT);
     if let Some(file) = ca_file {

@@ -12,7 +12,7 @@
 //!   `access` section leave the previous policy in force;
 //! - logs, metrics and responses never contain a credential; for a token with Vivace's prefix, eight hex digits of its
 //!   digest are logged;
-//! - an authorized request costs one hash, one lookup and no allocation.
+//! - an authorized request without a view costs one hash, one lookup and no allocation.
 //!
 //! Without `access` in the settings every request is allowed.
 
@@ -32,6 +32,7 @@ mod policy;
 pub mod sign_in;
 pub mod tenant;
 mod verifier;
+pub mod view;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -83,6 +84,13 @@ impl std::fmt::Debug for AccessRequest<'_> {
             .field("port", &self.port)
             .finish_non_exhaustive()
     }
+}
+
+/// The tenant for which spans are sent, and the attributes that the sender's grant fixes.
+#[derive(Debug, Clone)]
+pub struct Sender {
+    pub tenant: TenantId,
+    pub resource: Option<view::FixedResource>,
 }
 
 /// A node's access control: its active policy.
@@ -248,33 +256,36 @@ impl Access {
         self.metrics.access_open.set(i64::from(is_open));
     }
 
-    /// Authorizes a write. Returns its tenant, and whether it used an ambient credential (one that browsers send
+    /// Authorizes a write. Returns its sender, and whether it used an ambient credential (one that browsers send
     /// automatically).
     pub async fn authorize_write(
         &self,
         tenancy: &Tenancy,
         request: AccessRequest<'_>,
-    ) -> Result<(TenantId, bool), ApiError> {
+    ) -> Result<(Sender, bool), ApiError> {
+        // Set in mode `observe` too.
+        let mut resource = None;
         let decision = self.authorize(request, |grant| {
             let tenant = grant.write_tenant(tenancy.named(request.headers)?)?;
             if grant.is_new(&tenant) {
                 tenancy.admit(&tenant)?;
             }
+            resource = grant.fixed_resource(&tenant);
             Ok(tenant)
         });
-        let decision = decision.await?;
-        match decision {
-            Some((is_ambient, tenant)) => Ok((tenant, is_ambient)),
+        let (is_ambient, tenant) = match decision.await? {
+            Some(decision) => decision,
             None => {
                 let tenant = tenancy.of_write(request.headers)?;
                 tenancy.admit(&tenant)?;
-                Ok((tenant, false))
+                (false, tenant)
             }
-        }
+        };
+        Ok((Sender { tenant, resource }, is_ambient))
     }
 
     /// Authorizes a request to the query port. If the request names no tenant, the tenant header is set to its grant's
-    /// only tenant, so that later code sees the tenant that was authorized here.
+    /// only tenant, so that later code sees the tenant that was authorized here. Its view is noted for [`view::of`].
     ///
     /// Returns whether the request used an ambient credential (one that browsers send automatically).
     pub async fn authorize_request(
@@ -284,27 +295,42 @@ impl Access {
         (roles, client): (&[Role], &Client),
         headers: &mut HeaderMap,
     ) -> Result<bool, ApiError> {
+        headers.remove(view::VIEW_HEADER);
         let request = AccessRequest {
             roles,
             port,
             client,
             headers,
         };
+        // Set in mode `observe` too.
+        let mut viewed = Vec::new();
         let decision = self.authorize(request, |grant| {
             if roles.iter().all(|role| matches!(role, Role::Admin | Role::Metrics)) {
                 return Ok(None);
             }
-            if tenancy.named(request.headers)?.is_none() {
-                // Samplers have the role `write`, and name no tenant: strategies are the same for all.
-                return match roles.contains(&Role::Read) {
-                    true => grant.default_tenant_header(),
-                    false => Ok(None),
-                };
+            let is_read = roles.contains(&Role::Read);
+            if tenancy.named(request.headers)?.is_some() {
+                let tenants = tenancy.of_read(request.headers)?;
+                grant.check_readable(&tenants)?;
+                if is_read && grant.may_have_view() {
+                    viewed = grant.view(&tenants)?;
+                }
+                return Ok(None);
             }
-            grant.check_readable(&tenancy.of_read(request.headers)?)?;
-            Ok(None)
+            // Samplers have the role `write`, and name no tenant: strategies are the same for all.
+            if !is_read {
+                return Ok(None);
+            }
+            let header = grant.default_tenant_header()?;
+            if grant.may_have_view() {
+                viewed = grant.view(&[grant.only_tenant().cloned().unwrap_or_else(TenantId::single)])?;
+            }
+            Ok(header)
         });
         let decision = decision.await?;
+        if !viewed.is_empty() {
+            view::note(&viewed, headers)?;
+        }
         let Some((is_ambient, only_tenant)) = decision else {
             return Ok(false);
         };

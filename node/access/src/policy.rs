@@ -20,13 +20,14 @@ use super::identity::Identity;
 use super::jwt::{self, Claims};
 use super::keys::IssuerKeys;
 use super::verifier::Verifier;
+use super::view::{FixedResource, GrantView, Restriction};
 use net::client_identity::{Client, ClientCertificate};
 use telemetry::metrics::Count;
 
 /// Capacity of the cache of certificate identities.
 const CERTIFICATES_MAX: usize = 1_024;
-/// Maximum number of tenants in a claim; further tenants are ignored.
-const CLAIMED_TENANTS_MAX: usize = 256;
+/// Maximum number of values in a claim; further values are ignored.
+const CLAIMED_MAX: usize = 256;
 
 /// A grant's usage statistics, kept when the policy changes.
 #[derive(Debug, Default)]
@@ -67,6 +68,9 @@ pub(crate) struct ActiveGrant {
     configured: Box<[TenantId]>,
     /// The default tenant for requests that name none; `None` unless the grant has exactly one.
     only_tenant: Option<OnlyTenant>,
+    restriction: Restriction,
+    /// The grants that were combined into this one, if any of them has a restriction.
+    members: Vec<Arc<ActiveGrant>>,
 }
 
 /// All grants in force.
@@ -185,7 +189,17 @@ impl Policy {
             None => Some(Arc::clone(grant)),
             Some(claim) => grant.claimed(jwt::texts(claims, claim)).map(Arc::new),
         });
-        with_tenants.collect()
+        let values_of = |name: &str| {
+            let values = jwt::texts(claims, name).filter(|value| !value.is_empty());
+            values.take(CLAIMED_MAX).map(str::to_owned).collect()
+        };
+        let with_values = with_tenants.filter_map(|mut grant| {
+            if !grant.restriction.is_empty() {
+                Arc::make_mut(&mut grant).restriction = grant.restriction.with_claims(values_of)?;
+            }
+            Some(grant)
+        });
+        with_values.collect()
     }
 }
 
@@ -208,12 +222,14 @@ impl ActiveGrant {
             tenants,
             is_claimed: false,
             configured: Box::default(),
+            restriction: Restriction::of(grant),
+            members: Vec::new(),
         }
     }
 
     /// This grant for the tenants that a claim names; `None` if it names none.
     fn claimed<'c>(&self, names: impl Iterator<Item = &'c str>) -> Option<Self> {
-        let tenants = named(names.take(CLAIMED_TENANTS_MAX));
+        let tenants = named(names.take(CLAIMED_MAX));
         let names_any = matches!(&tenants, Tenants::Named(tenants) if !tenants.is_empty());
         names_any.then(|| Self {
             only_tenant: tenants.only(),
@@ -246,6 +262,10 @@ impl ActiveGrant {
             tenants,
             is_claimed: grants.iter().any(|grant| grant.is_claimed),
             configured: configured.into(),
+            members: match grants.iter().all(|grant| grant.restriction.is_empty()) {
+                true => Vec::new(),
+                false => grants.iter().copied().cloned().collect(),
+            },
             ..ActiveGrant::clone(first)
         }))
     }
@@ -298,6 +318,37 @@ impl ActiveGrant {
             Tenants::Named(known) if tenants.iter().all(|tenant| known.binary_search(tenant).is_ok()) => Ok(()),
             Tenants::Named(_) => Err(Denial::Tenant),
         }
+    }
+
+    /// The restrictions of those of the combined grants that cover a tenant.
+    fn restrictions<'g>(&'g self, tenant: &TenantId) -> impl Iterator<Item = &'g Restriction> {
+        let covers = |grant: &&Arc<Self>| grant.check_readable(std::slice::from_ref(tenant)).is_ok();
+        let of_members = self.members.iter().filter(covers).map(|grant| &grant.restriction);
+        of_members.chain(self.members.is_empty().then_some(&self.restriction))
+    }
+
+    /// Whether [`ActiveGrant::view`] may be other than empty.
+    pub(super) fn may_have_view(&self) -> bool {
+        self.restriction.view.is_some() || !self.members.is_empty()
+    }
+
+    /// The view of a query whose tenants the grant covers; empty if it sees all their spans.
+    pub(super) fn view(&self, tenants: &[TenantId]) -> Result<Vec<GrantView>, Denial> {
+        let mut views = tenants.iter().map(|tenant| {
+            let views = self.restrictions(tenant).map(|restriction| restriction.view.clone());
+            views.collect::<Option<Vec<_>>>().unwrap_or_default()
+        });
+        let first = views.next().unwrap_or_default();
+        views.all(|view| view == first).then_some(first).ok_or(Denial::Views)
+    }
+
+    /// The attributes that the first grant for a tenant fixes; `None` if any grant for it fixes none.
+    pub(super) fn fixed_resource(&self, tenant: &TenantId) -> Option<FixedResource> {
+        let mut fixed = self
+            .restrictions(tenant)
+            .map(|restriction| restriction.resource.as_ref());
+        let first = fixed.next()??;
+        fixed.all(|other| other.is_some()).then(|| Arc::clone(first))
     }
 
     /// The header for a query that names no tenant. `None`: without multitenancy the header is ignored.

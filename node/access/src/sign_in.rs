@@ -29,6 +29,7 @@ const DISCOVERY_INTERVAL: Duration = Duration::from_secs(600);
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Concurrent requests to one issuer's token endpoint.
 const EXCHANGES_MAX: usize = 8;
+const DESCRIPTION_CHARS_MAX: usize = 400;
 
 /// The sign-in state of one issuer.
 pub(super) struct Provider {
@@ -61,6 +62,17 @@ pub struct AuthorizationCode {
     code: String,
     code_verifier: String,
     redirect_uri: String,
+}
+
+impl AuthorizationCode {
+    /// The beginning of a provider's message, without the code and its verifier, which it may quote.
+    fn removed_from(&self, message: &str) -> String {
+        let secrets = [&self.code, &self.code_verifier]
+            .into_iter()
+            .filter(|secret| !secret.is_empty());
+        let message = secrets.fold(message.to_owned(), |message, secret| message.replace(secret, "…"));
+        message.chars().take(DESCRIPTION_CHARS_MAX).collect()
+    }
 }
 
 impl std::fmt::Debug for AuthorizationCode {
@@ -100,6 +112,7 @@ impl Access {
         struct Answer {
             id_token: Option<String>,
             error: Option<String>,
+            error_description: Option<String>,
         }
         let (issuer, settings) = self.sign_in_issuer(&code.issuer)?;
         let Ok(_permit) = issuer.provider.exchanges.try_acquire() else {
@@ -107,17 +120,21 @@ impl Access {
         };
         let Endpoints { token, http, .. } = self.endpoints(&issuer, &settings).await?;
         let failed = |problem: String| unavailable(&issuer, &problem);
+        let mut fields = vec![
+            ("grant_type", "authorization_code"),
+            ("code", &code.code),
+            ("code_verifier", &code.code_verifier),
+            ("redirect_uri", &code.redirect_uri),
+        ];
+        // Beside the header, Okta takes this field for a second credential.
+        if settings.client_secret_file.is_none() {
+            fields.insert(1, ("client_id", &settings.client_id));
+        }
         let mut request = http
             .post(token)
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
-            .body(form(&[
-                ("grant_type", "authorization_code"),
-                ("client_id", &settings.client_id),
-                ("code", &code.code),
-                ("code_verifier", &code.code_verifier),
-                ("redirect_uri", &code.redirect_uri),
-            ]));
+            .body(form(&fields));
         if let Some(file) = &settings.client_secret_file {
             let secret = read(file).map_err(failed)?;
             // RFC 6749, 2.3.1: both are form-encoded before they go into the header.
@@ -131,8 +148,10 @@ impl Access {
         let answer: Answer = serde_json::from_slice(&body).unwrap_or_default();
         match (answer.id_token, answer.error) {
             (Some(token), None) if status.is_success() => Ok(token),
-            // Without the provider's description of the error, which may quote the code.
             (_, Some(error)) if !status.is_server_error() => {
+                let description = code.removed_from(&answer.error_description.unwrap_or_default());
+                let problem = format!("{}: {description}", quoted(&error));
+                tracing::warn!(target: "access", issuer = issuer.name, problem, "a sign-in was refused");
                 let message = format!("{} has refused the sign-in: {}", issuer.name, quoted(&error));
                 Err(ApiError::new(Kind::Rejected, message))
             }

@@ -78,7 +78,9 @@ impl Node {
             headers: &headers,
         };
         let writer = now(self.access.authorize_write(&self.tenancy, request));
-        writer.map(|(tenant, _)| tenant.to_string()).map_err(kind_and_message)
+        writer
+            .map(|(sender, _)| sender.tenant.to_string())
+            .map_err(kind_and_message)
     }
 
     /// The tenants that an authorized query reads.

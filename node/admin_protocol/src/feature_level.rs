@@ -6,7 +6,7 @@ pub const IMPORTS_AND_THINNING: u32 = 1;
 /// A cluster divides its work: multiplexed peer connections, shards that follow the nodes, scans at the leaders, and
 /// background jobs on every node.
 pub const SCALE_OUT: u32 = 2;
-/// Leaders keep one snapshot for all steps of a query.
+/// Leaders keep one snapshot for all steps of a query, comparisons have facts about peers and queues, and nodes scan for views.
 pub const PINNED_SNAPSHOTS: u32 = 3;
 /// The newest level that this program knows.
 pub const NEWEST: u32 = PINNED_SNAPSHOTS;

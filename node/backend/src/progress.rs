@@ -3,8 +3,8 @@
 //! Owns [`Progress`]. The consumer signals demand ([`Progress::next`]); the producer checks for it after each piece of
 //! work and builds a preview only then.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use search::executor::ProgressObserver;
@@ -20,6 +20,7 @@ pub struct Progress<T> {
     is_wanted: AtomicBool,
     latest: Mutex<Option<T>>,
     published: Notify,
+    edit: OnceLock<fn(&mut T)>,
 }
 
 impl<T> Default for Progress<T> {
@@ -28,6 +29,7 @@ impl<T> Default for Progress<T> {
             is_wanted: AtomicBool::new(false),
             latest: Mutex::new(None),
             published: Notify::new(),
+            edit: OnceLock::new(),
         }
     }
 }
@@ -38,8 +40,14 @@ impl<T> Progress<T> {
         self.is_wanted.load(Ordering::Relaxed) && self.is_wanted.swap(false, Ordering::Relaxed)
     }
 
+    /// Has every preview edited before it is published. Only the first call counts.
+    pub fn edit_with(&self, edit: fn(&mut T)) {
+        self.edit.get_or_init(|| edit);
+    }
+
     /// Publishes the result so far, replacing an unread preview.
-    pub fn show(&self, so_far: T) {
+    pub fn show(&self, mut so_far: T) {
+        self.edit.get().into_iter().for_each(|edit| edit(&mut so_far));
         *self.latest.lock() = Some(so_far);
         self.published.notify_one();
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
-pub use comparison::changes::Changes as ChangesAnswer;
+pub use comparison::changes::{Changes as ChangesAnswer, Incident};
 use futures::future::BoxFuture;
 use lifecycle::ErasureStatus;
 use lifecycle::trial::Trial;
@@ -29,6 +29,9 @@ use crate::progress::OnProgress;
 
 /// The tenants of a query: sorted, distinct, never empty.
 pub type Tenants = Arc<[TenantId]>;
+
+/// The view of a query's reader; `None` if the reader sees all spans.
+pub type OptionalView = Option<Arc<query::view::View>>;
 
 /// Where to look for a trace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +60,7 @@ pub enum Consistency {
 #[derive(Debug, Clone, PartialEq)]
 pub struct TraceQuery {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     pub trace_id: TraceId,
     /// A hint: blocks outside this window need not be read. `None`: all times.
@@ -66,6 +70,18 @@ pub struct TraceQuery {
     pub bytes_max: u64,
     /// Selects spans of the trace. `None`: all.
     pub pick: Option<query::SpanPick>,
+}
+
+/// The spans that start in a window, for a Parquet file.
+#[derive(Debug, Clone)]
+pub struct ExportQuery {
+    pub tenant: TenantId,
+    pub view: OptionalView,
+    pub consistency: Consistency,
+    pub limits: Limits,
+    /// Selects traces. `None`: all.
+    pub selector: Option<query::TraceSelector>,
+    pub window: TimeRange,
 }
 
 /// One trace, as far as it could be read.
@@ -135,6 +151,7 @@ impl PartialEq for HeldMemory {
 #[derive(Debug, Clone)]
 pub struct SearchQuery {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     pub limits: Limits,
     pub plan: Arc<SearchPlan>,
@@ -154,6 +171,7 @@ pub struct SearchAnswer {
 #[derive(Debug, Clone)]
 pub struct MetricsQuery {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     /// If the answer has more than `series_max` series, those with the smallest labels are kept.
     pub limits: Limits,
@@ -185,6 +203,7 @@ pub enum Compared {
 #[derive(Debug, Clone)]
 pub struct CompareQuery<C = Compared> {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     pub limits: Limits,
     pub compared: C,
@@ -200,6 +219,7 @@ pub type ChangesQuery = CompareQuery<comparison::changes::Question>;
 #[derive(Debug, Clone, PartialEq)]
 pub struct TagsQuery {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     pub limits: Limits,
     /// `None`: all scopes.
@@ -227,6 +247,7 @@ pub struct TagsAnswer {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ValuesQuery {
     pub tenants: Tenants,
+    pub view: OptionalView,
     pub consistency: Consistency,
     pub limits: Limits,
     pub field: Field,
@@ -265,8 +286,13 @@ pub struct UsageQuery {
 pub trait Querier: Send + Sync + 'static {
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>>;
     fn changes(&self, query: ChangesQuery) -> BoxFuture<'_, Result<ChangesAnswer, ApiError>>;
+    /// The open incidents of one tenant at the end of the query's question. Only the ring's leader has any; this default is that
+    /// of the other nodes.
+    fn incidents(&self, _query: ChangesQuery) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
     fn trace_by_id(&self, query: TraceQuery) -> BoxFuture<'_, Result<TraceAnswer, ApiError>>;
-    /// A trace that appears in a preview stays in the final answer, at the same position.
+    /// A trace that appears in a preview stays in the final answer, at the same position unless a running trace precedes it.
     fn search(
         &self,
         query: SearchQuery,
@@ -291,6 +317,15 @@ pub trait Querier: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>>;
     /// The first `count_max` tenants after `after`, sorted, that have spans in blocks or live on this node.
     fn stored_tenants(&self, after: &str, count_max: usize) -> Vec<TenantId>;
+    /// Sends the pieces of a Parquet file to `sink`, and none if there are no spans, as in this default. After an error the file
+    /// lacks its footer.
+    fn export(
+        &self,
+        _query: ExportQuery,
+        _sink: tokio::sync::mpsc::Sender<Bytes>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async { Ok(()) })
+    }
     /// The usage report. The default is that of an empty store.
     fn usage(&self, _query: UsageQuery) -> BoxFuture<'_, usage::Report> {
         Box::pin(async { usage::Report::default() })

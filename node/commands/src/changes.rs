@@ -81,11 +81,11 @@ async fn run(args: ChangesArgs, out: &mut dyn Write) -> anyhow::Result<Verdict> 
 
 fn lines(changes: &Changes, url: &str) -> Vec<String> {
     let verdict = changes.result.verdict.word().to_uppercase();
-    if changes.causes.is_empty() {
-        return vec![format!("{verdict}  {}", changes.result.message)];
-    }
     let time = |unix_seconds: u64| jiff::Timestamp::from_second(unix_seconds.cast_signed()).unwrap_or_default();
-    let mut lines = vec![verdict];
+    let mut lines = match changes.causes.is_empty() {
+        true => vec![format!("{verdict}  {}", changes.result.message)],
+        false => vec![verdict],
+    };
     for cause in &changes.causes {
         let Sides { old, new } = cause.requests;
         let until = cause.until.map(|until| format!(" until {}", time(until)));
@@ -101,10 +101,16 @@ fn lines(changes: &Changes, url: &str) -> Vec<String> {
         ));
         lines.push(format!("    {}", cause.path.join(" > ")));
         lines.extend(cause.effects.iter().map(|effect| format!("    - {}", effect.message)));
-        lines.push(format!(
-            "    {url}/?trace={}&with={}",
-            cause.traces.new, cause.traces.old
-        ));
+        lines.push(match &cause.traces {
+            Sides { old, new } if new.is_empty() => format!("    {url}/?trace={old}"),
+            Sides { old, new } => format!("    {url}/?trace={new}&with={old}"),
+        });
     }
+    lines.extend(
+        changes
+            .notes
+            .iter()
+            .map(|note| format!("  also, since {}: {}", time(note.since), note.message)),
+    );
     lines
 }

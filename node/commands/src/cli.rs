@@ -55,10 +55,14 @@ pub enum Command {
     Import(super::import_export::ImportCommand),
     /// Write the traces of a time range to files in OTLP format.
     Export(super::import_export::ExportArgs),
+    /// Copy a running single node's blocks from its folder into a bucket, before it restarts on that bucket.
+    CopyBlocks(super::copy_blocks::CopyBlocksArgs),
     /// Delete everything under the bucket's prefix, after the last node was stopped permanently.
     Purge(super::purge::PurgeArgs),
     /// Dry-run keep and erase rules before enabling them, or print the rule that keeps a trace.
     Retention(super::retention::RetentionArgs),
+    /// Try rules of redaction on stored spans
+    Redact(super::redact::RedactArgs),
     /// Show the spans and bytes that a tenant sends and stores, by attribute, service and span name.
     Usage(super::usage::UsageArgs),
     /// Generate a token, and the access settings that require it.
@@ -176,6 +180,7 @@ fn check(settings: &NodeSettings) -> Result<(), SettingsError> {
         Err(error) => return Err(error),
     };
     problems.extend(settings.limits.query_problems(query::TraceSelector::parse));
+    problems.extend(redaction::problems(settings));
     let field = "log.level";
     if let Err(message) = telemetry::logging::levels(&settings.log)
         && problems.iter().all(|problem| problem.field != field)

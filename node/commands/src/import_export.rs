@@ -144,8 +144,8 @@ pub struct ExportArgs {
     /// TraceQL search; traces that match are exported whole
     #[arg(long, default_value = "{}")]
     query: String,
-    /// OTLP as JSON lines or as length-prefixed protobuf
-    #[arg(long, default_value = "json", value_parser = ["json", "proto"])]
+    /// OTLP as JSON lines or as length-prefixed protobuf, or Parquet for SQL
+    #[arg(long, default_value = "json", value_parser = ["json", "proto", "parquet"])]
     format: String,
     /// Address of the query API
     #[arg(long, env = "VIVACE_QUERY_URL", default_value = "http://127.0.0.1:3200")]
@@ -241,10 +241,10 @@ pub async fn export(args: ExportArgs, out: &mut (dyn Write + Send)) -> Result<()
         query: args.query,
         window,
         limit: args.limit,
-        format: if args.format == "json" {
-            Format::Json
-        } else {
-            Format::Proto
+        format: match args.format.as_str() {
+            "json" => Format::Json,
+            "proto" => Format::Proto,
+            _ => Format::Parquet,
         },
         store,
         prefix,

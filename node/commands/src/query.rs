@@ -229,10 +229,22 @@ fn missing(operation: &Operation, response: &Fetched, is_json: bool) -> Option<S
         .or(response.missing.clone())
 }
 
+/// Escapes the controls that JSON allows raw and a terminal may obey. They occur only within strings.
+fn escape_c1(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        match letter {
+            '\u{7f}'..='\u{9f}' => escaped.extend(format!("\\u{:04x}", u32::from(letter)).chars()),
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
 /// Pretty-prints JSON; other text is returned unchanged.
 fn indented(body: &[u8]) -> String {
     match serde_json::from_slice::<serde_json::Value>(body) {
-        Ok(json) => format!("{json:#}\n"),
+        Ok(json) => escape_c1(&format!("{json:#}\n")),
         Err(_) => String::from_utf8_lossy(body).into_owned(),
     }
 }

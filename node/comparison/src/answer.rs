@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::details::Clue;
+
 /// The outcome of a comparison. For a selection, "old" is the baseline and "new" the selection.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -124,13 +126,26 @@ pub struct Version {
     pub last: u64,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     Errors,
     Calls,
+    #[default]
     Time,
     Attribute,
+}
+
+impl Kind {
+    /// The kind's name in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Errors => "errors",
+            Self::Calls => "calls",
+            Self::Time => "time",
+            Self::Attribute => "attribute",
+        }
+    }
 }
 
 /// A difference that is both large and statistically significant.
@@ -162,6 +177,8 @@ pub struct Finding {
     /// In a selection: the service's other slow spans, also under other roots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub effects: Vec<String>,
+    #[serde(skip)]
+    pub(crate) clue: Option<Clue>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -2,36 +2,44 @@
 //! causes.
 //!
 //! ```text
-//! sample ─► a table for each service, operation and caller ─► differences ─► causes ─► onset, place ─► Changes
+//! sample ─► peers ─┬► a table for each service, operation and caller ─► differences ─► fallout ─► causes ─┬► details ─► Changes
+//!                  └► requests over time ─► absences ────────────────────────────────────────────────────┘
 //! ```
 //! Time and errors count only where they arise: in a service's own spans, or on the link between a call and its callee.
 //! So a slow service does not make its callers suspects. [`causes`] decides which end of a link is at fault and ranks,
-//! [`onset`] dates a cause, and docs/query/changes.md states the rules.
+//! [`onset`] dates a cause, [`inquiry`] runs the steps, and docs/query/changes.md states the rules.
 
+mod absence;
 mod answer;
 mod causes;
+mod fallout;
+mod inquiry;
 mod onset;
+mod peers;
+mod releases;
 mod report;
+mod traffic;
+mod watch;
 
 use std::sync::Arc;
 
 use query::SearchPlan;
 use query::source::TimeRange;
 
-pub use self::answer::{Cause, Changes, Symptom};
+pub use self::answer::{Cause, Changes, Note, NoteKind, Symptom};
 use self::causes::Totals;
+pub use self::inquiry::Store;
+pub use self::watch::{Incident, Watch};
 use crate::answer::{Kind, Outcome, Sides, Verdict, rounded};
 use crate::differences::{Rules, Subject, Thresholds, differences};
 use crate::facts::{Request, Requests};
 use crate::findings::effects;
-use crate::scan::{Sample, Scan, Stride, Unit};
+use crate::scan::{Scan, Stride, Unit};
 use crate::table::{Period, Table, tables};
 use crate::{MINUTE, SECOND, between, is_within, shapes};
 
 /// The maximum number of requests that each scan keeps: those of some thousand traces.
 pub const REQUESTS_MAX: usize = 20_000;
-/// A scan with a stride is repeated with a shorter one if it finds fewer requests.
-const SAMPLED_MIN: usize = REQUESTS_MAX * 2 / 5;
 const BASELINE: u64 = 30 * MINUTE;
 /// Without a start, the change is looked for in this time before the end.
 const SEARCHED: u64 = 60 * MINUTE;
@@ -64,7 +72,23 @@ pub struct Question {
 /// The times in which the traces of both sides start.
 type Windows = Sides<TimeRange>;
 
+/// A sample, with what was derived from it once for all windows.
+struct Observed {
+    requests: Requests,
+    peers: peers::Peers,
+    releases: releases::Releases,
+    /// By stratum: the traces that each sampled one stands for.
+    weights: Vec<f64>,
+}
+
 impl Question {
+    /// The time in which a change may begin.
+    fn window(&self) -> TimeRange {
+        let end = self.end_unix_nanos;
+        self.windows()
+            .map_or(between(end.saturating_sub(SEARCHED), end), |windows| windows.new)
+    }
+
     /// `None` if the moment is to be found.
     fn windows(&self) -> Option<Windows> {
         let end = self.end_unix_nanos;
@@ -79,7 +103,7 @@ impl Question {
         Some(windows)
     }
 
-    /// One scan for each stratum, in their order.
+    /// One scan for each stratum, the latest first.
     pub fn scans(&self) -> Vec<Scan> {
         let before = |age: u64| self.end_unix_nanos.saturating_sub(age);
         let of_ages = |ages: &[u64]| between(before(ages[1]) + 1, before(ages[0]));
@@ -95,27 +119,18 @@ impl Question {
                 stratum,
             },
             service: None,
+            details_of: None,
         };
         (0..).zip(strata).map(scan).collect()
     }
 
-    /// The answer from the sample of [`Question::scans`].
-    pub fn explain(&self, sample: &Sample, thresholds: &Thresholds) -> Changes {
-        let changes = match self.windows() {
-            Some(windows) => compare(&sample.requests, windows, thresholds, LEVEL),
-            None => search(&sample.requests, self.end_unix_nanos, thresholds),
-        };
-        Changes {
-            sampled: sample.is_partial(),
-            ..changes
+    /// The causes among the requests that have come.
+    fn explain(&self, observed: &Observed, thresholds: &Thresholds) -> Changes {
+        match self.windows() {
+            Some(windows) => compare(observed, windows, thresholds, LEVEL),
+            None => search(observed, self.end_unix_nanos, thresholds),
         }
     }
-}
-
-/// Whether the scan of a stratum has found enough requests, although it skipped chunks.
-pub fn is_sample_enough(sample: &Sample, stratum: u8) -> bool {
-    let requests = sample.requests.rows.iter().filter(|row| row.stratum == stratum);
-    requests.count() >= SAMPLED_MIN
 }
 
 /// A window and the time just before it.
@@ -128,21 +143,36 @@ fn after(start: u64, end: u64) -> Windows {
 
 /// Tries overlapping windows, dates the cause that matters most, and compares its time with the time before it. A change
 /// that lasts until the end matters more than one that is over.
-fn search(requests: &Requests, end: u64, thresholds: &Thresholds) -> Changes {
+fn search(observed: &Observed, end: u64, thresholds: &Thresholds) -> Changes {
     let searched = between(end.saturating_sub(SEARCHED), end);
-    let mut starts: Vec<u64> = traces(requests).map(|trace| trace[0].start_unix_nanos).collect();
+    let mut starts: Vec<u64> = observed
+        .requests
+        .traces()
+        .map(|trace| trace[0].start_unix_nanos)
+        .collect();
     starts.retain(|start| is_within(searched, *start));
     starts.sort_unstable();
     let at = |part: usize, parts: usize| starts.get(starts.len() * part / parts).copied().unwrap_or(end);
     let mut tried: Vec<Windows> = (0..STEPS)
         .map(|step| after(at(step, STEPS), at(step + 2, STEPS)))
         .collect();
-    tried.push(after(at(4 * STEPS - 1, 4 * STEPS), end));
+    // A change that has just begun, and a weak one that lasts.
+    tried.extend([4 * STEPS, 3].map(|parts| after(at(parts - 1, parts), end)));
     let level = LEVEL / tried.len() as f64;
     let answers = tried
         .into_iter()
-        .map(|windows| compare(requests, windows, thresholds, level));
+        .map(|windows| compare(observed, windows, thresholds, level));
     let (mut changed, quiet): (Vec<_>, Vec<_>) = answers.partition(|answer| !answer.causes.is_empty());
+    // Several windows see one change, and the earliest has the cleanest baseline.
+    let mut notes: Vec<Note> = Vec::new();
+    for note in quiet.iter().flat_map(|answer| &answer.notes) {
+        if !notes
+            .iter()
+            .any(|known| (known.kind, &known.service) == (note.kind, &note.service))
+        {
+            notes.push(note.clone());
+        }
+    }
     changed.retain_mut(|answer| {
         // Calls come and go with the data that users ask for, so only a lasting change of them is news.
         answer
@@ -161,7 +191,7 @@ fn search(requests: &Requests, end: u64, thresholds: &Thresholds) -> Changes {
         // The latest window with enough traces stands for the hour.
         let same = quiet.into_iter().rfind(|answer| answer.result.verdict == Verdict::Same);
         let Some(mut same) = same else {
-            return compare(requests, after(at(1, 2), end), thresholds, level);
+            return compare(observed, after(at(1, 2), end), thresholds, level);
         };
         same.result.message = "nothing changed in the last hour".to_owned();
         let silence = end - starts.last().unwrap_or(&end);
@@ -171,12 +201,13 @@ fn search(requests: &Requests, end: u64, thresholds: &Thresholds) -> Changes {
         return Changes {
             start: searched.start_unix_nanos / SECOND,
             end: end.div_ceil(SECOND),
+            notes,
             ..same
         };
     };
     let course = best.causes[0].course;
     let whole = compare(
-        requests,
+        observed,
         after(course.since, course.until.unwrap_or(end)),
         thresholds,
         LEVEL,
@@ -188,12 +219,8 @@ fn search(requests: &Requests, end: u64, thresholds: &Thresholds) -> Changes {
     answer
 }
 
-/// The rows of each trace; the first is that of its root.
-fn traces(requests: &Requests) -> impl Iterator<Item = &[Request]> {
-    requests.rows.chunk_by(|one, next| one.trace == next.trace)
-}
-
-fn compare(requests: &Requests, windows: Windows, thresholds: &Thresholds, level: f64) -> Changes {
+fn compare(observed: &Observed, windows: Windows, thresholds: &Thresholds, level: f64) -> Changes {
+    let requests = &observed.requests;
     let period = |request: &Request| match request.start_unix_nanos {
         start if is_within(windows.new, start) => Some(Period::NewLate),
         start => is_within(windows.old, start).then_some(Period::Before),
@@ -216,8 +243,9 @@ fn compare(requests: &Requests, windows: Windows, thresholds: &Thresholds, level
         timed_min: new_min,
     };
     let effects = effects(differences(tables.iter().chain(&parts), &rules), &rules);
-    let suspects = causes::suspects(requests, &parts, &effects, &totals);
-    let causes = report::causes(requests, &suspects, &effects, windows, &rules);
+    let suspects = causes::suspects(observed, &parts, &effects, &totals);
+    let causes = report::causes(observed, &suspects, &effects, windows, &rules);
+    let notes = report::notes(observed, &suspects, &effects, windows, &rules);
 
     let is_compared = |table: &&Table<'_>| table.old_rows().len() >= old_min && table.new_rows().len() >= new_min;
     let compared: usize = tables
@@ -242,6 +270,7 @@ fn compare(requests: &Requests, windows: Windows, thresholds: &Thresholds, level
         compared: rounded(compared),
         left_out,
         causes,
+        notes,
         ..Changes::default()
     }
 }

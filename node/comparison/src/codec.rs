@@ -29,6 +29,16 @@ const MEASURES: [Measure; Measure::COUNT] = [
     Measure::Route,
     Measure::Place,
     Measure::Weight,
+    Measure::Lag,
+    Measure::Queued,
+    Measure::RoundTrip,
+    Measure::Failure,
+    Measure::Address,
+    Measure::Entry,
+    Measure::Sent,
+    Measure::Link,
+    Measure::Statement,
+    Measure::Example,
 ];
 
 impl_codec! {
@@ -39,7 +49,7 @@ impl_codec! {
     Fact { measure, service, name, detail }
     Side { pods, filter }
     Stride { steps, from_unix_nanos }
-    Scan { window, stride, unit, service }
+    Scan { window, stride, unit, service, details_of }
     Sampling { requests_max, levels }
 }
 

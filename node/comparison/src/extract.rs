@@ -5,9 +5,12 @@
 //! each operation in a trace counts, because retries and calls in a loop are not independent. For a selection, the
 //! whole trace is the request. For "what changed?", [`services`] finds the requests to all services.
 
+mod arrivals;
+mod errors;
 mod labels;
 mod measure;
 mod services;
+mod targets;
 
 use std::ops::Range;
 
@@ -18,6 +21,7 @@ use query::source::{Chunk, ColumnRef, Expected, TimeRange, TraceRows};
 use query::trace_reader::{Groups, NONE, TraceReader, TreeNode};
 use query::{Result, SearchPlan};
 
+pub(crate) use self::measure::Sums;
 use crate::facts::{Operation, Request, Requests, text};
 use crate::pods::Pod;
 use crate::scan::{Levels, NEW, OLD, OUTSIDE, SELECTED, STRATA_PER_ROOT, Scan, Side, UNMATCHED, Unit, sides_of};
@@ -54,6 +58,7 @@ struct Extraction<'a> {
     window: TimeRange,
     is_split: &'a dyn Fn(&TraceId) -> bool,
     levels: &'a Levels,
+    details_of: Option<&'a [TraceId]>,
     /// By row: an index into `pods`.
     resources: Vec<u32>,
     pods: Vec<(u64, Pod)>,
@@ -63,8 +68,8 @@ struct Extraction<'a> {
     spans: Vec<TreeNode>,
     /// By request: its part of `spans`.
     extents: Vec<Range<usize>>,
-    /// By request: the row of the client span that called it.
-    calls: Vec<Option<u32>>,
+    /// By request: the row of its first span's parent.
+    parents: Vec<Option<u32>>,
     found: Extracted,
 }
 
@@ -96,6 +101,7 @@ pub(crate) fn extract(
         window: scan.window,
         is_split,
         levels,
+        details_of: scan.details_of.as_deref(),
         pods: pods.map(|pod| (pod.id(), pod)).collect(),
         resources: resources.of_row,
         starts: reader.numbers(&ColumnRef::Start)?,
@@ -103,7 +109,7 @@ pub(crate) fn extract(
         reader,
         spans: Vec::new(),
         extents: Vec::new(),
-        calls: Vec::new(),
+        parents: Vec::new(),
         found: Extracted::default(),
     };
     match &scan.unit {
@@ -143,7 +149,8 @@ impl Extraction<'_> {
         for row in rows {
             let ordinal = self.traces.ordinals[*row as usize];
             let id = &self.traces.ids[ordinal as usize];
-            if !std::mem::replace(&mut is_seen[ordinal as usize], true) && is_sampled(id) {
+            let is_listed = || self.details_of.is_none_or(|traces| traces.binary_search(id).is_ok());
+            if !std::mem::replace(&mut is_seen[ordinal as usize], true) && is_sampled(id) && is_listed() {
                 match (self.is_split)(id) {
                     true => self.found.split.push(*id),
                     false => {
@@ -288,9 +295,7 @@ impl Extraction<'_> {
     /// `parent` is that of the first span.
     fn add(&mut self, spans: &[TreeNode], parent: Option<&TreeNode>, operation: u32, stratum: u8) {
         let row = spans[0].row;
-        let is_call = |call: &u32| measure::is_call(self.kinds[*call as usize]) && !self.is_detached(row, *call);
-        let call = parent.map(|parent| parent.row).filter(is_call);
-        self.calls.push(call);
+        self.parents.push(parent.map(|parent| parent.row));
         self.extents.push(self.spans.len()..self.spans.len() + spans.len());
         self.spans.extend_from_slice(spans);
         let request = Request {

@@ -53,20 +53,61 @@ pub enum Measure {
     Place,
     /// How many such requests the trace waited for; less than 1 for one beside the critical path.
     Weight,
+    /// Milliseconds that a message waited for its consumer. `detail` is the queue.
+    Lag,
+    /// Milliseconds from the start of a call to that of its callee, with the offset between their clocks.
+    Queued,
+    /// Milliseconds of the longest successful call of this `name` to the peer `detail`. `service` is [`DATABASE`], [`REMOTE`]
+    /// or empty.
+    RoundTrip,
+    /// Milliseconds of the longest failed call of this `name` to the address `detail`. `service` is the callee.
+    Failure,
+    /// 1 if the request was sent to the address `detail`.
+    Address,
+    /// 1 if the request enters the traced system. `name` is [`REQUEST`], or [`MESSAGE`] with the queue as `detail`.
+    Entry,
+    /// 1 if the request sends a message to the queue `detail`.
+    Sent,
+    /// Milliseconds from the start of the trace to a consumer that links to the span `name` of the trace `service`.
+    Link,
+    /// Milliseconds in spans of this `name` with the statement `detail`. Only in a scan for details.
+    Statement,
+    /// 1 if a span of this `name` has the error `detail`, with its numbers, in the statement `service`. Only in a scan for
+    /// details.
+    Example,
 }
+
+/// The kinds of peers: a database, and a server with another protocol.
+pub(crate) const DATABASE: &str = "database";
+pub(crate) const REMOTE: &str = "remote";
+/// The address of a failed call that names none, as gRPC's when no connection was made.
+pub(crate) const NO_ADDRESS: &str = "?";
+/// The kinds of entries.
+pub(crate) const REQUEST: &str = "request";
+pub(crate) const MESSAGE: &str = "message";
 
 /// The names of `Place` facts, narrowest first.
 pub(crate) const PLACES: [&str; 4] = ["pod", "node", "zone", "version"];
 
 impl Measure {
-    pub(crate) const COUNT: usize = Self::Weight as usize + 1;
+    pub(crate) const COUNT: usize = Self::Example as usize + 1;
 
     /// Whether values are 0 or 1.
     pub(crate) fn is_binary(self) -> bool {
         matches!(
             self,
             Self::Failed | Self::Error | Self::Attribute | Self::Missing | Self::Route | Self::Place
-        )
+        ) || matches!(self, Self::Address | Self::Entry | Self::Sent | Self::Example)
+    }
+
+    /// Whether several values in one request give the largest, and not their sum.
+    pub(crate) fn is_maximum(self) -> bool {
+        self.is_binary() || matches!(self, Self::Lag | Self::RoundTrip | Self::Failure | Self::Link)
+    }
+
+    /// Whether the measure only explains the differences of others, so that it gets no column in a table.
+    pub(crate) fn is_context(self) -> bool {
+        self >= Self::Queued
     }
 
     /// Whether the measure only describes a request, so that its changes are no findings.
@@ -75,7 +116,10 @@ impl Measure {
     }
 
     pub fn is_time(self) -> bool {
-        matches!(self, Self::Duration | Self::Time | Self::Transit | Self::Own)
+        matches!(
+            self,
+            Self::Duration | Self::Time | Self::Transit | Self::Own | Self::Lag
+        )
     }
 }
 
@@ -143,6 +187,10 @@ pub struct Requests {
 }
 
 impl Requests {
+    pub(crate) fn operation_of(&self, request: &Request) -> &Operation {
+        &self.operations[request.operation]
+    }
+
     #[inline]
     pub fn values_of(&self, request: &Request) -> &[(u32, f32)] {
         &self.values[request.values.clone()]
@@ -153,6 +201,28 @@ impl Requests {
         let mut values = self.values_of(request).iter();
         let found = values.find(|(fact, _)| self.facts[*fact].measure == measure);
         found.map(|(_, value)| *value)
+    }
+
+    /// The request's facts of this measure, with their values.
+    pub(crate) fn facts_of(&self, request: &Request, measure: Measure) -> impl Iterator<Item = (&Fact, f32)> {
+        let facts = self
+            .values_of(request)
+            .iter()
+            .map(|(fact, value)| (&self.facts[*fact], *value));
+        facts.filter(move |(fact, _)| fact.measure == measure)
+    }
+
+    /// The request's value for one of [`PLACES`].
+    pub(crate) fn place_of(&self, request: &Request, key: &str) -> Option<&str> {
+        let found = self
+            .facts_of(request, Measure::Place)
+            .find(|(fact, _)| fact.name == key);
+        found.map(|(fact, _)| &*fact.detail)
+    }
+
+    /// The requests of each trace; the first is its root.
+    pub(crate) fn traces(&self) -> impl Iterator<Item = &[Request]> {
+        self.rows.chunk_by(|one, next| one.trace == next.trace)
     }
 
     /// Adds the requests of `other` that `keep` accepts, with only the names that they use.

@@ -6,6 +6,7 @@ use conventions::is_generic_name;
 use query::value::Static;
 
 use crate::answer::{Finding, Kind, Sides, rounded};
+use crate::details::Clue;
 use crate::differences::{Difference, MEDIAN, Rules, Subject};
 use crate::facts::{Fact, Measure};
 use crate::statistics::{Count, quantile};
@@ -209,7 +210,6 @@ impl<'a> Effect<'a> {
         let (kind, filter) = match self.measure {
             Measure::Failed | Measure::Error => (Kind::Errors, format!("{spans} && status = error")),
             Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing => (Kind::Calls, spans),
-            Measure::Duration | Measure::Time | Measure::Own | Measure::Weight => (Kind::Time, spans),
             Measure::Transit => {
                 let [caller, callee] = [caller, service].map(Static::str);
                 let link = format!("resource.service.name = {callee} && parent.resource.service.name = {caller}");
@@ -218,6 +218,7 @@ impl<'a> Effect<'a> {
             Measure::Attribute | Measure::Route | Measure::Place => {
                 (Kind::Attribute, format!("{} = {}", fact.name, fact.detail))
             }
+            _ => (Kind::Time, spans),
         };
         let (what, detail) = match self.measure {
             Measure::Transit => (format!("from {caller}"), String::new()),
@@ -251,6 +252,7 @@ impl<'a> Effect<'a> {
             },
             traces: self.traces.clone(),
             effects: Vec::new(),
+            clue: rules.is_rollout().then(|| Clue::of(self)),
         }
     }
 
@@ -321,9 +323,10 @@ impl<'a> Effect<'a> {
             Measure::Calls | Measure::Retries => format!("{new} {calls} of {span} instead of {old}"),
             Measure::Awaited => format!("waits for {new} calls one after the other instead of {old}"),
             Measure::Own => format!("{new} ms outside other services instead of {old}"),
-            Measure::Duration | Measure::Weight => format!("takes {new} ms instead of {old}"),
+            Measure::Lag => format!("its messages wait {new} ms in the queue instead of {old}"),
             Measure::Time if is_own && detail.is_empty() => format!("{new} ms in its own code instead of {old}"),
             Measure::Time => format!("waits {new} ms for {span} instead of {old}"),
+            _ => format!("takes {new} ms instead of {old}"),
         };
         if let Some(time) = time {
             words += &format!(", {} ms instead of {}", number(time.new), number(time.old));

@@ -5,7 +5,7 @@
 //! rollout:    chunks ─► pods::Inventory ─► plan::Plan ─┐                                   ┌► rollout::judge ───┐
 //!                                                      ├► scan::Collector ─► facts::Requests ┤                    ├► answer::Answer
 //! selection:  selection::Selection ────────────────────┘                                   └► Selection::explain ┘
-//! window:     changes::Question ─► scan::Collector ─► facts::Requests ─► Question::explain ─► changes::Changes
+//! window:     changes::Question ─► scan::Collector ─► facts::Requests ─► Question::answer ─► changes::Changes
 //! ```
 //! A request is reduced to facts, such as: failed with this message, called the database 18 times, waited 15 ms for it.
 //! Facts are compared per operation, by Fisher's exact test. docs/query/rollouts.md states the rules;
@@ -21,6 +21,7 @@ mod cache;
 pub mod changes;
 mod codec;
 mod critical_path;
+mod details;
 mod differences;
 mod extract;
 pub mod facts;
@@ -33,6 +34,7 @@ pub mod selection;
 mod shapes;
 mod statistics;
 mod table;
+mod templates;
 
 use query::source::TimeRange;
 

@@ -147,6 +147,7 @@ impl Question {
             },
             unit: Unit::Requests(Box::new([old, new])),
             service: Some(heading.service.clone()),
+            details_of: None,
         };
         let Some(ago) = self.ago else {
             return Ok((checkpoint, vec![scan(window, old, new)]));

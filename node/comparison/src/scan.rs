@@ -81,6 +81,8 @@ pub struct Scan {
     pub(crate) unit: Unit,
     /// Chunks cache the requests of one scan for each service. `None`: nothing is cached.
     pub(crate) service: Option<String>,
+    /// If set, only these traces are read, with their statements, error messages and attributes. Ascending.
+    pub(crate) details_of: Option<Vec<TraceId>>,
 }
 
 #[derive(Debug, Clone)]
@@ -153,6 +155,16 @@ impl Scan {
             stride: Stride::NONE,
             unit: Unit::Requests(Box::new([Some(old), None])),
             service,
+            details_of: None,
+        }
+    }
+
+    /// The same scan for the details of some ascending traces.
+    pub(crate) fn for_details(&self, traces: &[TraceId]) -> Self {
+        Self {
+            service: None,
+            details_of: Some(traces.to_vec()),
+            ..self.clone()
         }
     }
 }
@@ -182,7 +194,7 @@ pub struct Sample {
     /// Attributes that were not read in every chunk, so that their counts would be wrong.
     pub(crate) skipped_keys: BTreeSet<String>,
     /// Whether a scan had a stride.
-    skips_chunks: bool,
+    pub(crate) skips_chunks: bool,
     counts: [usize; STRATA],
     held_bytes: usize,
 }
@@ -301,6 +313,13 @@ impl Collector {
         is_split: &dyn Fn(&TraceId) -> bool,
         budget: &Budget,
     ) -> query::Result<Vec<TraceId>> {
+        if scan
+            .details_of
+            .as_ref()
+            .is_some_and(|traces| !chunk.may_hold_any(traces))
+        {
+            return Ok(Vec::new());
+        }
         let levels = self.sample.lock().levels;
         let extracted = cached_or_extracted(scan, chunk, is_split, levels, budget)?;
 

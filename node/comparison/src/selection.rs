@@ -88,6 +88,7 @@ impl Selection {
                 roots,
             },
             service: None,
+            details_of: None,
         }
     }
 

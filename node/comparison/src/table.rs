@@ -77,6 +77,7 @@ pub(crate) fn tables(
     operations.sort_by_key(|(operation, periods)| (Reverse(count(periods)), *operation));
     let mut left_out = operations.len().saturating_sub(operations_max);
     let mut by_fact = vec![Vec::new(); all.facts.entries.len()];
+    let has_column = Vec::from_iter(all.facts.entries.iter().map(|fact| !fact.measure.is_context()));
     let tables = operations.iter().take(operations_max).map(|(operation, periods)| {
         let bounds = std::array::from_fn(|at| count(&periods[..at]));
         let mut table = Table {
@@ -89,7 +90,7 @@ pub(crate) fn tables(
             shapes: Vec::new(),
         };
         table.share = table.old_rows().len() as f64 / all_old.max(1) as f64;
-        left_out += table.fill(all, &mut by_fact);
+        left_out += table.fill(all, &has_column, &mut by_fact);
         table.durations = table.total(Measure::Duration);
         table
     });
@@ -113,7 +114,7 @@ pub(crate) fn request_counts(tables: &[Table<'_>]) -> Sides<usize> {
 
 impl<'a> Table<'a> {
     /// Returns the number of facts that were left out. `by_fact` is a buffer of empty lists.
-    fn fill(&mut self, all: &'a Requests, by_fact: &mut [Vec<(u32, f32)>]) -> usize {
+    fn fill(&mut self, all: &'a Requests, has_column: &[bool], by_fact: &mut [Vec<(u32, f32)>]) -> usize {
         let (mut used, sample) = (Vec::<u32>::new(), SIZING_REQUESTS);
         for (at, request) in (0..).zip(&self.requests) {
             // The first requests predict the length of each column, which saves copying it as it grows.
@@ -123,7 +124,11 @@ impl<'a> Table<'a> {
                     values.reserve_exact(values.len() * (self.requests.len() - sample) / sample);
                 }
             }
-            for &(fact, value) in all.values_of(request) {
+            for &(fact, value) in all
+                .values_of(request)
+                .iter()
+                .filter(|(fact, _)| has_column[*fact as usize])
+            {
                 let values = &mut by_fact[fact as usize];
                 if values.is_empty() {
                     used.push(fact);

@@ -54,7 +54,7 @@ pub fn xray_segments(bytes: &[u8]) {
 /// The input is a log request, as JSON or protobuf. Ingest validates the attributes, so it may refuse the output.
 pub fn otlp_logs(bytes: &[u8]) {
     let from_json = wire::json::logs_request(bytes);
-    let Ok(converted) = logs::from_protobuf(from_json.as_deref().unwrap_or(bytes), BYTES_MAX) else {
+    let Ok(converted) = logs::from_protobuf(from_json.as_deref().unwrap_or(bytes), BYTES_MAX, 1) else {
         return;
     };
     assert!(converted.request.len() <= BYTES_MAX);

@@ -22,10 +22,12 @@ const EVENT_ATTRIBUTES: u32 = 3;
 const TRACE_FLAGS: u32 = 0xff;
 const SAMPLED: u32 = 1;
 
-/// Converts an `ExportLogsServiceRequest`. [`Converted::skipped`] counts the dropped records.
-pub fn from_protobuf(body: &[u8], bytes_max: usize) -> Result<Converted> {
+/// Converts an `ExportLogsServiceRequest`. [`Converted::skipped`] counts the dropped records. A record without any time gets
+/// `now_unix_nanos`.
+pub fn from_protobuf(body: &[u8], bytes_max: usize, now_unix_nanos: u64) -> Result<Converted> {
     let mut converter = Converter {
         bytes_max,
+        now_unix_nanos,
         ..Converter::default()
     };
     let walked = otlp::walk(body, &mut converter);
@@ -45,6 +47,7 @@ struct Converter {
     scopes: Vec<u8>,
     request: Vec<u8>,
     bytes_max: usize,
+    now_unix_nanos: u64,
     dropped: BTreeMap<&'static str, u64>,
 }
 
@@ -58,7 +61,7 @@ impl<'a> Visit<'a> for Converter {
     fn span(&mut self, message: &'a [u8]) -> Result<(), Fault<'a>> {
         let record = Record::read(message).map_err(|error| (message, error))?;
         match record.event_name() {
-            Ok(name) => write_bytes(&mut self.spans, 2, &record.to_addition(name)),
+            Ok(name) => write_bytes(&mut self.spans, 2, &record.to_addition(name, self.now_unix_nanos)),
             Err(reason) => *self.dropped.entry(reason).or_default() += 1,
         }
         match self.len() > self.bytes_max {
@@ -165,10 +168,10 @@ impl<'a> Record<'a> {
     }
 
     /// A `Span` message without a name and an end.
-    fn to_addition(&self, name: &[u8]) -> Vec<u8> {
-        let unix_nanos = match self.unix_nanos {
-            0 => self.observed_unix_nanos,
-            time => time,
+    fn to_addition(&self, name: &[u8], now_unix_nanos: u64) -> Vec<u8> {
+        let unix_nanos = match (self.unix_nanos, self.observed_unix_nanos) {
+            (0, 0) => now_unix_nanos,
+            (0, time) | (time, _) => time,
         };
         let mut event = Vec::with_capacity(self.message.len() + 64);
         write_fixed64(&mut event, 1, unix_nanos);

@@ -5,6 +5,7 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
+pub mod redactors;
 pub mod reload;
 pub mod span_counters;
 
@@ -17,6 +18,7 @@ use model::Clock;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
+use crate::redactors::Redactors;
 use crate::span_counters::{OwnMetrics, SpanCounters};
 use access::Access;
 use access::tenant::Tenancy;
@@ -38,6 +40,8 @@ pub struct NodeContext {
     pub settings_file: Arc<OnceLock<PathBuf>>,
     /// The traces that `erase` hides, and the progress of their deletion.
     pub erasures: Arc<Erasures>,
+    /// The rules of `redact`, which follow `limits`.
+    pub redaction: Arc<Redactors>,
     /// The span metrics counters, which follow the `span_metrics` settings.
     pub span_counters: Arc<SpanCounters>,
     pub tenancy: Arc<Tenancy>,
@@ -87,6 +91,7 @@ impl NodeContext {
             span_metrics,
             settings_file: Arc::default(),
             erasures,
+            redaction: Arc::new(Redactors::new(&settings.limits, Arc::clone(&notices))),
             span_counters,
             tenancy: Arc::new(Tenancy::new(&settings)),
             access: Arc::new(access),

@@ -46,7 +46,20 @@ impl Reload {
 pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
     // next start must not block changes of limits and tokens.
-    let settings = read(path);
+    let text = settings::read_text(path);
+    // An empty file is a write that was cut short, and no wish to store secrets.
+    let has_rules = context.limits.load().redact_lists().any(|(_, rules)| !rules.is_empty());
+    if has_rules && text.as_ref().map_or(true, |text| text.trim().is_empty()) {
+        context.redaction.suspend(&context.limits.load());
+        let problem = text.map_or_else(|error| error.to_string(), |_| "the file is empty".to_owned());
+        context.access.set_stale(Some(&problem));
+        return Reload::Refused(problem);
+    }
+    let settings = text.and_then(|text| parse(&text));
+    let former = context.limits.load();
+    context
+        .redaction
+        .configure(settings.as_ref().map_or(&former, |settings| &settings.limits));
     context
         .notices
         .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
@@ -85,7 +98,11 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
 }
 
 fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
-    settings::read(path).and_then(|settings| check_rules(&settings).map(|()| settings))
+    parse(&settings::read_text(path)?)
+}
+
+fn parse(text: &str) -> Result<NodeSettings, SettingsError> {
+    settings::parse(text).and_then(|settings| check_rules(&settings).map(|()| settings))
 }
 
 /// Why the file may have queries of `erase` that are not in effect. Reads it now, since the last poll may be older
@@ -105,9 +122,10 @@ pub async fn unapplied_erase(context: &NodeContext) -> Option<&'static str> {
     (!is_same).then_some("the settings file has changed, and takes effect within 10 seconds")
 }
 
-/// Rejects queries in `keep` and `erase` that are not TraceQL searches, which the `settings` crate cannot check.
+/// Rejects the invalid queries and patterns of `keep`, `erase`, `redact` and grants, which the `settings` crate cannot check.
 pub fn check_rules(settings: &NodeSettings) -> Result<(), SettingsError> {
-    let problems = settings.limits.query_problems(query::TraceSelector::parse);
+    let mut problems = settings.limits.query_problems(query::TraceSelector::parse);
+    problems.extend(redaction::problems(settings));
     if problems.is_empty() {
         Ok(())
     } else {
@@ -214,6 +232,49 @@ mod tests {
             assert_eq!(unapplied_erase(&context).await, expected);
             assert_eq!(context.notices.of(NOTICE, 0).as_deref(), expected);
         }
+    }
+
+    #[test]
+    fn spans_are_refused_while_the_rules_or_the_key_cannot_be_read() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, key) = (folder.path().join("node.yaml"), folder.path().join("key"));
+        let rules = |pattern| {
+            format!(
+                "limits: {{redact_key_file: {key:?}, tenants: {{a: {{redact: [{{pattern: '{pattern}', with: hash}}]}}}}}}"
+            )
+        };
+        std::fs::write(&path, rules("x")).unwrap();
+        let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
+        let hashes_x = || {
+            reload(&path, &context);
+            assert!(context.redaction.for_spans(&b).unwrap().is_none());
+            let redactor = context.redaction.for_spans(&a).ok();
+            assert_eq!(redactor.is_none(), context.notices.first_of("redaction").is_some());
+            redactor.map(|redactor| redactor.is_some_and(|redactor| redactor.text("x") != "x"))
+        };
+        let finds_x = || {
+            context
+                .redaction
+                .query(&a, r#"{ name = "x" }"#)
+                .is_ok_and(|query| query.contains("hmac:"))
+        };
+        assert_eq!((hashes_x(), finds_x()), (None, false));
+        std::fs::write(&key, "k".repeat(32)).unwrap();
+        assert_eq!((hashes_x(), finds_x()), (Some(true), true));
+        for (text, expected) in [
+            (rules("("), Some(true)),
+            (String::new(), None),
+            (rules("y"), Some(false)),
+            (rules("x"), Some(true)),
+        ] {
+            std::fs::write(&path, &text).unwrap();
+            assert_eq!(hashes_x(), expected, "{text}");
+        }
+        std::fs::remove_file(&key).unwrap();
+        assert_eq!((hashes_x(), finds_x()), (None, true));
+        std::fs::write(&path, "{}").unwrap();
+        assert_eq!(hashes_x(), Some(false));
     }
 
     #[test]

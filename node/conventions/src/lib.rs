@@ -16,10 +16,23 @@ pub const PEER: [&str; 6] = [
 ];
 /// The URL of a client's request; its host names the peer if no attribute of [`PEER`] does.
 pub const URL: [&str; 2] = ["url.full", "http.url"];
+/// The port at the host of [`PEER`].
+pub const PORT: [&str; 2] = ["server.port", "net.peer.port"];
+/// The address that a client is connected to.
+pub const PEER_IP: [&str; 3] = ["network.peer.address", "net.sock.peer.addr", "net.peer.ip"];
 /// The interface that an RPC calls; it names the peer if no attribute of [`PEER`] does.
 pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
 pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
 pub const DATABASE: [&str; 2] = ["db.system.name", "db.system"];
+pub const STATEMENT: [&str; 2] = ["db.query.text", "db.statement"];
+/// The status of an HTTP or gRPC response.
+pub const STATUS: [&str; 5] = [
+    "http.response.status_code",
+    "http.status_code",
+    "rpc.response.status_code",
+    "rpc.status_code",
+    "rpc.grpc.status_code",
+];
 pub const ERROR_TYPE: [&str; 2] = ["error.type", "exception.type"];
 /// The reason of an error whose span has no status message.
 pub const ERROR_MESSAGE: [&str; 3] = ["error.message", "exception.message", "grpc.error_message"];
@@ -55,9 +68,48 @@ pub fn is_generic_name(name: &str) -> bool {
     words.all(is_wildcard)
 }
 
+/// A value of [`STATUS`], with gRPC's name instead of its number.
+pub fn status_name(status: &str) -> &str {
+    const GRPC: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+        RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+    let name = status.parse().ok().and_then(|code| GRPC.split(' ').nth(code));
+    name.unwrap_or(status)
+}
+
+/// Whether an error's type and message say that a time limit has passed. The conventions have no attribute for that.
+pub fn is_timeout(error: &str) -> bool {
+    let error = error.to_ascii_lowercase();
+    ["timeout", "timed out", "timedout", "deadline"]
+        .iter()
+        .any(|word| error.contains(word))
+}
+
+/// Whether the error of a call says that the caller stopped waiting. Some clients report their timeout as a cancellation.
+pub fn has_given_up(error: &str) -> bool {
+    is_timeout(error) || error.to_ascii_lowercase().contains("cancel")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timeouts_are_told_from_refusals() {
+        let timeouts = [
+            "java.net.http.HttpTimeoutException",
+            "context deadline exceeded",
+            "ETIMEDOUT",
+            status_name("4"),
+        ];
+        assert_eq!(timeouts.map(is_timeout), [true; 4]);
+        let others = [
+            "net/http: request canceled",
+            "connection refused",
+            status_name("14"),
+            status_name("503"),
+        ];
+        assert_eq!(others.map(has_given_up), [true, false, false, false]);
+    }
 
     #[test]
     fn peers_are_named_without_ports_and_never_by_an_ip_address() {
@@ -92,6 +144,8 @@ mod tests {
         let script = include_str!("../../ui/page/core/conventions.js");
         for (name, keys) in [
             ("PEER", &PEER[..]),
+            ("URL", &URL),
+            ("STATEMENT", &STATEMENT),
             ("RPC_SERVICE", &RPC_SERVICE),
             ("QUEUE", &QUEUE),
             ("DATABASE", &DATABASE),

@@ -269,6 +269,8 @@ impl Node {
         } = self;
         let counters = Arc::clone(&context.span_counters);
         let warm_up = Arc::clone(&reader);
+        let querier = Arc::downgrade(&reader);
+        writer.importer.querier.get_or_init(|| querier as _);
         let close = move || -> BoxFuture<'static, ()> {
             Box::pin(async move {
                 background.close().await;

@@ -4,6 +4,8 @@
 mod answers;
 mod compare;
 mod erasure_status;
+mod export;
+mod incidents;
 mod links;
 mod live_scans;
 pub(crate) mod live_tails;

@@ -8,13 +8,17 @@ use std::sync::Arc;
 use anyhow::bail;
 use catalog::BlockRecord;
 use model::TraceId;
+use model::times::SPAN_REACH_NANOS;
 use search::select::Target;
 use search::snapshot::Snapshot;
 use settings::retention_rules::is_pin;
 use shard::blocks::shared_traces::neighbours;
 
 use crate::jobs::{Precision, held_traces};
-use crate::{Host, linked, rules, select, sorted, tombstones};
+use crate::{Host, linked, select, sorted, tenant_rules, tombstones};
+
+/// A trace that is under way has no verdict yet, and stays. After a day it is given up.
+const RUNNING: &str = "{ span:running = true }";
 
 #[derive(Debug)]
 pub(crate) struct Kept {
@@ -33,7 +37,15 @@ pub(crate) async fn judge(
     keep: &[String],
     keep_percent: f64,
 ) -> anyhow::Result<Kept> {
-    let (rules, target) = (rules(keep, Some(keep_percent))?, Target::Blocks(&[record.id]));
+    let (own_rules, mut keep) = (keep.len(), keep.to_vec());
+    if host.catalog().now().unix_nanos < record.max_unix_nanos.saturating_add(SPAN_REACH_NANOS) {
+        keep.push(RUNNING.to_owned());
+    }
+    let keep = keep.as_slice();
+    let (rules, target) = (
+        tenant_rules(host, &record.tenant, keep, Some(keep_percent))?,
+        Target::Blocks(&[record.id]),
+    );
     let snapshot = Arc::new(host.unfiltered_snapshot(&record.tenant, target, &rules).await?);
     let selection = select(host, &snapshot, target, &rules).await;
     if let Some(missing) = selection.missing.first() {
@@ -60,13 +72,14 @@ pub(crate) async fn judge(
         traces.extend(selection.first_of_sample());
     }
     let all_bits = selection.found.iter().fold(0, |all, (_, bits)| all | bits);
+    // A part of a trace matches a query on single spans only if the whole does, but a span seems to run without its end.
+    let may_match_alone = keep.len() > own_rules || rules.selectors.iter().any(query::TraceSelector::needs_whole_trace);
     Ok(Kept {
-        // A part of a trace matches a query on single spans only if the whole does.
-        dropped_split: match rules.selectors.iter().any(query::TraceSelector::needs_whole_trace) {
+        dropped_split: match may_match_alone {
             true => sorted::difference(&unmatched_split, &sorted::union([&traces[..], &dropped_before])),
             false => Vec::new(),
         },
-        unmatched_query: (0..keep.len()).find(|number| all_bits & 1 << number == 0 && !is_pin(&keep[*number])),
+        unmatched_query: (0..own_rules).find(|number| all_bits & 1 << number == 0 && !is_pin(&keep[*number])),
         traces,
     })
 }

@@ -62,6 +62,10 @@ const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 pub trait Host: Send + Sync {
     /// The limits in effect now.
     fn limits(&self) -> Arc<LimitSettings>;
+    /// A rule's query that also finds the values which redaction has hashed.
+    fn with_hashes(&self, _tenant: &TenantId, query: &str) -> anyhow::Result<String> {
+        Ok(query.to_owned())
+    }
     fn settings(&self) -> &RetentionSettings;
     fn catalog(&self) -> &dyn CatalogClient;
     fn clock(&self) -> &dyn Clock;
@@ -75,6 +79,17 @@ pub trait Host: Send + Sync {
     ) -> BoxFuture<'a, anyhow::Result<Snapshot>>;
     /// A query context with a fresh budget that limits only memory.
     fn background_context(&self) -> QueryContext;
+}
+
+/// The rules of the settings for one tenant's spans.
+fn tenant_rules(
+    host: &dyn Host,
+    tenant: &TenantId,
+    queries: &[String],
+    sample_percent: Option<f64>,
+) -> anyhow::Result<Arc<Rules>> {
+    let queries = queries.iter().map(|query| host.with_hashes(tenant, query));
+    Ok(rules(&queries.collect::<anyhow::Result<Vec<_>>>()?, sample_percent)?)
 }
 
 fn rules(queries: &[String], sample_percent: Option<f64>) -> query::Result<Arc<Rules>> {

@@ -14,7 +14,7 @@ use search::snapshot::Snapshot;
 
 use crate::erasures::{Erasures, Findings};
 use crate::suspects::{SETTLE_NANOS, Suspects};
-use crate::{Host, rules, select, sorted, tombstones};
+use crate::{Host, select, sorted, tenant_rules, tombstones};
 
 /// Blocks of one tenant in one pass, so that a long history delays neither live spans nor other tenants.
 const BLOCKS_PER_PASS: usize = 64;
@@ -117,7 +117,7 @@ impl Progress {
     }
 
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {
-        let rules = rules(&self.findings.queries, None)?;
+        let rules = tenant_rules(host, tenant, &self.findings.queries, None)?;
         let mut snapshot = host.unfiltered_snapshot(tenant, Target::Live, &rules).await?;
         let mut unavailable = std::mem::take(&mut snapshot.missing).pop();
         let (snapshot, now) = (Arc::new(snapshot), host.clock().monotonic());

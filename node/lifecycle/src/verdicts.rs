@@ -8,7 +8,7 @@ use catalog::BlockRecord;
 use model::{TenantId, TraceId};
 use search::select::Target;
 
-use crate::{Host, rules, sorted};
+use crate::{Host, sorted, tenant_rules};
 
 /// A block, and the traces to be erased that it may hold, ascending.
 pub(crate) type Holder = (Arc<BlockRecord>, Vec<TraceId>);
@@ -47,7 +47,7 @@ pub(crate) async fn judge(
         traces.push(of_trace[0].0);
         blocks.extend(of_trace.iter().map(|(_, holder)| *holder));
     }
-    let (rules, mut verdicts) = (rules(queries, None)?, Verdicts::default());
+    let (rules, mut verdicts) = (tenant_rules(host, tenant, queries, None)?, Verdicts::default());
     for (traces, blocks) in groups.into_iter().filter(|(traces, _)| !traces.is_empty()) {
         let records: Vec<_> = blocks
             .into_iter()

@@ -8,7 +8,7 @@ use model::TraceId;
 use model::backoff::Backoff;
 use model::proto::Fields;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap};
-use reqwest::{Client, RequestBuilder, StatusCode, Url};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
@@ -16,6 +16,7 @@ use admin_protocol::receipt::{self, Receipt};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
+const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(6 * 3_600);
 const MESSAGE_CHARS_MAX: usize = 2_000;
 /// Part of a node's warning about a trace that it returns with every stored span. No retry ends that warning.
 const AT_SIZE_LIMIT: &str = "has reached the size limit of a live trace";
@@ -44,6 +45,15 @@ enum Failure {
     Throttled,
     Transient,
     Permanent,
+}
+
+type Attempt<T> = Result<T, (Failure, anyhow::Error)>;
+
+fn classify(error: reqwest::Error) -> (Failure, anyhow::Error) {
+    match error.is_builder() {
+        true => (Failure::Permanent, error.without_url().into()),
+        false => (Failure::Transient, error.without_url().into()),
+    }
 }
 
 /// An HTTP error status with the server's message.
@@ -127,6 +137,23 @@ impl Endpoint {
         Ok(trace)
     }
 
+    /// The Parquet file of a window, whose body is still to be read; `None` if it has no spans.
+    pub(crate) async fn export(&self, query: &[(&str, String)]) -> Result<Option<Response>> {
+        const PATH: &str = "/api/export";
+        let mut url = self.url_of(PATH);
+        url.query_pairs_mut().extend_pairs(query);
+        let attempt = || async {
+            let response = self
+                .begin(self.client.get(url.clone()).timeout(DOWNLOAD_TIME_MAX))
+                .await?;
+            match response.status() {
+                StatusCode::OK => Ok(Some(response)),
+                _ => Self::finish(response).await.map(|_| None),
+            }
+        };
+        self.retry(PATH, attempt).await
+    }
+
     fn url_of(&self, path: &str) -> Url {
         let mut url = self.url.clone();
         url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
@@ -134,9 +161,17 @@ impl Endpoint {
     }
 
     async fn send(&self, path: &str, request: impl Fn() -> RequestBuilder) -> Result<(HeaderMap, Bytes)> {
+        let attempt = || {
+            let request = request();
+            async { Self::finish(self.begin(request).await?).await }
+        };
+        self.retry(path, attempt).await
+    }
+
+    async fn retry<T, F: Future<Output = Attempt<T>>>(&self, path: &str, attempt: impl Fn() -> F) -> Result<T> {
         let (mut failing_since, mut backoff) = (Instant::now(), BACKOFF);
         loop {
-            let (failure, error) = match self.attempt(request()).await {
+            let (failure, error) = match attempt().await {
                 Ok(response) => return Ok(response),
                 Err((failure, error)) => (failure, error.context(format!("{}{path}", self.name()))),
             };
@@ -153,15 +188,14 @@ impl Endpoint {
         }
     }
 
-    async fn attempt(&self, mut request: RequestBuilder) -> Result<(HeaderMap, Bytes), (Failure, anyhow::Error)> {
+    async fn begin(&self, mut request: RequestBuilder) -> Attempt<Response> {
         if let Some(tenant) = &self.tenant {
             request = request.header("x-scope-orgid", tenant);
         }
-        let classify = |error: reqwest::Error| match error.is_builder() {
-            true => (Failure::Permanent, error.without_url().into()),
-            false => (Failure::Transient, error.without_url().into()),
-        };
-        let mut response = request.send().await.map_err(classify)?;
+        request.send().await.map_err(classify)
+    }
+
+    async fn finish(mut response: Response) -> Attempt<(HeaderMap, Bytes)> {
         let headers = std::mem::take(response.headers_mut());
         if let Some(missing) = headers.get("x-vivace-partial").map(|value| message(value.as_bytes()))
             && missing.split("; ").any(|reason| !reason.contains(AT_SIZE_LIMIT))

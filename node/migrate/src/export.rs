@@ -1,4 +1,5 @@
-//! Exports complete traces through a node's query API into OTLP files, one per hour.
+//! Exports complete traces through a node's query API into OTLP files, one per hour. Parquet files are written by the
+//! node ([`download`]), and share only the progress file with the rest of this module.
 //!
 //! Hours are searched oldest first. A window is halved if the node refuses its search as too large, or if more than a page
 //! of traces start in it; otherwise its pages are followed. Every match is then fetched by id.
@@ -11,12 +12,15 @@
 //! - A partial response is retried and then fails the command. A trace at a size limit is written as far as the node
 //!   returns it, and reported; it never stops the export.
 
+mod download;
+
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, stream};
+use model::times::SPAN_REACH_NANOS;
 use model::{TenantId, TraceId};
 use object_store::buffered::BufWriter;
 use object_store::path::Path;
@@ -43,6 +47,8 @@ pub enum Format {
     Json,
     /// One `TracesData` per trace, after its length as four big-endian bytes.
     Proto,
+    /// One row per span, in the file of the hour in which it starts.
+    Parquet,
 }
 
 /// One run of `vivace export`.
@@ -119,19 +125,16 @@ impl Export {
         };
         for hour in remaining.hours() {
             let path = self.path(&self.format.file_name(hour))?;
-            let mut file =
-                BufWriter::with_capacity(Arc::clone(&self.store), path.clone(), PART_BYTES).with_max_concurrency(2);
-            let counts = match self.write_hour(hour, &mut progress, &mut file).await {
-                Ok(counts) => counts,
-                Err(error) => {
-                    // The first error is the one to report; an abandoned upload is not visible.
-                    let _ = file.abort().await;
-                    return Err(error);
-                }
+            let counts = match self.format {
+                Format::Parquet => self.download(hour, &path).await?,
+                Format::Json | Format::Proto => self.write_file(hour, &path, &mut progress).await?,
             };
-            if counts.traces > 0 {
-                file.shutdown().await?;
-                writeln!(out, "{path}: {} traces, {} spans", counts.traces, counts.spans)?;
+            if counts.spans > 0 {
+                writeln!(
+                    out,
+                    "{path}: {}",
+                    self.format.describe(counts.traces, ",", counts.spans)
+                )?;
             }
             counts.truncated.iter().try_for_each(|line| writeln!(out, "{line}"))?;
             traces += counts.traces;
@@ -143,12 +146,29 @@ impl Export {
                 .put(&self.path(PROGRESS_FILE)?, serde_json::to_vec(&progress)?.into())
                 .await?;
         }
-        writeln!(out, "exported {traces} traces with {spans} spans")?;
+        writeln!(out, "exported {}", self.format.describe(traces, " with", spans))?;
         ensure!(
             truncated == 0,
             "{truncated} traces are incomplete; all others were exported"
         );
         Ok(())
+    }
+
+    /// A file that appears under its name once it is shut down.
+    fn create(&self, path: &Path) -> BufWriter {
+        BufWriter::with_capacity(Arc::clone(&self.store), path.clone(), PART_BYTES).with_max_concurrency(2)
+    }
+
+    async fn write_file(&self, hour: Window, path: &Path, progress: &mut Progress) -> Result<Counts> {
+        let mut file = self.create(path);
+        let written = self.write_hour(hour, progress, &mut file).await;
+        match &written {
+            Ok(counts) if counts.traces == 0 => {}
+            Ok(_) => file.shutdown().await?,
+            // The first error is the one to report; an abandoned upload is not visible.
+            Err(_) => drop(file.abort().await),
+        }
+        written
     }
 
     fn path(&self, file: &str) -> Result<Path> {
@@ -253,7 +273,11 @@ impl Export {
             .map(|reason| format!("trace {id} is incomplete: {reason}"));
         counts.truncated.extend(problem);
         let ends: Vec<u64> = spans(&trace.message)
-            .map(|span| span.end_unix_nanos.max(span.start_unix_nanos))
+            .map(|span| match span.end_unix_nanos {
+                // Searches find a running span for a day.
+                0 => span.start_unix_nanos.saturating_add(SPAN_REACH_NANOS),
+                end => end.max(span.start_unix_nanos),
+            })
             .collect();
         // Retention may have deleted the trace since the search.
         let Some(end) = ends.iter().max() else { return Ok(()) };
@@ -289,8 +313,20 @@ impl Export {
 
 impl Format {
     fn file_name(self, hour: Window) -> String {
-        let extension = if self == Self::Json { "jsonl" } else { "binpb" };
+        let extension = match self {
+            Self::Json => "jsonl",
+            Self::Proto => "binpb",
+            Self::Parquet => "parquet",
+        };
         format!("{}.{extension}", timestamp(hour.start).strftime("%Y%m%dT%H%M%S%.fZ"))
+    }
+
+    /// Parquet files divide traces between hours, so they are not counted.
+    fn describe(self, traces: usize, joint: &str, spans: usize) -> String {
+        match self {
+            Self::Parquet => format!("{spans} spans"),
+            Self::Json | Self::Proto => format!("{traces} traces{joint} {spans} spans"),
+        }
     }
 
     fn encode(self, trace: &[u8]) -> Result<Vec<u8>> {

@@ -242,7 +242,9 @@ impl Sample {
     /// The first trace of a message.
     fn of(message: &[u8]) -> Option<Self> {
         let trace = trace_id(message)?;
-        let spans = spans(message).filter(|span| span.trace_id == trace.0);
+        // Logfire announces a span by a child without a duration, which is stored as a part of that span.
+        let may_be_part = |span: &otlp::SpanView<'_>| span.start_unix_nanos == span.end_unix_nanos;
+        let spans = spans(message).filter(|span| span.trace_id == trace.0 && !may_be_part(span));
         Some(Self {
             trace,
             span_ids: spans.map(|span| span.span_id.to_vec()).collect(),

@@ -9,6 +9,7 @@
 //! part that is left out is reported, and so is a file that says itself that it is incomplete. Blocking CPU work.
 
 mod archive;
+mod console;
 mod json;
 mod otlp_json;
 mod scanner;

@@ -17,6 +17,7 @@ pub mod cells;
 pub mod clock;
 pub mod column;
 pub mod ids;
+pub mod key_pattern;
 pub mod limit;
 pub mod log_buckets;
 pub mod otlp;

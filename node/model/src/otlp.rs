@@ -10,6 +10,7 @@
 use crate::ids::{SpanId, TraceId};
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 
+pub mod edit;
 mod request;
 
 pub use request::{Fault, Owner, Visit, walk};

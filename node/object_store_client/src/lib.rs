@@ -14,6 +14,7 @@
 
 mod advice;
 mod clouds;
+pub mod folder_move;
 mod keys;
 mod uploads;
 pub mod versions;

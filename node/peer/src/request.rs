@@ -523,8 +523,9 @@ impl<'a> Reader<'a> {
             end_unix_nanos: self.bytes.u64()?,
         };
         Some(TraceQuery {
+            view: None,
             tenants: tenants.into(),
-            // Only strict lookups are sent to peers.
+            // Only strict lookups without a view are sent to peers.
             consistency: Consistency::Strict,
             trace_id,
             window: has_window.then_some(window),
@@ -624,6 +625,7 @@ mod tests {
                 after: LogIndex(3),
             },
             PeerRequest::Trace(TraceQuery {
+                view: None,
                 tenants: [TenantId::single()].into(),
                 consistency: Consistency::Strict,
                 trace_id: TraceId([7; 16]),

@@ -15,6 +15,7 @@ mod compression;
 mod consistency;
 mod diff;
 mod explain;
+mod export;
 mod ingest;
 mod mcp;
 mod openapi;
@@ -66,6 +67,7 @@ use backend::admin::AdminService;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{HeldMemory, Querier, ValuesAnswer};
 use context::NodeContext;
+use context::redactors::Redactors;
 use context::span_counters::SpanCounters;
 use explain::wants_explanation;
 use net::Received;
@@ -110,6 +112,7 @@ pub struct Api {
     pub(crate) access: Arc<Access>,
     pub(crate) settings: Arc<NodeSettings>,
     pub(crate) limits: Arc<ArcSwap<LimitSettings>>,
+    redaction: Arc<Redactors>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) notices: Arc<Notices>,
@@ -145,6 +148,7 @@ impl Api {
             access: Arc::clone(&context.access),
             settings: Arc::clone(&context.settings),
             limits: Arc::clone(&context.limits),
+            redaction: Arc::clone(&context.redaction),
             clock: Arc::clone(&context.clock),
             metrics: Arc::clone(&context.metrics),
             notices: Arc::clone(&context.notices),
@@ -197,6 +201,8 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
     let ignored = route
         .as_ref()
         .and_then(|route| params::ignored_header(route, head.uri.query()));
+    let wants_gzip = compression::wants_gzip(&head.headers);
+    let encode = |answer| api.encode(answer, wants_gzip);
     let result = match route {
         None => Err(api.misdirected(Purpose::of_request(path)).unwrap_or_else(|| {
             ApiError::new(
@@ -208,17 +214,17 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
         Some(_) if method == "other" => Err(ApiError::new(Kind::WrongMethod, "use GET")),
         Some(route) => match api.authorize("http", route.roles(), &mut head, &body.client()).await {
             Err(refusal) => Err(refusal),
-            Ok(()) if route.is_posted() || (route == Route::Compare && method == "POST") => {
-                api.answer_posted(route, &head, body).await
+            Ok(()) if !route.serves_views() && access::view::is_noted(&head.headers) => {
+                Err(queries::beyond_view(route.pattern()))
             }
-            Ok(()) => api.answer(route, &head.headers, head.uri.query()).await,
+            Ok(()) if route.is_posted() || (route == Route::Compare && method == "POST") => {
+                api.answer_posted(route, &head, body).await.map(encode)
+            }
+            Ok(()) if route == Route::Export => api.export(&head.headers, head.uri.query()).await,
+            Ok(()) => api.answer(route, &head.headers, head.uri.query()).await.map(encode),
         },
     };
-    let wants_gzip = compression::wants_gzip(&head.headers);
-    let mut response = match result {
-        Ok(answer) => api.encode(answer, wants_gzip),
-        Err(refusal) => failure(&refusal),
-    };
+    let mut response = result.unwrap_or_else(|refusal| failure(&refusal));
     response.headers_mut().extend(consistency::mark(&head.headers));
     response.headers_mut().extend(ignored);
     net::observe_request(&api.metrics, pattern, method, &response, started);
@@ -309,6 +315,7 @@ impl Api {
             Route::Metrics => status::metrics(&self.metrics),
             Route::SpanMetrics => self.span_metrics(headers).await?,
             Route::QueryScrape => self.scrape(headers, query).await?,
+            Route::ChangesScrape => self.scrape_changes(headers).await?,
             Route::Status => status::overview(self),
             Route::StatusVersion => status::version(self.access.is_authenticated(headers).await),
             Route::StatusAccess => status::text(&self.access.page()),
@@ -339,6 +346,7 @@ impl Api {
             Route::TraceDiff | Route::TraceFile | Route::Mcp | Route::RetentionTrial | Route::SignInToken => {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
+            Route::Export => return Err(ApiError::new(Kind::Internal, "an export is streamed")),
             Route::Tags => {
                 let (answer, scope) = self.tags(headers, query).await?;
                 answer::tags_v1(&answer, scope == params::TagScope::Intrinsic, format)?
@@ -385,8 +393,8 @@ impl Api {
         format: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
         let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
-        let plan = params::parse_search(&pairs, &self.rules(&caller.limits))?.plan()?;
-        let is_explained = wants_explanation(&pairs)?;
+        let plan = params::parse_search(&pairs, &self.rules(&caller))?.plan()?;
+        let is_explained = wants_explanation(&pairs, &caller)?;
         let started = Instant::now();
         let answer = self.run_search(&caller, Arc::clone(&plan), None).await?;
         if is_explained {
@@ -409,9 +417,9 @@ impl Api {
         format: ResponseFormat,
     ) -> Result<EncodedAnswer, ApiError> {
         let (caller, pairs) = (self.caller(headers)?, Params::parse(query)?);
-        let params = params::parse_metrics(&pairs, shape, &self.rules(&caller.limits))?;
+        let params = params::parse_metrics(&pairs, shape, &self.rules(&caller))?;
         let plan = params.plan()?;
-        let is_explained = wants_explanation(&pairs)?;
+        let is_explained = wants_explanation(&pairs, &caller)?;
         let started = Instant::now();
         let series_max = params.series_max;
         let answer = self.run_metrics(&caller, Arc::clone(&plan), series_max, None).await?;
@@ -436,7 +444,7 @@ impl Api {
         encode: fn(&ValuesAnswer, ResponseFormat) -> Result<EncodedAnswer, ApiError>,
     ) -> Result<EncodedAnswer, ApiError> {
         let (caller, format) = (self.caller(headers)?, ResponseFormat::of(headers));
-        let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let params = params::parse_values(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self.run_values(&caller, field, params, None).await?;
         self.run_encoder(answer.values.bytes(), move || encode(&answer, format))
             .await

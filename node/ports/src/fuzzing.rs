@@ -60,6 +60,7 @@ pub fn http_params(bytes: &[u8]) {
     };
     let (settings, limits) = (NodeSettings::default(), Limits::default());
     let rules = Rules {
+        redactors: &[],
         query: &settings.query,
         limits: &limits,
         now_unix_nanos: NOW,
@@ -229,6 +230,7 @@ pub fn streaming_request(bytes: &[u8]) {
     }
     let (settings, limits) = (NodeSettings::default(), Limits::default());
     let rules = Rules {
+        redactors: &[],
         query: &settings.query,
         limits: &limits,
         now_unix_nanos: NOW,

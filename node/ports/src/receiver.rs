@@ -1,8 +1,8 @@
 //! Span receivers: the ingest path from a request on the wire to [`Ingest::ingest`].
 //!
 //! Owns [`Receiver`], the steps that both OTLP transports share: tenant, size limits, decompression, rate limit. The
-//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). This module does not
-//! inspect spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same
+//! transports differ in framing and in their error responses ([`otlp_grpc`], [`otlp_http`]). Only [`edit`]
+//! inspects spans. Zipkin and Jaeger are converted to OTLP first ([`converted`], [`datagram`]) and then take the same
 //! path.
 //!
 //! The cheapest checks run first, so that a refused request costs little: credential and tenant, admission, size as
@@ -11,6 +11,7 @@
 mod converted;
 pub(crate) mod cors;
 pub mod datagram;
+mod edit;
 mod import;
 pub(crate) mod jaeger;
 mod logs;
@@ -35,10 +36,11 @@ use wire::inflate::{Encoding, InflateLimits, inflate};
 
 use crate::api::ports::Ports;
 use access::tenant::Tenancy;
-use access::{Access, AccessRequest};
+use access::{Access, AccessRequest, Sender};
 use backend::api_error::{ApiError, Kind};
 use backend::ingest::{Ingest, IngestOutcome};
 use context::NodeContext;
+use context::redactors::Redactors;
 use net::Received;
 use net::admission::{InFlight, Permit, RateLimiter};
 use net::body::{BodyLimits, collect};
@@ -62,6 +64,7 @@ pub struct Receiver {
     pub(crate) tenancy: Arc<Tenancy>,
     pub(crate) access: Arc<Access>,
     pub(crate) limits: Arc<ArcSwap<LimitSettings>>,
+    redaction: Arc<Redactors>,
     pub(crate) in_flight: Arc<InFlight>,
     pub(crate) rates: RateLimiter,
     pub(crate) body_limits: BodyLimits,
@@ -98,6 +101,7 @@ impl Receiver {
             tenancy: Arc::clone(&context.tenancy),
             access: Arc::clone(&context.access),
             limits: Arc::clone(&context.limits),
+            redaction: Arc::clone(&context.redaction),
             in_flight: InFlight::new(context.budgets.in_flight.bytes()),
             rates: RateLimiter::default(),
             body_limits: BodyLimits::from(listen),
@@ -125,42 +129,42 @@ impl Receiver {
         self.tenancy.of_write(headers).ok()
     }
 
-    /// Authorizes a write and returns its tenant.
-    pub(crate) async fn tenant(
+    /// Authorizes a write and returns its sender.
+    pub(crate) async fn sender(
         &self,
         port: &'static str,
         headers: &HeaderMap,
         client: &Client,
-    ) -> Result<TenantId, ApiError> {
-        self.tenant_with_cors(&self.cors, port, headers, client).await
+    ) -> Result<Sender, ApiError> {
+        self.sender_with_cors(&self.cors, port, headers, client).await
     }
 
-    /// As [`Receiver::tenant`], for a port with its own allowed origins.
-    async fn tenant_with_cors(
+    /// As [`Receiver::sender`], for a port with its own allowed origins.
+    async fn sender_with_cors(
         &self,
         cors: &cors::Cors,
         port: &'static str,
         headers: &HeaderMap,
         client: &Client,
-    ) -> Result<TenantId, ApiError> {
+    ) -> Result<Sender, ApiError> {
         let request = AccessRequest {
             roles: &[Role::Write],
             port,
             client,
             headers,
         };
-        let (tenant, is_ambient) = self.access.authorize_write(&self.tenancy, request).await?;
+        let (sender, is_ambient) = self.access.authorize_write(&self.tenancy, request).await?;
         if is_ambient {
             cors.check_named(headers)?;
         }
-        Ok(tenant)
+        Ok(sender)
     }
 
     /// Decompresses, converts and stores an OTLP body. `permit` covers `body` and grows by its decompressed size.
     pub(crate) async fn ingest_otlp(
         &self,
         transport: &'static str,
-        tenant: TenantId,
+        sender: &Sender,
         encoding: Encoding,
         format: BodyFormat,
         body: Bytes,
@@ -171,14 +175,14 @@ impl Receiver {
         permit
             .grow(message.len().saturating_sub(sent))
             .inspect_err(|refusal| self.count_shed(refusal))?;
-        Ok(self.store(transport, tenant, message).await?.with_note(note))
+        Ok(self.store(transport, sender, message, permit).await?.with_note(note))
     }
 
     /// Stores the spans of another protocol. `permit` grows by their size as OTLP.
     pub(crate) async fn ingest_converted(
         &self,
         transport: &'static str,
-        tenant: TenantId,
+        sender: &Sender,
         converted: Converted,
         permit: &mut Permit,
     ) -> Result<IngestOutcome, ApiError> {
@@ -186,22 +190,23 @@ impl Receiver {
         permit
             .grow(request.len())
             .inspect_err(|refusal| self.count_shed(refusal))?;
-        let outcome = self.store(transport, tenant.clone(), request.into()).await?;
-        self.metrics.count_left_out(&tenant, &skipped, &cut);
+        let outcome = self.store(transport, sender, request.into(), permit).await?;
+        self.metrics.count_left_out(&sender.tenant, &skipped, &cut);
         Ok(outcome)
     }
 
-    /// Applies the tenant's rate limit to an OTLP request, stores it and counts it.
+    /// Applies the tenant's rate limit to an OTLP request, redacts it, stores it and counts it.
     async fn store(
         &self,
         transport: &'static str,
-        tenant: TenantId,
+        sender: &Sender,
         message: Bytes,
+        permit: &mut Permit,
     ) -> Result<IngestOutcome, ApiError> {
         if message.is_empty() {
             return Ok(IngestOutcome::default());
         }
-        let bytes = message.len();
+        let (tenant, bytes) = (&sender.tenant, message.len());
         let (rate, burst) = {
             let limits = self.limits.load().of(tenant.as_str());
             let rate = limits.ingest_rate_where(self.tenancy.is_multitenant());
@@ -211,14 +216,18 @@ impl Receiver {
             // The burst is not divided among nodes, so a request that one node would accept is not refused in a
             // cluster.
             let part = rate.bytes().div_ceil(self.ingest.gateways() as u64);
-            self.rates.take(&tenant, bytes, part, burst, self.clock.monotonic())?;
+            self.rates.take(tenant, bytes, part, burst, self.clock.monotonic())?;
         }
+        let message = self
+            .edit(sender, message, permit)
+            .await
+            .inspect_err(|refusal| self.count_shed(refusal))?;
         let outcome = self.ingest.ingest(tenant.clone(), message).await;
         let outcome = outcome.inspect_err(|refusal| self.count_shed(refusal))?;
-        self.metrics.refusals.accept(&tenant, self.clock.monotonic());
-        self.metrics.count_acknowledged(transport, &tenant, bytes, &outcome);
+        self.metrics.refusals.accept(tenant, self.clock.monotonic());
+        self.metrics.count_acknowledged(transport, tenant, bytes, &outcome);
         let ingest_stats = &self.metrics.ingest_stats;
-        ingest_stats.take(transport, &tenant, bytes, &outcome, self.unix_ms());
+        ingest_stats.take(transport, tenant, bytes, &outcome, self.unix_ms());
         Ok(outcome)
     }
 

@@ -45,6 +45,7 @@ pub mod codec;
 mod engine;
 mod error;
 pub mod field;
+pub mod flat;
 #[doc(hidden)]
 pub mod fuzzing;
 mod lenient;
@@ -65,6 +66,7 @@ pub mod source;
 pub mod tags;
 pub mod trace_reader;
 pub mod value;
+pub mod view;
 mod walk;
 
 /// The former name of [`codec`].
@@ -112,6 +114,11 @@ pub fn any_value_search(text: &str) -> String {
         pattern.push(c);
     }
     format!("{{ .* =~ {} }}", value::Static::str(&(pattern + ".*")))
+}
+
+/// A regular expression as TraceQL takes it, in the syntax of the `regex` crate.
+pub fn translate_pattern(written: &str) -> String {
+    pattern::Pattern::new(written).text().to_owned()
 }
 
 /// Parses a query without type checking. For tools that print and format.

@@ -19,12 +19,12 @@ use std::sync::Arc;
 use model::{SpanId, TraceId};
 
 pub use self::collect::Collected;
-pub use self::resolve::{Bounds, DISTANCE_NANOS, Resolved, resolve};
+pub use self::resolve::{Bounds, DISTANCE_NANOS, Resolved, ends_of, resolve};
 use crate::ast::{Query, SpansetExpr, SpansetOp};
 use crate::codec::{Codec, Malformed};
 use crate::field::{Field, Intrinsic, Name};
 
-pub(crate) type SpanRef = (TraceId, SpanId);
+pub type SpanRef = (TraceId, SpanId);
 
 /// A set of spans, by their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -4,7 +4,7 @@
 //! [`MetricsPartial::finish`]. A partial result is exact except for quantiles (relative error at most
 //! [`sketch::RELATIVE_ERROR`]) and does not depend on how spans are divided into chunks: counts are integers, sums of
 //! integers and durations are exact, exemplars are chosen by hash, and if there are too many series, those with the
-//! smallest labels are kept.
+//! smallest labels are kept. The exception is `compare()` of an attribute with very many values ([`attributes`]).
 //!
 //! Hints: `exemplars`, `sample`, `span_sample`, `trace_sample`, `extrapolate` ([`weight`]) and `running`; others are ignored here.
 //!
@@ -16,6 +16,7 @@ pub mod exemplars;
 pub mod finish;
 mod groups;
 pub mod partial;
+mod present;
 pub mod scan;
 mod series_cells;
 pub mod sketch;
@@ -213,6 +214,13 @@ pub struct MetricsPlan {
     pub(crate) expr: MetricsExpr,
     is_long_range: bool,
     may_estimate: bool,
+    /// Whether the query has the hint `sample`, with any value.
+    has_sample_hint: bool,
+    /// See [`MetricsPlan::at`]; 0 if it is unknown.
+    now_unix_nanos: u64,
+    /// See [`MetricsPlan::drawn`].
+    is_drawn: bool,
+    is_for_dashboard: bool,
     /// See [`MetricsPlan::with_sliding_window`]; 0 for none.
     sliding_nanos: u64,
     text: String,
@@ -225,6 +233,8 @@ pub struct MetricsPlan {
     pub(crate) counts_running: bool,
     reads_parts: bool,
     is_in_former_syntax: bool,
+    /// See [`MetricsPlan::within`].
+    view: Option<std::sync::Arc<crate::view::View>>,
 }
 
 /// One pipeline with its metrics function.
@@ -283,6 +293,10 @@ impl MetricsPlan {
             expr: expr.clone(),
             is_long_range: false,
             may_estimate: query.is_hinted("sample"),
+            has_sample_hint: query.hints.iter().any(|hint| hint.key == "sample"),
+            now_unix_nanos: 0,
+            is_drawn: false,
+            is_for_dashboard: false,
             sliding_nanos: 0,
             text: query.to_string(),
             links: query.follows_links().then(Links::default),
@@ -291,6 +305,7 @@ impl MetricsPlan {
             counts_running: query.is_hinted("running"),
             reads_parts: query.fields().iter().any(Field::is_added_by_parts),
             is_in_former_syntax: query.is_in_former_syntax(),
+            view: None,
         })
     }
 
@@ -359,6 +374,37 @@ impl MetricsPlan {
     /// Whether the query has the hint `sample=true`, which allows an estimate where a scan would cost too much.
     pub fn may_estimate(&self) -> bool {
         self.may_estimate
+    }
+
+    /// The plan for a client that prefers an estimate to a refusal, and cannot say so: Drilldown's breakdowns have no hints.
+    #[must_use]
+    pub fn for_dashboard(self) -> MetricsPlan {
+        MetricsPlan {
+            is_for_dashboard: true,
+            ..self.drawn()
+        }
+    }
+
+    /// The plan that estimates the result, for a query whose scan has exceeded its budget. `None` if this plan is one already,
+    /// or unless the query has the hint `sample=true`, or has no such hint and the plan is [`MetricsPlan::for_dashboard`].
+    pub fn estimate(&self) -> Option<MetricsPlan> {
+        let is_allowed = self.may_estimate || (self.is_for_dashboard && !self.has_sample_hint);
+        (is_allowed && !(self.may_estimate && self.is_long_range)).then(|| MetricsPlan {
+            may_estimate: true,
+            is_long_range: true,
+            ..self.clone()
+        })
+    }
+
+    /// Whether the query is `compare()`.
+    pub fn is_comparison(&self) -> bool {
+        self.legs.iter().any(|leg| leg.selection.is_some())
+    }
+
+    /// Whether the series are buckets of `histogram_over_time()`.
+    pub fn is_histogram(&self) -> bool {
+        let mut functions = self.legs.iter().map(|leg| &leg.first.function);
+        functions.any(|function| matches!(function, Function::HistogramOverTime(_)))
     }
 
     /// How many series of each pipeline must be kept for a result of `series_max`. Unlimited if the query selects among

@@ -347,7 +347,10 @@ impl SearchPlan {
 
     /// Whether a split trace may match, given the combined marks of all its parts.
     pub fn may_join(&self, marks: Marks) -> bool {
-        self.plan.may_pass(|leaf| marks.has(leaf))
+        // A search for running spans skips the chunks without one, so its other filters may lack their marks.
+        let needs_running = self.needs_running();
+        self.plan
+            .may_pass(|leaf| marks.has(leaf) || (needs_running && !self.plan.leaves[leaf].needs_running()))
     }
 
     /// The sort order of the results.
@@ -408,6 +411,50 @@ impl SearchPlan {
             window.start_unix_nanos = window.start_unix_nanos.saturating_sub(SPAN_REACH_NANOS);
         }
         window
+    }
+
+    /// Whether only traces with a running span can match.
+    pub fn needs_running(&self) -> bool {
+        !self.plan.may_pass(|leaf| !self.plan.leaves[leaf].needs_running())
+    }
+
+    /// The search for the matches with a span that began in the day before the window, and is still running at
+    /// `now_unix_nanos`. Its spansets are not this search's. `None` if this search finds them all by itself.
+    pub fn still_running(&self, now_unix_nanos: u64) -> Option<SearchPlan> {
+        let start = self.request.window.start_unix_nanos;
+        let age = now_unix_nanos
+            .checked_sub(start)
+            .filter(|_| start > 0 && self.window() == self.request.window)?;
+        let mut query = crate::parse(&self.text).ok()?;
+        let pipeline = match query.body {
+            Body::Search(pipeline) => pipeline,
+            Body::Metrics(metrics) => metrics.single_pipeline()?.clone(),
+        };
+        let oldest = age.checked_add(SPAN_REACH_NANOS)?;
+        let running = format!("{{ span:running = true && duration >= {age}ns && duration <= {oldest}ns }}");
+        query.body = crate::parse(&format!("{running} && ({pipeline})")).ok()?.body;
+        let window = TimeRange {
+            start_unix_nanos: start,
+            end_unix_nanos: start,
+        };
+        let request = SearchRequest {
+            window,
+            spans_per_spanset: 1,
+            ..self.request
+        };
+        let mut plan = SearchPlan::new(&query, request).ok()?;
+        plan.order = self.order;
+        Some(match &self.links {
+            Some(links) => plan.with_links(links.clone()),
+            None => plan,
+        })
+    }
+
+    /// The search that gives a verdict on each of this many traces, which are looked up by id: without window and cursor.
+    pub fn without_window(&self, traces: usize) -> SearchPlan {
+        let mut plan = self.without_cursor();
+        (plan.request.window, plan.request.limit) = (TimeRange::ALWAYS, traces.max(1));
+        plan
     }
 
     /// The same search without its pagination cursor.

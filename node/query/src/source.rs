@@ -60,6 +60,7 @@ pub struct TraceRows<'a> {
 ///
 /// [`model::tree`] assigns the parents. Spans whose parent is not in the trace, and the earliest span of every cycle, have
 /// distance 0. Siblings, roots and orphans are sorted by start, then span id, as by the block writer.
+/// In a chunk that [`Chunk::is_subset`], roots and orphans may be in any order.
 #[derive(Clone, Copy, Debug)]
 pub struct Preorder<'a> {
     /// Per row: the number of its descendants, which directly follow it.
@@ -256,5 +257,11 @@ pub trait Chunk: Send + Sync {
         keys.sort_unstable();
         keys.dedup();
         Ok(keys.into())
+    }
+
+    /// [`Chunk::attribute_key_list`] for a caller that shows no key without a value of it. A chunk that hides rows may list their
+    /// keys too, which is cheaper.
+    fn possible_attribute_keys(&self, scope: Scope) -> Result<Arc<[Arc<str>]>> {
+        self.attribute_key_list(scope)
     }
 }

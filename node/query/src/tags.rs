@@ -33,7 +33,7 @@ use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::{SpanKind, Static, Status};
 
 /// Intrinsics that are suggested as tag names, in the order clients list them.
-pub const INTRINSIC_TAGS: [&str; 25] = [
+pub const INTRINSIC_TAGS: [&str; 28] = [
     "duration",
     "event:name",
     "event:timeSinceStart",
@@ -42,14 +42,17 @@ pub const INTRINSIC_TAGS: [&str; 25] = [
     "kind",
     "link:spanID",
     "link:traceID",
+    "link:wait",
     "name",
     "rootName",
     "rootServiceName",
+    "span:childCount",
     "span:duration",
     "span:id",
     "span:kind",
     "span:name",
     "span:parentID",
+    "span:running",
     "span:status",
     "span:statusMessage",
     "status",

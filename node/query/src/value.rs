@@ -246,6 +246,29 @@ impl Static {
         }
     }
 
+    /// The elements of a list, or the one value; nil has none.
+    pub(crate) fn items(&self) -> &[Static] {
+        match self {
+            Static::Nil => &[],
+            Static::List(items) => items,
+            single => std::slice::from_ref(single),
+        }
+    }
+
+    /// The value that stands for all that are one group in `by()`: `503` for `503.0` and `"503"`. Text such as `"1.10"` or
+    /// `"007"` stays as it is, because two different texts are never equal.
+    pub(crate) fn canonical(&self) -> Static {
+        match self {
+            Static::Float(v) if compare_int_float(*v as i64, *v) == Some(Ordering::Equal) => Static::Int(*v as i64),
+            Static::Str(text) => spelled_by(text)
+                .map(|value| value.canonical())
+                .filter(|value| value.display() == **text)
+                .unwrap_or_else(|| self.clone()),
+            Static::List(items) => Static::List(items.iter().map(Static::canonical).collect()),
+            _ => self.clone(),
+        }
+    }
+
     /// The order of two scalar values; `None` for incomparable types, nil, lists and NaN.
     ///
     /// Status and kind compare with integers by their OTLP number.

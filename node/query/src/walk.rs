@@ -1,9 +1,12 @@
-//! Lists the pipelines, spanset expressions and fields of a query.
+//! Lists the pipelines, spanset expressions and fields of a query, and rewrites its comparisons.
 
-use crate::ast::{Body, FirstStage, Function, MetricsExpr, Pipeline, Query, ScalarExpr, SpansetExpr, Stage};
+use crate::ast::{
+    Body, Expr, FirstStage, Function, LogicOp, MetricsExpr, Pipeline, Query, ScalarExpr, SpansetExpr, Stage,
+};
 use crate::field::{Field, Intrinsic, Name};
 use crate::plan::mentioned;
 use crate::predicate::{add_field, expr_fields};
+use crate::value::{CompareOp, Static};
 
 #[derive(Default)]
 struct Walk<'q> {
@@ -102,5 +105,114 @@ impl Query {
     pub(crate) fn is_in_former_syntax(&self) -> bool {
         let is_new = |field: &Field| matches!(field.name, Name::Any(_) | Name::Intrinsic(Intrinsic::Running, _));
         !self.follows_links() && !self.fields().iter().any(is_new)
+    }
+}
+
+/// A function that may replace a comparison.
+type Rewrite<'f> = &'f mut dyn FnMut(&mut Expr);
+
+impl Query {
+    /// Calls `rewrite` for each comparison in a span filter.
+    pub fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        match &mut self.body {
+            Body::Search(pipeline) => pipeline.rewrite_comparisons(rewrite),
+            Body::Metrics(metrics) => metrics.rewrite_comparisons(rewrite),
+        }
+    }
+}
+
+impl MetricsExpr {
+    fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        match self {
+            MetricsExpr::Pipeline { spans, first, .. } => {
+                spans.rewrite_comparisons(rewrite);
+                if let Function::Compare { selection, .. } = &mut first.function {
+                    selection.iter_mut().for_each(|expr| expr.rewrite_comparisons(rewrite));
+                }
+            }
+            MetricsExpr::Math { lhs, rhs, .. } => [lhs, rhs]
+                .into_iter()
+                .for_each(|side| side.rewrite_comparisons(rewrite)),
+            MetricsExpr::Staged(inner, _) => inner.rewrite_comparisons(rewrite),
+            MetricsExpr::Scalar(_) => {}
+        }
+    }
+}
+
+impl Pipeline {
+    fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        for stage in &mut self.stages {
+            match stage {
+                Stage::Spanset(expr) => expr.rewrite_comparisons(rewrite),
+                Stage::Scalar(filter) => [&mut filter.lhs, &mut filter.rhs]
+                    .into_iter()
+                    .for_each(|side| side.rewrite_comparisons(rewrite)),
+                Stage::By(_) | Stage::Coalesce | Stage::Select(_) => {}
+            }
+        }
+    }
+}
+
+impl SpansetExpr {
+    fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        match self {
+            SpansetExpr::Filter(filter) => filter.iter_mut().for_each(|expr| expr.rewrite_comparisons(rewrite)),
+            SpansetExpr::Op { lhs, rhs, .. } => [lhs, rhs]
+                .into_iter()
+                .for_each(|side| side.rewrite_comparisons(rewrite)),
+            SpansetExpr::Pipeline(pipeline) => pipeline.rewrite_comparisons(rewrite),
+        }
+    }
+}
+
+impl ScalarExpr {
+    fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        match self {
+            ScalarExpr::Static(_) | ScalarExpr::Aggregate(..) => {}
+            ScalarExpr::Arith { lhs, rhs, .. } => [lhs, rhs]
+                .into_iter()
+                .for_each(|side| side.rewrite_comparisons(rewrite)),
+            ScalarExpr::Pipeline(pipeline, _) => pipeline.rewrite_comparisons(rewrite),
+        }
+    }
+}
+
+impl Expr {
+    /// Calls `rewrite` for each comparison that only `&&`, `||` and `!` enclose.
+    pub fn rewrite_comparisons(&mut self, rewrite: Rewrite<'_>) {
+        match self {
+            Expr::Compare { .. } => rewrite(self),
+            Expr::Not(inner) => inner.rewrite_comparisons(rewrite),
+            Expr::Logic(_, operands) => operands
+                .iter_mut()
+                .for_each(|operand| operand.rewrite_comparisons(rewrite)),
+            Expr::Static(_) | Expr::Field(_) | Expr::Neg(_) | Expr::Arith { .. } => {}
+        }
+    }
+
+    /// The field, operator and literal of a comparison between the two. With `=` and `!=`, either may come first.
+    pub fn as_comparison(&self) -> Option<(&Field, CompareOp, &Static)> {
+        let Expr::Compare { op, lhs, rhs } = self else {
+            return None;
+        };
+        match (&**lhs, op, &**rhs) {
+            (Expr::Field(field), _, Expr::Static(value))
+            | (Expr::Static(value), CompareOp::Eq | CompareOp::Ne, Expr::Field(field)) => Some((field, *op, value)),
+            _ => None,
+        }
+    }
+
+    /// The comparisons of a field with each value, joined by `logic`. Without a value the result is false.
+    pub fn comparisons(logic: LogicOp, field: &Field, op: CompareOp, values: impl IntoIterator<Item = Static>) -> Expr {
+        let compare = |value| Expr::Compare {
+            op,
+            lhs: Box::new(Expr::Field(field.clone())),
+            rhs: Box::new(Expr::Static(value)),
+        };
+        let mut operands: Vec<Expr> = values.into_iter().map(compare).collect();
+        match operands.len() {
+            0 | 1 => operands.pop().unwrap_or(Expr::Static(Static::Bool(false))),
+            _ => Expr::Logic(logic, operands),
+        }
     }
 }

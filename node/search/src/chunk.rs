@@ -10,6 +10,7 @@ pub(crate) mod hidden;
 pub(crate) mod joined;
 mod nested;
 pub mod row_group;
+pub(crate) mod viewed;
 
 #[cfg(test)]
 mod tests;

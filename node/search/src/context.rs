@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use model::TenantId;
 use query::budget::Budget;
+use query::view::View;
 use shard::blocks::Blocks;
 
 use crate::caches::QueryCaches;
@@ -22,6 +23,8 @@ pub struct QueryContext {
     pub budget: Budget,
     /// Other nodes that can scan blocks. `None`: scan locally only.
     pub scanners: Option<Arc<dyn RemoteScanners>>,
+    /// The view through which every chunk is read. `None`: the reader sees all spans.
+    pub view: Option<Arc<View>>,
 }
 
 impl QueryContext {

@@ -283,6 +283,7 @@ impl SpanIds {
 impl ScanOperator for SpanIds {
     type Part = ();
     const FOLDS_PARTS: bool = false;
+    const IGNORES_VIEW: bool = true;
 
     fn scan_chunk(&self, job: &Job, chunk: &dyn Chunk, (): &mut (), budget: &Budget) -> query::Result<ChunkOutcome> {
         let Ok(home) = self.homes.binary_search_by_key(&job.home(), |(home, _)| *home) else {

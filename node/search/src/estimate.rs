@@ -27,6 +27,8 @@ use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
 
+/// The beginning of the note with which an estimate says that it is one.
+pub const NOTE: &str = "estimated from a sample of";
 /// The spans of a sample: a quarter of a second for a rate, and a few seconds for `compare()`.
 const SAMPLE_SPANS: u64 = 10_000_000;
 /// The spans that a block is assumed to add to a sample at least: one full row group.
@@ -145,7 +147,7 @@ pub async fn answer(
         spans += record.spans;
     }
     if sampled < spans || plan.needs_whole_trace() {
-        let note = format!("estimated from a sample of {sampled} of {spans} stored spans (sample=true)");
+        let note = format!("{NOTE} {sampled} of {spans} stored spans (sample=true)");
         answer.stats.missing.push(note);
     }
     answer.stats.missing.extend(snapshot.thinned_note(intervals.window()));

@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use self::remote::PendingJobs;
 use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
-use crate::chunk::{TableChunk, hidden};
+use crate::chunk::{TableChunk, hidden, viewed};
 use crate::context::QueryContext;
 use crate::error::{Result, chain, is_unreadable};
 use crate::fair_scheduler::CpuSlot;
@@ -65,6 +65,9 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
 
     /// Whether the parts and copies of a span have to be one row.
     const FOLDS_PARTS: bool = true;
+
+    /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
+    const IGNORES_VIEW: bool = false;
 
     /// Whether the job can no longer change the result.
     fn can_skip(&self, _job: &Job) -> bool {
@@ -413,6 +416,22 @@ impl<W: ScanOperator> Shared<W> {
         }
     }
 
+    /// The only way from a chunk to the operator.
+    fn scan_chunk(
+        &self,
+        job: &Job,
+        chunk: &dyn Chunk,
+        part: &mut W::Part,
+        budget: &Budget,
+    ) -> query::Result<ChunkOutcome> {
+        let mut scan = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
+        match self.context.view.as_ref().filter(|_| !W::IGNORES_VIEW) {
+            None => scan(chunk),
+            Some(view) if !view.has_outlines() && !self.operator.may_match(job, chunk) => Ok(ChunkOutcome::Skipped),
+            Some(view) => Ok(viewed::with_view(view, chunk, budget, scan)?.unwrap_or(ChunkOutcome::Skipped)),
+        }
+    }
+
     fn run_job(
         self: &Arc<Self>,
         job: &Job,
@@ -427,7 +446,7 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 // Uses the budget that never yields the CPU slot, because borrowing the table blocks appends.
                 let budget = &self.context.budget;
-                let visit = |chunk: &dyn Chunk| self.operator.scan_chunk(job, chunk, part, budget);
+                let visit = |chunk: &dyn Chunk| self.scan_chunk(job, chunk, part, budget);
                 let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
                     let input = InputChunk::Table(TableChunk::from(table));
                     hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit)
@@ -458,7 +477,7 @@ impl<W: ScanOperator> Shared<W> {
                         W::FOLDS_PARTS,
                         InputChunk::Group(&chunk),
                         budget,
-                        |chunk| self.operator.scan_chunk(job, chunk, part, budget),
+                        |chunk| self.scan_chunk(job, chunk, part, budget),
                     ),
                     false => Ok(ChunkOutcome::Skipped),
                 });
@@ -490,9 +509,7 @@ impl<W: ScanOperator> Shared<W> {
                 let held = whole.spans.heap_bytes();
                 budget.hold(held)?;
                 slot.take();
-                let outcome = self
-                    .operator
-                    .scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
+                let outcome = self.scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
                 slot.release();
                 budget.release(held);
                 if let ChunkOutcome::Inspected(inspected) = outcome? {
@@ -517,7 +534,7 @@ impl<W: ScanOperator> Shared<W> {
                     at_once: self.threads.lock().max,
                 };
                 let joined = joiner.run(traces, |chunk| {
-                    if let ChunkOutcome::Inspected(inspected) = self.operator.scan_chunk(job, chunk, part, budget)? {
+                    if let ChunkOutcome::Inspected(inspected) = self.scan_chunk(job, chunk, part, budget)? {
                         cost.inspected.add(inspected);
                     }
                     Ok(())

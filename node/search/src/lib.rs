@@ -15,6 +15,7 @@ mod copies;
 pub mod error;
 pub mod estimate;
 pub mod executor;
+pub mod export;
 pub mod fair_scheduler;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -41,6 +42,7 @@ pub mod summary;
 pub mod tags;
 mod tail_parts;
 pub mod trace;
+pub mod viewed_trace;
 pub mod whole_traces;
 
 pub use error::{Error, Result};

@@ -30,6 +30,7 @@ use hashbrown::HashSet;
 use model::{Generation, LogIndex, ShardId, TenantId, TraceId};
 use query::budget::{Budget, Limits};
 use query::codec::{Codec, Malformed, read_bytes, write_bytes};
+use query::view::View;
 
 use crate::context::QueryContext;
 use crate::remote_plan::{Hidden, RemotePlan};
@@ -77,6 +78,8 @@ pub struct LiveScanRequest {
     pub plan: RemotePlan,
     /// `None` for a query of one step.
     pub pin: Option<Pin>,
+    /// An optional last field, which nodes below feature level 3 refuse.
+    pub view: Option<Arc<View>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -120,6 +123,7 @@ impl LiveScanRequest {
         self.limits.write(&mut out);
         self.hidden.write(&mut out);
         self.plan.write(&mut out);
+        self.view.iter().for_each(|view| view.write(&mut out));
         out.into()
     }
 
@@ -147,6 +151,7 @@ impl LiveScanRequest {
             hidden: Codec::read(from)?,
             plan: Codec::read(from)?,
             pin,
+            view: (!from.is_empty()).then(|| Codec::read(from)).transpose()?,
         };
         from.is_empty().then_some(request).ok_or(Malformed)
     }

@@ -29,29 +29,52 @@ where
     E: From<Error>,
     F: Future<Output = Result<Vec<Arc<Snapshot>>, E>>,
 {
+    let plan = context
+        .view
+        .as_ref()
+        .map(|view| Arc::new(plan.within(view)))
+        .unwrap_or(plan);
     if let Some(widened) = summary::widened(stored, &plan)? {
         let snapshots = snapshots(RemotePlan::LiveMetrics(widened)).await?;
         if let Some(summarised) = summary::answer(&snapshots, &plan, context, day_sums).await? {
             return Ok(summarised);
         }
     }
+    let found = scan(&plan, stored, snapshots, context, observer).await?;
+    Ok((plan, found))
+}
+
+/// [`answer`] without summaries, so that the intervals stay as they are.
+///
+/// Errors: the same.
+pub async fn scan<E, F>(
+    plan: &Arc<MetricsPlan>,
+    stored: &[Arc<Snapshot>],
+    snapshots: impl Fn(RemotePlan) -> F,
+    context: &QueryContext,
+    observer: Option<MetricsObserver>,
+) -> Result<MetricsAnswer, E>
+where
+    E: From<Error>,
+    F: Future<Output = Result<Vec<Arc<Snapshot>>, E>>,
+{
     let limits = context.budget.limits();
-    let share = estimate::share(stored, &plan, limits);
+    let share = estimate::share(stored, plan, limits);
     let of_leaders = match share {
-        Some(_) => RemotePlan::LiveMetrics(Arc::clone(&plan)),
-        None => RemotePlan::Metrics(Arc::clone(&plan)),
+        Some(_) => RemotePlan::LiveMetrics(Arc::clone(plan)),
+        None => RemotePlan::Metrics(Arc::clone(plan)),
     };
     let mut sum = MetricsAnswer {
-        partial: MetricsPartial::new(&plan),
+        partial: MetricsPartial::new(plan),
         ..MetricsAnswer::default()
     };
     for snapshot in snapshots(of_leaders).await? {
         let found = match share {
-            Some(share) => estimate::answer(&snapshot, &plan, share, context).await?,
-            None => metrics_query::measure(&snapshot, &plan, context, observer.clone()).await?,
+            Some(share) => estimate::answer(&snapshot, plan, share, context).await?,
+            None => metrics_query::measure(&snapshot, plan, context, observer.clone()).await?,
         };
         sum.partial.merge(found.partial, limits.series_max);
         sum.stats.add(found.stats);
     }
-    Ok((plan, sum))
+    Ok(sum)
 }

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use catalog::BlockRecord;
-use futures::StreamExt as _;
-use model::TimeCoverage;
+use futures::{Stream, StreamExt as _};
 use model::times::JOINED_WITHIN_NANOS;
+use model::{BlockId, TimeCoverage};
 use query::source::TimeRange;
 
 use crate::context::QueryContext;
@@ -53,21 +53,33 @@ pub(crate) async fn may_be_apart(snapshot: &Snapshot, window: Option<TimeRange>,
                         || inside.iter().any(|other| other.may_share_traces(record))))
         }
     };
+    let related = snapshot.blocks().filter(is_related).cloned().collect();
+    std::pin::pin!(with_parts(snapshot, related, context))
+        .next()
+        .await
+        .is_some()
+}
+
+/// The blocks among `records` that may have parts of spans, the cached ones first.
+pub(crate) fn with_parts<'a>(
+    snapshot: &'a Snapshot,
+    records: Vec<Arc<BlockRecord>>,
+    context: &'a QueryContext,
+) -> impl Stream<Item = BlockId> + 'a {
     let known = &context.caches.blocks_with_parts;
-    let mut unknown = Vec::new();
-    for record in snapshot.blocks().filter(is_related) {
+    let (mut found, mut unknown) = (Vec::new(), Vec::new());
+    for record in records {
         match known.get(&record.id) {
-            Some(true) => return true,
+            Some(true) => found.push(record.id),
             Some(false) => {}
-            None => unknown.push(Arc::clone(record)),
+            None => unknown.push(record),
         }
     }
-    let opening = futures::stream::iter(unknown).map(|record| async move {
+    let opening = futures::stream::iter(unknown).map(move |record| async move {
         let opened = context.blocks.open(&snapshot.view, &record).await;
-        let has_parts = opened.map(|block| block.index().may_add_to_spans());
-        has_parts
-            .inspect(|has_parts| known.insert(record.id, *has_parts))
-            .unwrap_or(false)
+        let has_parts = opened.ok()?.index().may_add_to_spans();
+        known.insert(record.id, has_parts);
+        has_parts.then_some(record.id)
     });
-    opening.buffered(CONCURRENT_OPENS).any(std::future::ready).await
+    futures::stream::iter(found).chain(opening.buffered(CONCURRENT_OPENS).filter_map(std::future::ready))
 }

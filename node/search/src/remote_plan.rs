@@ -107,6 +107,11 @@ impl RemotePlan {
         }
     }
 
+    /// Whether nodes of feature level 2 know the plan.
+    pub fn is_of_level_two(&self) -> bool {
+        !matches!(self, Self::Requests(..))
+    }
+
     /// The traces that the plan is about; `None` if it may read any.
     pub fn only_traces(&self) -> Option<Vec<TraceId>> {
         match self {
@@ -132,7 +137,8 @@ macro_rules! write_kind {
     }};
 }
 
-/// Nodes below feature level 2 know the kinds 0 and 1.
+/// Nodes below feature level 2 know the kinds 0 and 1, and those of level 2 the kinds up to 9. Kind 9 asked for requests with
+/// fewer facts. It is refused, so that its sender reads the spans itself and gets the same facts from all of them.
 impl Codec for RemotePlan {
     fn write(&self, out: &mut Vec<u8>) {
         match self {
@@ -145,7 +151,7 @@ impl Codec for RemotePlan {
             Self::TagValues(lookup, field) => write_kind!(out, 6, lookup, field),
             Self::Select(selection) => write_kind!(out, 7, selection),
             Self::Pods(window, filter) => write_kind!(out, 8, window, filter),
-            Self::Requests(scan, sampling) => write_kind!(out, 9, scan, sampling),
+            Self::Requests(scan, sampling) => write_kind!(out, 10, scan, sampling),
         }
     }
 
@@ -163,7 +169,7 @@ impl Codec for RemotePlan {
                 _ => return Err(Malformed),
             },
             8 => Self::Pods(Codec::read(from)?, Codec::read(from)?),
-            9 => Self::Requests(Codec::read(from)?, Codec::read(from)?),
+            10 => Self::Requests(Codec::read(from)?, Codec::read(from)?),
             _ => return Err(Malformed),
         })
     }

@@ -21,6 +21,7 @@
 //! run locally.
 
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -29,6 +30,7 @@ use query::SplitCandidate;
 use query::answer::{Place, TraceMatch};
 use query::codec::{Codec, Malformed, WithComparisons, read_bytes, write_bytes};
 use query::metrics::MetricsPartial;
+use query::view::View;
 
 use crate::remote_plan::{Hidden, RemotePlan};
 use crate::stats::ScanStats;
@@ -70,6 +72,8 @@ pub struct RemoteScanRequest {
     /// Traces that may have spans in other chunks.
     pub split: Vec<TraceId>,
     pub hidden: Hidden,
+    /// Only from feature level 3 on.
+    pub view: Option<Arc<View>>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -100,10 +104,11 @@ impl RemoteScanRequest {
         self.groups.write(&mut out);
         self.split.write(&mut out);
         self.plan.write(&mut out);
-        // An optional last field, which nodes below feature level 2 refuse.
-        if self.hidden != Hidden::NONE {
+        // Optional last fields, which nodes below feature levels 2 and 3 refuse.
+        if self.hidden != Hidden::NONE || self.view.is_some() {
             self.hidden.write(&mut out);
         }
+        self.view.iter().for_each(|view| view.write(&mut out));
         out.into()
     }
 
@@ -118,8 +123,10 @@ impl RemoteScanRequest {
         } else {
             Codec::read(from)?
         };
+        let view = (!from.is_empty()).then(|| Codec::read(from)).transpose()?;
         expect_end(from)?;
         Ok(Self {
+            view,
             tenant,
             plan,
             series_max,

@@ -22,6 +22,7 @@ mod deferred;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures::StreamExt as _;
 use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::answer::{Order, Place, TopTraces, TraceMatch};
@@ -39,6 +40,7 @@ use crate::context::QueryContext;
 use crate::error::{Result, is_unreadable};
 use crate::executor::{self, ChunkOutcome, DeferredReads, ProgressObserver, ScanOperator, ScanProgress};
 use crate::job::Job;
+use crate::parts::with_parts;
 use crate::remote_plan::RemotePlan;
 use crate::remote_scan::{self, RemoteQuery};
 use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
@@ -132,6 +134,15 @@ async fn search_once(
     } else {
         let window = plan.window();
         let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
+        if plan.needs_running() && snapshot.only_in_blocks.is_none() {
+            let (records, asked) = (snapshot.blocks_in(window).cloned(), plan.request().window);
+            let (start, end) = (asked.start_unix_nanos, asked.end_unix_nanos);
+            // Blocks inside a range stay, so that an unreadable one is reported.
+            let (inside, before): (Vec<_>, _) = records.partition(|record| start < end && record.overlaps(start, end));
+            let mut blocks: Vec<BlockId> = Box::pin(with_parts(snapshot, before, context).collect()).await;
+            blocks.extend(inside.iter().map(|record| record.id));
+            planner.only(&blocks);
+        }
         let mut tails = planner.tails_first(&mut stats).await;
         while let Some((jobs, stage)) = match tails.take() {
             None => planner.next(&mut stats).await,

@@ -38,6 +38,18 @@ pub struct ScanStats {
 }
 
 impl ScanStats {
+    /// Keeps only the progress, in per cent, and the missing data. Under a view the cost would tell whether a foreign span has a
+    /// value, because Bloom filters prune by it.
+    pub fn hide_cost(&mut self) {
+        let done = (100 * u64::from(self.jobs_done)).checked_div(self.jobs.into());
+        *self = Self {
+            jobs: 100,
+            jobs_done: done.map_or(100, |done| done.min(100) as u32),
+            missing: std::mem::take(&mut self.missing),
+            ..Self::default()
+        };
+    }
+
     /// Adds the statistics of another part of the query.
     pub fn add(&mut self, other: ScanStats) {
         self.count(other);

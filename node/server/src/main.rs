@@ -9,11 +9,13 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use access::exposure::Exposure;
+use anyhow::Context as _;
 use clap::Parser as _;
 use commands::cli::{Cli, Command, StandaloneArgs};
 use commands::output::Output;
 use context::NodeContext;
 use datastore::Node;
+use object_store_client::folder_move::FolderMove;
 use ports::app::{App, stop_on_signal};
 use process::clock::SystemClock;
 use telemetry::output::{STDERR, STDOUT};
@@ -47,6 +49,8 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Salvage(args) => runtime()?.block_on(commands::salvage::command(args, out)),
         Command::Import(args) => runtime()?.block_on(commands::import_export::import(args, out)),
         Command::Export(args) => runtime()?.block_on(commands::import_export::export(args, out)),
+        Command::CopyBlocks(args) => runtime()?.block_on(commands::copy_blocks::command(args, out)),
+        Command::Redact(args) => runtime()?.block_on(commands::redact::command(args, out)),
         Command::Retention(args) => runtime()?.block_on(commands::retention::command(args, out)),
         Command::Usage(args) => runtime()?.block_on(commands::usage::command(args, out)),
         Command::Purge(args) => runtime()?.block_on(commands::purge::command(args, out)),
@@ -100,6 +104,18 @@ async fn standalone(
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     context.query_runtime = Some(query_runtime);
     let objects = object_store_client::open(&context.settings)?;
+    if let Some(folder) = &context.settings.storage.move_from {
+        let moving = FolderMove::new(
+            folder,
+            Arc::clone(&objects),
+            object_store_client::prefix(&context.settings),
+        );
+        // Every step can be repeated, so a stop need not wait.
+        let Some(moved) = stop.run_until_cancelled(moving.finish()).await else {
+            return Ok(());
+        };
+        moved.context("storage.move_from: the blocks have not moved into the object store")?;
+    }
     if context.settings.storage.probe {
         let (objects, prefix) = (Arc::clone(&objects), object_store_client::prefix(&context.settings));
         // A random name, not the process id: in containers every process has the id 1, and nodes start together.

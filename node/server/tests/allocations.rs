@@ -82,6 +82,6 @@ fn a_known_credential_costs_no_allocation() {
         let before = ALLOCATIONS.get();
         let writer = access.authorize_write(&tenancy, request).now_or_never().unwrap();
         assert_eq!(ALLOCATIONS.get() - before, 0, "{credential}");
-        assert_eq!(writer.unwrap().0.as_str(), "shop");
+        assert_eq!(writer.unwrap().0.tenant.as_str(), "shop");
     }
 }

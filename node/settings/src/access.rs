@@ -23,6 +23,8 @@ const GRANTS_MAX: usize = 5_000;
 /// Digests per grant: the token in use, the one before it, and spares for a gradual rotation.
 const DIGESTS_MAX: usize = 16;
 const TENANTS_MAX: usize = 1_000;
+/// Keys in `hide`, and in `resource`.
+const KEYS_MAX: usize = 64;
 /// Names are labels of metrics.
 const NAME_BYTES_MAX: usize = 150;
 const NAME_PROBLEM: &str = "must be 1 to 150 of A-Z a-z 0-9 - _ . : / @";
@@ -126,6 +128,17 @@ section! {
         tenants_from: Option<String> = None,
         /// `write`, `read`, `metrics`, `admin`.
         roles: Vec<Role> = Vec::new(),
+        /// The spans that the role `read` shows: a TraceQL filter on resource attributes. In a grant with `jwt`, a literal
+        /// `"{claim.NAME}"` stands for the values of a claim. Absent: all spans.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        spans: Option<String> = None,
+        /// The keys of the attributes that the role `read` does not show. `*` stands for any text.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        hide: Vec<String> = Vec::new(),
+        /// Resource attributes that every span of the role `write` gets, whatever its sender says. In a grant with `jwt`,
+        /// `{claim.NAME}` stands for the value of a claim.
+        #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+        resource: BTreeMap<String, String> = BTreeMap::new(),
     }
 }
 
@@ -283,6 +296,29 @@ impl Grant {
             problems.add("roles", "must name one or more of write, read, metrics and admin");
         }
         self.check_tenants(problems, is_multitenant);
+        for (field, is_set, role, word) in [
+            ("spans", self.spans.is_some(), Role::Read, "read"),
+            ("hide", !self.hide.is_empty(), Role::Read, "read"),
+            ("resource", !self.resource.is_empty(), Role::Write, "write"),
+        ] {
+            if is_set && !self.roles.contains(&role) {
+                problems.add(field, format!("has no effect without the role {word}"));
+            }
+        }
+        if self.hide.len() > KEYS_MAX || self.hide.iter().any(String::is_empty) {
+            problems.add("hide", format!("must be at most {KEYS_MAX} keys, none of them empty"));
+        }
+        if self.resource.len() > KEYS_MAX
+            || self
+                .resource
+                .iter()
+                .any(|(key, value)| key.is_empty() || value.is_empty())
+        {
+            problems.add(
+                "resource",
+                format!("must be at most {KEYS_MAX} attributes, each with a key and a value"),
+            );
+        }
     }
 
     fn check_tenants(&self, problems: &mut Problems, is_multitenant: bool) {

@@ -29,6 +29,7 @@ mod problem;
 pub mod quantity;
 pub mod query;
 pub mod receivers;
+pub mod redaction;
 pub mod retention_rules;
 mod section;
 mod shape;
@@ -45,6 +46,7 @@ pub use limits::{LimitSettings, Limits, LimitsPatch};
 pub use listen::ClientTlsSettings;
 pub use problem::{Problem, SettingsError};
 pub use quantity::{ByteSize, Period};
+pub use redaction::RedactRule;
 pub use span_metrics::SpanMetricsSettings;
 
 use listen::{ListenSettings, TenancySettings};

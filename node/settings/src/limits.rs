@@ -4,11 +4,13 @@
 //! that protect the node regardless of the tenant (listen, memory, wal).
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::Serialize;
 
 use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
+use crate::redaction::{self, RedactRule};
 use crate::retention_rules::{inherit_erase, inherit_keep};
 use crate::section::{limits, named, section};
 
@@ -64,6 +66,9 @@ limits! {
         events_max: u32 = 1_000,
         /// Links of one span.
         links_max: u32 = 1_000,
+        /// Rules that drop, hash or replace secrets before a span is stored. A tenant's list applies together with the default
+        /// one.
+        redact: Vec<RedactRule> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// How long spans are kept after their block ends.
         retention: Period = Period::days(14),
         /// Size budget: bytes of blocks and indexes beyond which the tenant's oldest blocks are deleted. Absent: none.
@@ -137,6 +142,10 @@ section! {
         /// Size budget of all tenants together; beyond it the oldest blocks are deleted, whoever owns them. Absent: none.
         #[serde(skip_serializing_if = "is_unset")]
         retention_bytes_max: Option<ByteSize> = None,
+        /// The file with the key of redaction's `hash`: a line of 32 characters or more, the same on all nodes. Further lines
+        /// are former keys, whose hashes searches still find.
+        #[serde(skip_serializing_if = "is_unset")]
+        redact_key_file: Option<PathBuf> = None,
     }
 }
 
@@ -159,6 +168,14 @@ impl LimitSettings {
     pub fn erase_rules(&self, tenant: &str) -> Vec<String> {
         let own = self.tenants.get(tenant).and_then(|patch| patch.erase.as_ref());
         inherit_erase(&self.defaults.erase, own.map_or(&[], Vec::as_slice))
+    }
+
+    /// Each list of `redact` as written, with the path of its section. The default one comes first.
+    pub fn redact_lists(&self) -> impl Iterator<Item = (String, &[RedactRule])> {
+        let own = self.tenants.iter();
+        let own =
+            own.filter_map(|(tenant, patch)| Some((format!("limits.tenants.{tenant}"), patch.redact.as_deref()?)));
+        std::iter::once(("limits.defaults".to_owned(), self.defaults.redact.as_slice())).chain(own)
     }
 
     /// The tenant's own `erase`, or else the default one.
@@ -194,6 +211,11 @@ impl LimitSettings {
 
     pub(crate) fn check(&self, problems: &mut Problems) {
         problems.at("limits.defaults", |problems| self.defaults.check(problems));
+        for (section, rules) in self.redact_lists() {
+            problems.at(section, |problems| {
+                redaction::check(rules, self.redact_key_file.is_some(), problems)
+            });
+        }
         if let Some(max) = self.retention_bytes_max {
             problems.at("limits", |problems| problems.not_zero("retention_bytes_max", max.0));
         }
@@ -228,7 +250,7 @@ impl Limits {
     }
 
     /// These defaults with a tenant's overrides. Each replaces its default, but for the lists of rules
-    /// ([`inherit_keep`], [`inherit_erase`]).
+    /// ([`inherit_keep`], [`inherit_erase`], [`redaction::inherit`]).
     #[must_use]
     pub fn of_tenant(&self, patch: &LimitsPatch) -> Self {
         let mut limits = self.patched(patch);
@@ -237,6 +259,9 @@ impl Limits {
         }
         if let Some(own) = &patch.erase {
             limits.erase = inherit_erase(&self.erase, own);
+        }
+        if let Some(own) = &patch.redact {
+            limits.redact = redaction::inherit(&self.redact, own);
         }
         limits
     }

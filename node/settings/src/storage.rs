@@ -44,6 +44,10 @@ section! {
         /// or nothing where the store is a folder of this machine.
         #[serde(skip_serializing_if = "Option::is_none")]
         read_cache: Option<ByteSize> = None,
+        /// The folder with `owner.json` in which a single node has kept its blocks with type Filesystem. At its next start the
+        /// node moves them into the bucket; `vivace copy-blocks` copies most of them beforehand.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        move_from: Option<PathBuf> = None,
         /// A folder on this machine; only with type Filesystem.
         #[serde(skip_serializing_if = "Option::is_none")]
         filesystem: Option<FilesystemSettings> = None,
@@ -175,6 +179,12 @@ impl StorageSettings {
             if !is_present && kind == self.r#type && kind != StorageType::Filesystem {
                 problems.add(section, format!("is missing, but storage.type is {:?}", self.r#type));
             }
+        }
+        if self.move_from.is_some() && self.r#type == StorageType::Filesystem {
+            problems.add(
+                "move_from",
+                "moves blocks into a bucket, but storage.type is Filesystem",
+            );
         }
         if !is_prefix(&self.prefix) {
             problems.add(

@@ -328,6 +328,10 @@ impl Blocks {
     }
 
     /// Bytes of indexes and filters in memory.
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
     pub fn cached_bytes(&self) -> u64 {
         self.open.weight() + self.indexes.weight() + self.trace_filters.weight()
     }

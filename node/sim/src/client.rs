@@ -260,6 +260,7 @@ impl Clients {
         floor.extend(self.seen.get(&trace).into_iter().flatten());
         floor.retain(|_| !self.may_be_removed.contains(&trace));
         let query = TraceQuery {
+            view: None,
             tenants: Arc::from([self.spans.tenant_of(Spans::batches_of(trace).start)]),
             consistency: Consistency::Strict,
             trace_id: self.spans.trace_id(trace),
@@ -290,6 +291,7 @@ impl Clients {
         self.count_queries += 1;
         let from_summaries = self.count_queries.is_multiple_of(2) || !self.may_be_removed.is_empty();
         let query = MetricsQuery {
+            view: None,
             tenants: Arc::from([tenant.clone()]),
             consistency: Consistency::Strict,
             limits: budget_limits(&settings::Limits::default()),

@@ -27,6 +27,7 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Op
     let (answer, stats) = match &question.form {
         Form::Trace(id) => {
             let query = TraceQuery {
+                view: None,
                 tenants,
                 consistency,
                 trace_id: TraceId(*id),
@@ -51,6 +52,7 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Op
             let found = querier
                 .search(
                     SearchQuery {
+                        view: None,
                         tenants,
                         consistency,
                         limits,
@@ -78,6 +80,7 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Op
             let found = querier
                 .metrics(
                     MetricsQuery {
+                        view: None,
                         tenants,
                         consistency,
                         limits,
@@ -98,6 +101,7 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Op
         }
         Form::Values(filter) => {
             let query = ValuesQuery {
+                view: None,
                 tenants,
                 consistency,
                 limits,

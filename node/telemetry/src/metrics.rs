@@ -63,6 +63,12 @@ pub struct AccessLabels {
     pub outcome: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct RedactionLabels {
+    pub rule: String,
+    pub tenant: String,
+}
+
 /// Labels of certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct CertificateLabels {
@@ -116,6 +122,7 @@ pub struct Metrics {
     pub refused_requests: Family<ReasonLabels, Count>,
     /// Counted while access control is required or in observe mode.
     pub access_requests: Family<AccessLabels, Count>,
+    pub redactions: Family<RedactionLabels, Count>,
     pub access_open: Gauge,
     pub access_stale: Gauge,
     pub certificates_stale: Family<CertificateLabels, Gauge>,
@@ -194,6 +201,7 @@ impl Metrics {
             refused_requests: registry.add("receiver_refused_requests", "Ingest requests not acknowledged, by reason"),
             dropped_datagrams: registry.add("receiver_dropped_datagrams", "UDP datagrams whose spans were not stored, by transport and reason"),
             access_requests: registry.add("access_requests", "Requests checked by access control, by grant and outcome: allowed, refused or would_refuse"),
+            redactions: registry.add("redactions", "Values that a rule of redact has dropped, hashed or replaced, by rule and tenant"),
             access_open: registry.add("access_open", "1 while other machines reach ports that ask for no credential"),
             access_stale: registry.add("access_stale", "1 while the settings cannot be applied and a former access policy is in force"),
             certificates_stale: registry.add("certificates_stale", "1 while new certificates cannot be used and the former ones are in effect, by the setting that names them"),

@@ -3,7 +3,7 @@
 //! Each call produces the spans that an instrumentation library would, following OpenTelemetry's semantic conventions.
 //! The call graph is in [`crate::requests`].
 
-use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder};
+use crate::recorder::{Kind, MICROS, MILLIS, Message, Recorder, SECONDS};
 use crate::scenarios::Fault;
 use crate::shop::{Library, Service};
 use crate::statements::Statement;
@@ -168,7 +168,10 @@ impl Recorder<'_> {
     }
 
     /// Records the status that an HTTP client received. For a client, every status from 400 on is an error.
-    pub(crate) fn http_response(&mut self, status: u64) {
+    pub(crate) fn http_response(&mut self, mut status: u64) {
+        if let Some(Fault::ProviderStatus(instead)) = self.fault() {
+            status = instead;
+        }
         self.int("http.response.status_code", status);
         if status >= 400 {
             self.fail(&status.to_string(), "");
@@ -180,15 +183,21 @@ impl Recorder<'_> {
         if self.fault() == Some(Fault::Skip(to.name())) {
             return Ok(());
         }
+        if self.fault_of(to) == Some(Fault::Frozen) {
+            self.time_out(to, method, 2 * SECONDS);
+            if let Some((_, visit)) = &mut self.rollout {
+                (visit.pod, visit.fault) = (visit.pod + 1, None);
+            }
+        }
+        if let Some(Fault::Timeout(callee, nanos)) = self.fault()
+            && callee == to.name()
+        {
+            (0..3).for_each(|_| self.time_out(to, method, nanos));
+            return Err(Failure::Internal);
+        }
         let pod = self.pod_of(to);
         self.span(Library::Grpc, Kind::Client, method, |run| {
-            run.text("rpc.system.name", "grpc");
-            run.text("rpc.method", method);
-            run.text("service.peer.name", to.name());
-            run.text("server.address", &address(to));
-            run.int("server.port", 50051);
-            run.peer(&run.shop.pods[pod].ip, 50051);
-            run.network();
+            run.grpc_client(to, pod, method);
             if run.fault_of(to) == Some(Fault::Down) {
                 run.text("rpc.status_code", "UNAVAILABLE");
                 run.fail("UNAVAILABLE", "connection refused");
@@ -220,6 +229,30 @@ impl Recorder<'_> {
         })
     }
 
+    fn grpc_client(&mut self, to: Service, pod: usize, method: &str) {
+        self.text("rpc.system.name", "grpc");
+        self.text("rpc.method", method);
+        self.text("service.peer.name", to.name());
+        self.text("server.address", &address(to));
+        self.int("server.port", 50051);
+        self.peer(&self.shop.pods[pod].ip, 50051);
+        self.network();
+    }
+
+    /// A gRPC call that gets no answer within `nanos`.
+    fn time_out(&mut self, to: Service, method: &str, nanos: u64) {
+        let pod = self.pod_of(to);
+        self.span(Library::Grpc, Kind::Client, method, |run| {
+            run.grpc_client(to, pod, method);
+            run.wait(nanos);
+            run.text("rpc.status_code", "DEADLINE_EXCEEDED");
+            run.fail(
+                "DEADLINE_EXCEEDED",
+                &format!("no response within {} ms", nanos / MILLIS),
+            );
+        });
+    }
+
     /// The one-way network latency between two pods.
     fn network(&mut self) {
         self.elapse(280 * MICROS);
@@ -248,6 +281,9 @@ impl Recorder<'_> {
 
     /// Runs a statement on the service's own database. Occasionally it waits for a lock or a disk.
     pub(crate) fn sql(&mut self, statement: &Statement, rows: u64) {
+        if matches!(self.fault(), Some(Fault::Saved(table)) if table == statement.table) {
+            return;
+        }
         let waits = if self.rng.happens(4) { 60 * MILLIS } else { 0 };
         self.sql_in(statement, 800 * MICROS + waits, |run| {
             run.int("db.response.returned_rows", rows)
@@ -328,6 +364,11 @@ impl Recorder<'_> {
         lag: u64,
         body: impl FnOnce(&mut Self),
     ) {
+        let lag = match self.fault_of(consumer) {
+            Some(Fault::Stopped) => return,
+            Some(Fault::Backlog(nanos)) => lag + nanos,
+            _ => lag,
+        };
         let pod = self.pod_of(consumer);
         self.later(lag, |run| {
             run.span_in(pod, Library::Kafka, Kind::Consumer, format!("process {topic}"), |run| {

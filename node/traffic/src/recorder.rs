@@ -112,6 +112,11 @@ impl<'a> Recorder<'a> {
         Some(&self.shop.pods[caller.pod])
     }
 
+    /// The number of the span that was opened last.
+    pub(crate) fn last_number(&self) -> u32 {
+        self.number
+    }
+
     /// Number of the open span.
     pub(crate) fn number(&self) -> u32 {
         self.open.last().map_or(0, |open| open.number)
@@ -167,6 +172,7 @@ impl<'a> Recorder<'a> {
             Some(Fault::Wait(name, nanos)) if open.name == name => self.now += nanos,
             Some(Fault::Busy(nanos)) if is_request => self.now += nanos,
             Some(Fault::Delay(nanos)) if matches!(open.kind, Kind::Client | Kind::Producer) => self.now += nanos,
+            Some(Fault::HeavyCustomer) if is_request => self.now += SECONDS,
             Some(Fault::Throttled) => self.stall(300),
             Some(Fault::Renamed) if open.name == "SELECT orders" => open.name = "orders.select".to_owned(),
             Some(Fault::Fail(message)) if is_request => self.fail("InternalError", message),
@@ -246,6 +252,9 @@ impl<'a> Recorder<'a> {
     fn end(&mut self) {
         let Some(open) = self.open.pop() else { return };
         self.now = self.now.max(open.start + MICROS);
+        if self.fault_of(self.shop.pods[open.pod].service) == Some(Fault::Unexported) {
+            return;
+        }
         let parent = self.open.last();
         let mut span = Piece::default();
         span.trace_id(1, self.trace);

@@ -83,7 +83,12 @@ fn customer(run: &mut Recorder<'_>, call: (&str, &str, &str), body: impl FnOnce(
     run.visit(Service::Storefront, call, None, |run| {
         let number = run.number();
         run.unique("session.id", SESSION + number);
-        if run.rng.happens(600) {
+        if run
+            .rollout
+            .is_some_and(|(_, visit)| visit.fault == Some(Fault::HeavyCustomer))
+        {
+            run.text("user.id", "u-004711");
+        } else if run.rng.happens(600) {
             let user = format!("u-{:06}", run.rng.below(200_000));
             run.text("user.id", &user);
         }

@@ -1,5 +1,5 @@
 //! Simulates a rollout: the traffic of one service while new pods start beside the old ones. An incident is a
-//! scenario without new pods.
+//! scenario with the traffic of the whole shop.
 //!
 //! Two steps: [`Rollout::visits`] draws when each request arrives, at which pod and with which fault; [`Rollout::record`] turns
 //! visits into spans. Every trace is drawn independently, because copies of a template would invalidate any statistical
@@ -85,7 +85,11 @@ impl Rollout {
             if at >= nanos.end {
                 return visits;
             }
-            visits.push(self.visit(at));
+            let visit = self.visit(at);
+            let is_silence = |effect: &Effect| matches!(effect, Effect::Silence(only) if only.is_none_or(|only| only == visit.entry));
+            if at < BASELINE_NANOS || !self.scenario.effects.iter().any(is_silence) {
+                visits.push(visit);
+            }
         }
     }
 
@@ -146,7 +150,7 @@ impl Rollout {
             run.rollout = Some((self.scenario.service, *visit));
             run.wait(visit.at_nanos);
             visit.entry.record(&mut run);
-            spans += run.ended.len() as u32;
+            spans = run.last_number();
             run.ended
         });
         let seed = visits.first().map_or(0, |visit| visit.seed) ^ start_unix_nanos;

@@ -1,5 +1,5 @@
 //! The ground truth of `vivace compare`: rollouts with a planted regression, and harmless ones that look like one.
-//! [`crate::incidents`] has the scenarios without new pods.
+//! [`crate::incidents`] has those of `vivace changes`.
 
 use crate::recorder::{MILLIS, SECONDS};
 use crate::requests::Entry;
@@ -42,6 +42,22 @@ pub enum Fault {
     Skip(&'static str),
     /// The pod's clock is ahead by these nanoseconds.
     Clock(u64),
+    /// The pod accepts gRPC calls and never answers, so callers try another one after two seconds.
+    Frozen,
+    /// Calls to this gRPC service time out after these nanoseconds, and are tried three times.
+    Timeout(&'static str, u64),
+    /// The HTTP calls of the service, which go to third parties, get this status.
+    ProviderStatus(u64),
+    /// Messages wait these nanoseconds longer for the consumer.
+    Backlog(u64),
+    /// The consumer takes no messages.
+    Stopped,
+    /// The request is that of one customer, and takes a second.
+    HeavyCustomer,
+    /// The request needs no statement on this table.
+    Saved(&'static str),
+    /// The pod exports no spans.
+    Unexported,
 }
 
 /// How traffic changes during a rollout.
@@ -55,6 +71,8 @@ pub(crate) enum Effect {
     OnePod(Fault),
     /// As `Outage`, for all requests of five seconds.
     Blip(Fault),
+    /// No more requests come to one entry point, or to any, once the baseline is over.
+    Silence(Option<Entry>),
     /// Most users turn to the slow operations once the baseline is over.
     Rush,
     /// A share of all pods' requests has the fault both before and after the new pods start.
@@ -92,6 +110,13 @@ pub struct Scenario {
     pub(crate) pod_spread: f64,
     /// Whether every root is named `/*`, as behind a gateway.
     pub(crate) has_generic_roots: bool,
+    /// Whether the traffic is that of the whole shop, on hosts whose clocks differ.
+    pub(crate) is_incident: bool,
+    /// Whether the new pods run the old release.
+    pub(crate) is_restart: bool,
+    /// For an incident: the service or peer at fault, if that is not `service`, and a part of the message of its cause or note.
+    pub culprit: Option<&'static str>,
+    pub detail: &'static str,
 }
 
 pub(crate) const fn of(service: Service, change: &'static str, effects: &'static [Effect]) -> Scenario {
@@ -104,6 +129,10 @@ pub(crate) const fn of(service: Service, change: &'static str, effects: &'static
         new_share: 0.25,
         pod_spread: 0.1,
         has_generic_roots: false,
+        is_incident: false,
+        is_restart: false,
+        culprit: None,
+        detail: "",
     }
 }
 
@@ -182,15 +211,10 @@ impl Scenario {
         found.copied().ok_or_else(choices)
     }
 
-    /// Whether nothing is deployed. The traffic is then that of the whole shop, on hosts whose clocks differ.
-    pub(crate) fn is_incident(&self) -> bool {
-        self.new_pods == 0
-    }
-
     /// Whether traces of this entry point can reach the service.
     pub(crate) fn is_reached_from(&self, entry: Entry) -> bool {
         match self.service {
-            _ if self.is_incident() => true,
+            _ if self.is_incident => true,
             Storefront => entry != Entry::Webhook,
             Catalog => !matches!(entry, Entry::History | Entry::Webhook),
             Checkout => matches!(entry, Entry::PlaceOrder | Entry::History | Entry::Webhook),

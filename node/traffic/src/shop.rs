@@ -156,7 +156,13 @@ impl Shop {
             let drawn = draw_hashes(rng);
             let hashes = hashes.take_if(|_| is_rolled_out).unwrap_or(drawn);
             for replica in 0..OLD_PODS + if is_rolled_out { scenario.new_pods } else { 0 } {
-                let pod = pod(rng, service, replica as u64, replica >= OLD_PODS, &hashes);
+                let pod = pod(
+                    rng,
+                    service,
+                    replica as u64,
+                    replica >= OLD_PODS && !scenario.is_restart,
+                    &hashes,
+                );
                 pods.push(Pod {
                     is_canary: false,
                     ..pod
@@ -165,7 +171,7 @@ impl Shop {
         }
         Self {
             pods,
-            has_clock_skew: scenario.is_incident(),
+            has_clock_skew: scenario.is_incident,
             has_generic_roots: scenario.has_generic_roots,
         }
     }

@@ -7,7 +7,7 @@
 
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
 import { endRequests } from './core/api_client.js';
-import { loadSettings } from './core/settings.js';
+import { loadSettings, settings } from './core/settings.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -121,9 +121,10 @@ async function draw() {
     edit: queryBox.extend,
   };
   context.title('');
+  const loading = showView();
   try {
     const module = await MODULES[name]();
-    if (state.start || windowOf(state).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loadSettings(), loadThinning()]);
+    if (state.start || windowOf(state).seconds > SHORT_WINDOW_SECONDS) await Promise.all([loading, loadThinning()]);
     if (open !== mine) return;
     const place = el(`div.screen.${name}`);
     replace(byId('screen'), place);
@@ -162,6 +163,18 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
     Object.entries(options).map(([value, text]) => el('option', { value, selected: value === chosen }, text)),
   );
   byId('zone').textContent = zoneName();
+}
+
+/** Names the reader's view in the header, which then lacks the screens that cover the whole tenant. */
+async function showView() {
+  await loadSettings();
+  const { view } = settings;
+  const rows = view.map(({ grant, spans, hide }) => [grant, el('code', spans), hide.join(', ')]);
+  const note = el('p', 'You see the spans of these grants. In your traces, the spans of others are grey and have no details.');
+  const onclick = () => dialog('Your view', note, table('', { Grant: '', Spans: '', 'Hidden attributes': '' }, rows));
+  const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
+  replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
+  for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
 }
 
 function chooseWindow() {
@@ -302,6 +315,7 @@ set(byId('tenant'), { onchange: () => go({ ...read(), tenant: byId('tenant').val
 set(byId('ask'), { onsubmit: (event) => event.preventDefault() });
 set(byId('sign-out'), { onclick: signOut });
 addEventListener('token', showUser);
+addEventListener('token', showView);
 // A link that differs only in its fragment does not load the document again.
 addEventListener('popstate', () => (takeTokenFromUrl() ? location.reload() : draw()));
 

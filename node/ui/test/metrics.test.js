@@ -8,7 +8,7 @@ import { peerName } from '../page/core/conventions.js';
 import { merged } from '../page/map/calls.js';
 import { groupErrors } from '../page/overview/error_groups.js';
 import { proposedAttributes } from '../page/search/breakdown.js';
-import { measured, stepOf, trimmed } from '../page/core/metrics.js';
+import { countOf, finished, measured, stepOf, trimmed } from '../page/core/metrics.js';
 
 /** @param {Record<string, string | number>} labels @param {number} value */
 const series = (labels, value) => ({ labels, value, points: [] });
@@ -23,13 +23,18 @@ test('a point without a value is a gap', () => {
   assert.deepEqual(measured({}), { series: [], ends: [] });
 });
 
-test('partial intervals are dropped or extrapolated', () => {
-  const ends = [10_000, 20_000, 30_000, 40_000, 50_000];
-  const one = { labels: {}, points: [1, 10, 10, 10, 5] };
-  assert.deepEqual(trimmed({ series: [one], ends }, 9_000, 45_000).series[0]?.points, [10, 10, 10, 10]);
-  assert.deepEqual(trimmed({ series: [one], ends }, 9_000, 42_000).ends, [20_000, 30_000, 40_000]);
-  const long = ends.map((end) => end * 1000);
-  assert.deepEqual(trimmed({ series: [one], ends: long }, 9e6, 41e6).series[0]?.points, [10, 10, 10, 50]);
+test('series with gaps keep their times', () => {
+  const at = (...times) => ({ samples: times.map((time) => ({ timestampMs: `${time}`, value: time })) });
+  assert.deepEqual(measured({ series: [at(2), at(1, 3)] }).series[0]?.points, [undefined, 2, undefined]);
+});
+
+test('partial intervals are dropped', () => {
+  const ends = [10_000, 20_000, 30_000, 40_000, 45_000];
+  const rates = { series: [{ labels: {}, points: [1, 10, 10, 10, 10] }], ends };
+  assert.deepEqual(trimmed(rates, 9_000).series[0]?.points, [10, 10, 10, 10]);
+  assert.deepEqual(finished(rates, 44_000).ends, [10_000, 20_000, 30_000, 40_000]);
+  assert.deepEqual(finished(rates, 45_000).ends, ends);
+  assert.equal(countOf(rates.series[0], ends, 10), 360);
   assert.equal(stepOf(3600), 120);
 });
 

@@ -101,6 +101,7 @@ pub fn report(report: &Report, rows_max: usize) -> String {
             .oldest_unix_ms
             .map(|oldest| report.now_unix_ms.saturating_sub(oldest));
         let budget = totals.budget.map(|budget| match budget.holds_seconds {
+            _ if budget.state == BudgetState::TooSmall => format!("{}, too small", bytes(budget.max_bytes)),
             Some(seconds) => format!("{}, holds {}", bytes(budget.max_bytes), period(seconds)),
             None => bytes(budget.max_bytes),
         });
@@ -272,7 +273,7 @@ mod tests {
             10,
         );
         for part in [
-            "100 B, holds 10 min\n",
+            "100 B, too small\n",
             "shop: an hour of spans exceeds its budget (100 B), so it deletes nothing. Raise it to at least 2.00 KiB",
             "estimated from a sample of 7 spans",
             "span.db.statement  checkout (31.0 %)   200 B  40.0 %\n",

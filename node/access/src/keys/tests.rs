@@ -29,3 +29,16 @@ fn an_unreadable_key_file_does_not_rule_out_new_keys() {
         assert_eq!(rules_out_new_key(), Some(expected));
     }
 }
+
+#[test]
+fn only_issuers_outside_the_cluster_are_reached_through_a_proxy() {
+    let is_outside = |url| is_outside_cluster(&Url::parse(url).unwrap());
+    assert!(is_outside("https://example.okta.com/oauth2"));
+    let inside = [
+        "https://kubernetes.default.svc",
+        "https://dex.auth.svc.cluster.local",
+        "https://10.0.0.1",
+        "https://dex",
+    ];
+    assert_eq!(inside.map(is_outside), [false; 4]);
+}

@@ -316,3 +316,8 @@ fn series_are_curves_with_numbers() {
     };
     assert!(chart::print_instant(&instant, PLAIN).contains(&long));
 }
+
+#[test]
+fn json_output_has_no_raw_control_characters() {
+    assert_eq!(indented("\"a\u{9b}31m\"".as_bytes()), "\"a\\u009b31m\"\n");
+}

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::onset::Course;
 use crate::answer::{Answer, Kind, Outcome, Sides};
+use crate::details::Clue;
 
 /// "Old" is the time before, and "new" the window.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -28,6 +29,8 @@ pub struct Changes {
     pub missing: Vec<String>,
     /// One for each service, by how much of the added time and errors it explains.
     pub causes: Vec<Cause>,
+    /// Changes from which nobody suffers, the latest first.
+    pub notes: Vec<Note>,
 }
 
 /// Keeps the reason why a comparison ended early.
@@ -41,8 +44,8 @@ impl From<Answer> for Changes {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Cause {
     /// A service, or a peer that sends no spans.
     pub service: String,
@@ -50,7 +53,7 @@ pub struct Cause {
     pub message: String,
     /// The operation in which it shows most.
     pub operation: String,
-    /// The numbers of the message: time or calls per request, or shares of the requests.
+    /// The numbers of the message: time or calls per request, shares of the requests, or requests per second.
     pub old: f64,
     pub new: f64,
     /// The start of the first affected trace.
@@ -68,10 +71,21 @@ pub struct Cause {
     pub filter: String,
     /// Requests that reach the limit, and all that were counted.
     pub requests: Sides<[usize; 2]>,
-    /// A typical trace of the time before, and a typical affected one.
+    /// A typical trace of the time before, and a typical affected one. Requests that no longer come have none.
     pub traces: Sides<String>,
     /// The other differences that it explains.
     pub effects: Vec<Symptom>,
+    /// The version of the service that came with the change.
+    pub release: Option<String>,
+    /// The statement that is slow, repeated or failing, without its literals.
+    pub statement: Option<String>,
+    /// Attributes and query parameters that the affected requests share, or that flood the service.
+    pub inputs: BTreeMap<String, String>,
+    #[serde(skip)]
+    pub(super) clue: Option<Clue>,
+    /// The part of `message` that is an error without its numbers.
+    #[serde(skip)]
+    pub(super) error: String,
     #[serde(skip)]
     pub(super) impact: f64,
     #[serde(skip)]
@@ -82,4 +96,34 @@ pub struct Cause {
 pub struct Symptom {
     pub service: String,
     pub message: String,
+}
+
+impl From<Cause> for Symptom {
+    fn from(Cause { service, message, .. }: Cause) -> Self {
+        Self { service, message }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Note {
+    pub kind: NoteKind,
+    pub service: String,
+    pub message: String,
+    pub since: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum NoteKind {
+    Release,
+    /// New pods of the same release.
+    Restart,
+    /// A query or a call to the outside is no longer made.
+    Calls,
+    /// A service is slower, by too little for its users to notice.
+    Time,
+    /// Requests have fallen, as they do every day, or have moved to other operations.
+    Traffic,
+    /// A service works, but its spans have stopped.
+    Spans,
 }

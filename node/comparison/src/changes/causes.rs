@@ -2,17 +2,20 @@
 //!
 //! A difference in a service's own spans is evidence against that service. A slow link is evidence against either end:
 //! against the callee if all its callers suffer, against the caller if all its calls do. The service that explains most
-//! takes its evidence, then the next one from the rest (a greedy set cover), so one fault is one cause.
+//! takes its evidence, then the next one from the rest (a greedy set cover), so one fault is one cause. Differences that follow
+//! from others are set aside first ([`super::fallout`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use hashbrown::HashMap;
 use model::TraceId;
 
-use super::{Windows, traces};
+use super::fallout::{self, timed_out};
+use super::peers::Peers;
+use super::{Observed, Windows};
 use crate::answer::Sides;
-use crate::facts::{Measure, Operation, Requests};
+use crate::facts::{Measure, Operation, Request, Requests};
 use crate::findings::Effect;
 use crate::is_within;
 use crate::statistics::quantile;
@@ -20,6 +23,10 @@ use crate::table::Table;
 
 /// Added time counts if it is this share of the usual duration of the affected traces.
 const NOTICEABLE: f64 = 0.1;
+/// Users feel this many added milliseconds, and fewer in proportion as a request takes more than that many times as long. Busy
+/// machines add less all the time.
+const FELT_MILLIS: f64 = 100.0;
+const FELT_TIMES: f64 = 3.0;
 /// More calls count if they make a request this much longer.
 const LONGER: f64 = 1.5;
 /// A service that explains less than this part of what the first one does is no cause of its own.
@@ -30,6 +37,10 @@ const WITNESSES: f64 = 3.0;
 const ALIKE: f64 = 0.5;
 /// The part of the blame for a link that depends on other signs of trouble at that end.
 const DOUBT: f64 = 0.5;
+/// A message may wait this many milliseconds longer. Queues exist to absorb that much, and clocks may differ by it.
+const LAG_MIN: f64 = 5_000.0;
+/// A message that waits counts as this part of a request that fails.
+const LAG_WEIGHT: f64 = 0.25;
 const CAUSES_MAX: usize = 10;
 
 /// The traces of both sides.
@@ -41,13 +52,14 @@ pub(super) struct Totals {
     durations: HashMap<TraceId, f32>,
     /// Their sum in the window.
     millis: f64,
+    windows: Windows,
 }
 
 impl Totals {
     pub(super) fn of(requests: &Requests, windows: Windows) -> Self {
         let (mut counts, mut durations, mut millis) = (Sides::default(), HashMap::new(), 0.0);
         let (mut first, mut last) = (u64::MAX, 0);
-        for root in traces(requests).map(|trace| &trace[0]) {
+        for root in requests.traces().map(|trace| &trace[0]) {
             let (start, duration) = (root.start_unix_nanos, requests.value_of(root, Measure::Duration));
             if is_within(windows.new, start) {
                 counts.new += 1;
@@ -63,12 +75,12 @@ impl Totals {
             nanos: last.saturating_sub(first),
             durations,
             millis,
+            windows,
         }
     }
 }
 
 /// A difference that may be a cause.
-#[derive(Clone, Copy)]
 pub(super) struct Evidence<'a> {
     pub(super) effect: &'a Effect<'a>,
     /// The share of the window's time that it added, or of the window's traces that it made fail.
@@ -77,27 +89,61 @@ pub(super) struct Evidence<'a> {
     pub(super) service: &'a str,
     /// The other service that may be at fault: the caller of a slow link, or the peer of slow or failing calls.
     pub(super) other: Option<&'a str>,
+    /// The time that it added to all requests together.
+    pub(super) millis: f64,
+    /// For calls that fail at a lowered timeout: its milliseconds, and those that the calls usually take.
+    pub(super) timeout: Option<[f64; 2]>,
+    /// Whether a link is slow because its callee is busy.
+    pub(super) is_queueing: bool,
+    /// The differences that follow from it.
+    pub(super) fallout: Vec<&'a Effect<'a>>,
+}
+
+impl<'a> Evidence<'a> {
+    /// How much users suffer from it, or from what follows from it; they feel it from 1 on.
+    fn harm(&self, requests: &Requests) -> f64 {
+        let (effect, [usual, now]) = (self.effect, self.effect.durations);
+        let (usual, added) = match effect.measure {
+            _ if self.fallout.iter().any(|effect| !effect.measure.is_time()) => return 1.0,
+            Measure::Transit => (effect.old, effect.new - effect.old),
+            Measure::Time | Measure::Own => (usual.max(effect.old), (effect.new - effect.old).min(now - usual)),
+            _ => return 1.0,
+        };
+        added * mean_weight(requests, effect).max(1.0) / (FELT_MILLIS * (FELT_TIMES * usual / (usual + added)).min(1.0))
+    }
+
+    /// The service for which the affected requests wait, without showing why it is late.
+    pub(super) fn awaited(&self) -> Option<&'a str> {
+        match self.effect.measure {
+            Measure::Lag => Some(self.service),
+            Measure::Transit if self.is_queueing => Some(self.service),
+            _ => timed_out(self.effect).filter(|_| self.timeout.is_none()),
+        }
+    }
 }
 
 pub(super) struct Suspect<'a> {
     pub(super) service: &'a str,
     pub(super) impact: f64,
+    /// Otherwise it is only noted.
+    pub(super) is_felt: bool,
     /// Never empty; the one that describes the cause best comes first.
     pub(super) evidence: Vec<Evidence<'a>>,
 }
 
 /// Most important first. Services that only have vanished calls come last, because those add no time.
 pub(super) fn suspects<'a>(
-    requests: &'a Requests,
+    observed: &'a Observed,
     times: &'a [Table<'a>],
     effects: &'a [Effect<'a>],
     totals: &Totals,
 ) -> Vec<Suspect<'a>> {
     let mut rest = Vec::new();
     for effects in effects.chunk_by(|one, next| one.difference.table.operation == next.difference.table.operation) {
-        add_evidence(requests, effects, totals, &mut rest);
+        add_evidence(observed, effects, totals, &mut rest);
     }
-    let links = Links::of(times, &rest);
+    let mut rest = fallout::fold(observed, times, rest);
+    let links = Links::of(times, &rest, &observed.peers);
     let mut suspects = Vec::new();
     while suspects.len() < CAUSES_MAX {
         let mut scores: BTreeMap<&str, f64> = BTreeMap::new();
@@ -125,26 +171,52 @@ pub(super) fn suspects<'a>(
         suspects.push(Suspect {
             service,
             impact,
+            is_felt: is_felt(&observed.requests, &evidence),
             evidence,
         });
     }
     suspects.sort_by(|a, b| b.impact.total_cmp(&a.impact));
-    let largest = suspects.first().map_or(0.0, |suspect| suspect.impact);
+    let largest = suspects
+        .iter()
+        .find(|suspect| suspect.is_felt)
+        .map_or(0.0, |suspect| suspect.impact);
     let is_time = |evidence: &Evidence<'_>| evidence.effect.measure.is_time();
     suspects.retain(|suspect| suspect.impact >= largest * MINOR || !suspect.evidence.iter().all(is_time));
     suspects
 }
 
+/// Differences add up if most requests of one operation have them.
+fn is_felt(requests: &Requests, evidence: &[Evidence<'_>]) -> bool {
+    let mut sums: BTreeMap<&Operation, f64> = BTreeMap::new();
+    evidence.iter().any(|one| {
+        let (difference, harm) = (&one.effect.difference, one.harm(requests));
+        let sum = sums.entry(difference.table.operation).or_default();
+        *sum += if difference.new.share() >= 0.5 { harm } else { 0.0 };
+        harm.max(*sum) >= 1.0
+    })
+}
+
 /// Adds the evidence among the effects of one operation. Each millisecond is counted once.
-fn add_evidence<'a>(requests: &'a Requests, effects: &'a [Effect<'a>], totals: &Totals, all: &mut Vec<Evidence<'a>>) {
-    let service = &*effects[0].difference.table.operation.service;
+fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &Totals, all: &mut Vec<Evidence<'a>>) {
+    let (requests, service) = (&observed.requests, &*effects[0].difference.table.operation.service);
     let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
-    let mut add = |effect, impact, other| {
+    let mut add = |effect: &'a Effect<'a>, impact, other: &'a str| {
+        let [old, new] = match effect.measure {
+            Measure::Calls => effect.durations,
+            measure if measure.is_time() => [effect.old, effect.new],
+            _ => [0.0; 2],
+        };
+        let timeout = fallout::lowered_timeout(observed, effect);
+        let is_queueing = effect.measure == Measure::Transit && fallout::is_queueing(observed, effect, totals.windows);
         all.push(Evidence {
             effect,
             impact,
             service,
-            other,
+            other: Some(other).filter(|other| !other.is_empty() && timeout.is_none()),
+            millis: (new - old) * effect.hits.len() as f64,
+            timeout,
+            is_queueing,
+            fallout: Vec::new(),
         });
     };
     let added_time = |effect: &'a Effect<'a>, [old, new]: [f64; 2]| {
@@ -161,43 +233,66 @@ fn add_evidence<'a>(requests: &'a Requests, effects: &'a [Effect<'a>], totals: &
         .collect();
     let own = of(Measure::Own).filter(|one| one.is_harmful).find_map(timed);
     let in_spans: f64 = spans.iter().map(|(_, impact)| impact).sum();
-    match (more_calls.max_by(|a, b| a.1.total_cmp(&b.1)), own) {
+    // A query that is repeated brings other calls with it, such as for its connection.
+    let time_in = |calls: &Effect<'_>| {
+        let time = of(Measure::Time).find(|time| *time.fact == calls.fact.with(Measure::Time));
+        time.map_or(0.0, Effect::growth)
+    };
+    let more_calls = more_calls.max_by(|a, b| time_in(a.0).total_cmp(&time_in(b.0)).then(a.1.total_cmp(&b.1)));
+    match (more_calls, own) {
         (Some((effect, impact)), _) if impact >= in_spans.max(own.map_or(0.0, |(_, impact)| impact)) / 2.0 => {
-            add(effect, impact, None);
+            add(effect, impact, "");
         }
         // The time is spread over the request's spans, as under contention for the CPU.
-        (_, Some((effect, impact))) if impact > 2.0 * in_spans => add(effect, impact, None),
+        (_, Some((effect, impact))) if impact > 2.0 * in_spans => add(effect, impact, ""),
         _ => {
             for (effect, impact) in spans {
-                add(effect, impact, peer(requests, &effect.fact.detail));
+                add(effect, impact, &effect.fact.detail);
             }
         }
     }
     for (effect, impact) in of(Measure::Transit).filter_map(timed) {
-        add(effect, impact, Some(&effect.difference.table.operation.caller));
+        add(effect, impact, &effect.difference.table.operation.caller);
     }
+    let of_traces =
+        |effect: &Effect<'_>| effect.affected() * effect.difference.new.of as f64 / totals.traces.new as f64;
     for effect in of(Measure::Error) {
-        let failed = effect.affected() * effect.difference.new.of as f64;
+        add(effect, of_traces(effect), &effect.fact.service);
+    }
+    for effect in of(Measure::Lag).filter(|effect| longest_lag(requests, effect) - effect.old >= LAG_MIN) {
+        // Only some of the links are followed.
+        let is_consumed = |row: &&Request| {
+            is_within(totals.windows.new, row.start_unix_nanos)
+                && requests.operation_of(row) == effect.difference.table.operation
+        };
+        let consumed = requests.rows.iter().filter(is_consumed).count() as f64;
         add(
             effect,
-            failed / totals.traces.new as f64,
-            peer(requests, &effect.fact.service),
+            LAG_WEIGHT * effect.affected() * consumed / totals.traces.new as f64,
+            "",
         );
     }
-    of(Measure::Missing)
-        .filter(|effect| effect.is_harmful)
-        .for_each(|effect| add(effect, 0.0, None));
+    for effect in of(Measure::Missing).filter(|effect| effect.is_harmful && !is_saving(observed, effect)) {
+        add(effect, 0.0, "");
+    }
+}
+
+/// The milliseconds that affected messages wait at worst, without outliers. A backlog grows, so their median is out of date.
+pub(super) fn longest_lag(requests: &Requests, effect: &Effect<'_>) -> f64 {
+    let lags = fallout::hits(effect).filter_map(|row| requests.value_of(row, Measure::Lag));
+    quantile(&Vec::from_iter(lags), 0.9).into()
+}
+
+/// Whether a query or a call to the outside has vanished. Caches and releases save those all the time.
+pub(super) fn is_saving(observed: &Observed, effect: &Effect<'_>) -> bool {
+    let (peers, peer) = (&observed.peers, &effect.fact.detail);
+    effect.measure == Measure::Missing && (peers.is_database(peer) || peers.is_outside(peer))
 }
 
 /// The share of the window's time that `millis` more in each hit have added; `None` if users would not notice them.
 fn impact_of_time(requests: &Requests, effect: &Effect<'_>, millis: f64, totals: &Totals) -> Option<f64> {
     let table = effect.difference.table;
-    let weight = |at: &usize| {
-        requests
-            .value_of(table.requests[*at], Measure::Weight)
-            .map_or(1.0, f64::from)
-    };
-    let added = millis * effect.hits.iter().map(weight).sum::<f64>() / effect.hits.len() as f64;
+    let added = millis * mean_weight(requests, effect);
     let old = table
         .old_rows()
         .filter_map(|at| totals.durations.get(&table.requests[at].trace));
@@ -206,11 +301,10 @@ fn impact_of_time(requests: &Requests, effect: &Effect<'_>, millis: f64, totals:
     (added > usual * NOTICEABLE).then(|| added * affected / totals.millis.max(added * affected))
 }
 
-/// The service that a call's target names, as `cart` for `cart.shop.svc`; otherwise the target. `None` if it is empty.
-fn peer<'a>(requests: &'a Requests, target: &'a str) -> Option<&'a str> {
-    let is_service = |name: &&str| requests.operations.entries.iter().any(|known| known.service == *name);
-    let mut names = [target].into_iter().chain(target.split('.').next());
-    (!target.is_empty()).then(|| names.find(is_service).unwrap_or(target))
+/// How many of the affected requests each of their traces waits for.
+fn mean_weight(requests: &Requests, effect: &Effect<'_>) -> f64 {
+    let weight = |row| requests.value_of(row, Measure::Weight).map_or(1.0, f64::from);
+    fallout::hits(effect).map(weight).sum::<f64>() / effect.hits.len() as f64
 }
 
 /// The mean change of a time, significant or not.
@@ -234,19 +328,24 @@ impl Trend {
 
 /// The trends of all links and services. A few requests prove nothing alone, but they tell at which end of a link to
 /// look.
-#[derive(Default)]
 struct Links<'a> {
+    peers: &'a Peers,
     /// By caller and callee.
     transit: BTreeMap<(&'a str, &'a str), Trend>,
     own: BTreeMap<&'a str, Trend>,
-    /// Pairs of a service and an untraced peer for which it waits longer.
-    waits: BTreeSet<(&'a str, &'a str)>,
+    /// Pairs of a service and an untraced peer for which it waits longer, with the added milliseconds.
+    waits: BTreeMap<(&'a str, &'a str), f64>,
 }
 
 impl<'a> Links<'a> {
     /// `times` has a table for each time.
-    fn of(times: &'a [Table<'a>], evidence: &[Evidence<'a>]) -> Self {
-        let mut links = Self::default();
+    fn of(times: &'a [Table<'a>], evidence: &[Evidence<'a>], peers: &'a Peers) -> Self {
+        let mut links = Self {
+            peers,
+            transit: BTreeMap::new(),
+            own: BTreeMap::new(),
+            waits: BTreeMap::new(),
+        };
         for table in times
             .iter()
             .filter(|table| !table.old_rows().is_empty() && !table.new_rows().is_empty())
@@ -263,11 +362,17 @@ impl<'a> Links<'a> {
             trend.added_millis += sum(table.new_rows()) - sum(table.old_rows()) * new / old;
             trend.requests += new;
         }
+        let timeouts = evidence
+            .iter()
+            .filter_map(|one| Some(((one.service, timed_out(one.effect)?), 0.0)));
+        links.waits.extend(timeouts);
         for one in evidence.iter().filter(|one| one.effect.measure.is_time()) {
             let trend = match (one.effect.measure, one.other) {
                 (Measure::Transit, Some(caller)) => links.transit.entry((caller, one.service)).or_default(),
                 (_, peer) => {
-                    links.waits.extend(peer.map(|peer| (one.service, peer)));
+                    links
+                        .waits
+                        .extend(peer.map(|peer| ((one.service, peer), one.effect.new - one.effect.old)));
                     links.own.entry(one.service).or_default()
                 }
             };
@@ -307,13 +412,23 @@ impl<'a> Links<'a> {
     /// How well a fault of `service` explains the evidence, from 0 to 1.
     fn blame(&self, evidence: &Evidence<'_>, service: &str) -> f64 {
         let is_own = evidence.service == service;
-        let waiting = |peer| self.waits.iter().filter(|(_, known)| *known == peer).count();
+        let waiting = |peer| self.waits.keys().filter(|(_, known)| *known == peer).count();
+        // A caller whose network is slow waits for all its peers.
+        let waits_elsewhere = |peer| {
+            let (effect, mut waits) = (evidence.effect, self.waits.iter());
+            let is_alike = |millis: f64| effect.measure.is_time() && millis >= (effect.new - effect.old) * ALIKE;
+            waits.any(|((caller, other), millis)| *caller == evidence.service && *other != peer && is_alike(*millis))
+        };
         match (evidence.effect.measure, evidence.other) {
+            (Measure::Transit, _) if evidence.is_queueing => f64::from(is_own),
             (Measure::Transit, _) => self.blame_for_link(evidence, service),
             (_, None) => 1.0,
             (_, Some(peer)) if peer == evidence.service => 1.0,
+            (_, Some(peer)) if self.peers.is_outside(peer) && !waits_elsewhere(peer) => f64::from(!is_own),
             // A peer that refuses calls is at fault. A slow query is its sender's, unless several services wait.
-            (Measure::Error, Some(_)) => f64::from(!is_own),
+            (Measure::Error, Some(peer)) if !self.peers.is_database(peer) || timed_out(evidence.effect).is_none() => {
+                f64::from(!is_own)
+            }
             (_, Some(peer)) => f64::from(is_own == (waiting(peer) < 2)),
         }
     }

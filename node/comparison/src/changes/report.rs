@@ -1,51 +1,48 @@
 //! Words the causes, each with its time, place, way to the users and effects.
 
-use super::Windows;
-use super::answer::{Cause, Symptom};
-use super::causes::{Evidence, Suspect};
+use super::fallout::{hits, silent_pods};
+use super::{Observed, Windows};
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
+
+use super::answer::{Cause, Note, NoteKind, Symptom};
+use super::causes::{Evidence, Suspect, is_saving, longest_lag};
 use super::onset::Timeline;
-use crate::answer::rounded;
+use crate::answer::{Sides, rounded};
+use crate::details::Clue;
 use crate::differences::Rules;
-use crate::facts::{Measure, Requests};
+use crate::facts::{Measure, Request, Requests};
 use crate::findings::{Effect, number, short};
-use crate::{SECOND, between};
+use crate::{SECOND, between, is_within};
 
 const EFFECTS_MAX: usize = 8;
 
 pub(super) fn causes(
-    requests: &Requests,
+    observed: &Observed,
     suspects: &[Suspect<'_>],
     effects: &[Effect<'_>],
     windows: Windows,
     rules: &Rules<'_>,
 ) -> Vec<Cause> {
-    let mut causes: Vec<Cause> = suspects
-        .iter()
-        .map(|one| cause(requests, one, windows, rules))
-        .collect();
+    let felt = suspects.iter().filter(|suspect| suspect.is_felt);
+    let mut causes: Vec<Cause> = felt.map(|one| cause(observed, one, windows, rules)).collect();
     // A caller skips calls when an earlier one goes wrong, so its vanished calls are an effect of a cause below it.
     let mut at = 0;
     while let Some(Cause { service, impact, .. }) = causes.get(at) {
         let is_below = |other: &Cause| other.service != *service && other.path.contains(service);
         match causes.iter().position(is_below).filter(|_| *impact == 0.0) {
             Some(below) => {
-                let Cause { service, message, .. } = causes.remove(at);
-                causes[below - usize::from(below > at)]
-                    .effects
-                    .push(Symptom { service, message });
+                let effect = causes.remove(at).into();
+                causes[below - usize::from(below > at)].effects.push(effect);
             }
             None => at += 1,
         }
     }
-    let (total, count) = (
-        causes.iter().map(|cause| cause.impact).sum::<f64>(),
-        causes.len() as f64,
-    );
     let mut felt: Vec<_> = effects.iter().collect();
     felt.retain(|effect| matches!(effect.measure, Measure::Duration | Measure::Failed));
     felt.sort_by_key(|effect| std::cmp::Reverse(effect.hits.len()));
     for cause in &mut causes {
-        cause.share = rounded(if total > 0.0 { cause.impact / total } else { 1.0 / count });
         // The users' view comes first: the commonest operation of each service on the way.
         let of_service = |service: &String| {
             let is_of = |effect: &&Effect<'_>| effect.difference.table.operation.service == *service;
@@ -60,8 +57,39 @@ pub(super) fn causes(
     causes
 }
 
-fn cause(requests: &Requests, suspect: &Suspect<'_>, windows: Windows, rules: &Rules<'_>) -> Cause {
-    let lead = suspect.evidence[0];
+/// A note for each service that saves calls or is a little slower, as long as that lasts.
+pub(super) fn notes(
+    observed: &Observed,
+    suspects: &[Suspect<'_>],
+    effects: &[Effect<'_>],
+    windows: Windows,
+    rules: &Rules<'_>,
+) -> Vec<Note> {
+    let savings = effects
+        .iter()
+        .filter(|effect| is_saving(observed, effect))
+        .map(|effect| (NoteKind::Calls, effect));
+    let slower = suspects
+        .iter()
+        .filter(|suspect| !suspect.is_felt)
+        .map(|suspect| (NoteKind::Time, suspect.evidence[0].effect));
+    let mut notes = Vec::new();
+    for (kind, effect) in savings.chain(slower) {
+        let course = Timeline::of(&observed.requests, effect, [windows.old, windows.new]).course(windows.new);
+        let (Symptom { service, message }, since) = (symptom(effect, rules), course.since / SECOND);
+        notes.extend(course.until.is_none().then_some(Note {
+            kind,
+            service,
+            message,
+            since,
+        }));
+    }
+    notes.dedup_by(|one, other| (one.kind, &one.service) == (other.kind, &other.service));
+    notes
+}
+
+fn cause(observed: &Observed, suspect: &Suspect<'_>, windows: Windows, rules: &Rules<'_>) -> Cause {
+    let (requests, lead) = (&observed.requests, &suspect.evidence[0]);
     let (effect, window) = (lead.effect, windows.new);
     let timeline = Timeline::of(requests, effect, [windows.old, window]);
     let course = timeline.course(window);
@@ -71,12 +99,27 @@ fn cause(requests: &Requests, suspect: &Suspect<'_>, windows: Windows, rules: &R
     // If only some of a caller's pods have trouble with a callee, and all of the callee's pods, the fault is the caller's.
     let is_confined = |service| place_in(service).best.is_some();
     let service = match (effect.measure, lead.other) {
-        (Measure::Transit, Some(caller)) if is_confined(caller) && !is_confined(lead.service) => caller,
+        (Measure::Transit, Some(caller)) if !lead.is_queueing && is_confined(caller) && !is_confined(lead.service) => {
+            caller
+        }
         (Measure::Error, _) if is_confined(lead.service) => lead.service,
         _ => suspect.service,
     };
-    let (place, (mut message, values)) = (place_in(service), message(&lead, service));
-    if let Some(key) = place.best {
+    let (mut place, (mut message, values)) = (place_in(service), message(requests, lead, service));
+    let is_callee = effect.measure == Measure::Error && service != lead.service;
+    let silent = if is_callee {
+        silent_pods(observed, effect, course.since)
+    } else {
+        Vec::new()
+    };
+    if let [first, more @ ..] = &silent[..] {
+        // The pods that the affected traces show are those of the retries.
+        place.places = BTreeMap::from_iter(more.is_empty().then(|| ("pod".to_owned(), (*first).to_owned())));
+        message += &match more.len() {
+            0 => format!("; its pod {first} has sent no span since"),
+            count => format!("; its pod {first} and {count} more have sent no span since"),
+        };
+    } else if let Some(key) = place.best {
         let preposition = if matches!(key, "pod" | "node") { "on" } else { "in" };
         message += &format!(", {preposition} {key} {}", place.places[key]);
     } else if !effect.measure.is_binary() && effect.difference.new.share() < 0.9 {
@@ -84,6 +127,27 @@ fn cause(requests: &Requests, suspect: &Suspect<'_>, windows: Windows, rules: &R
     }
     let finding = effect.finding(None, rules, "");
     let [old, new] = values.map_or([finding.old, finding.new], |values| values.map(rounded));
+    let fallout = suspect.evidence.iter().flat_map(|one| one.fallout.iter().copied());
+    let others = suspect.evidence[1..].iter().map(|one| one.effect).chain(fallout);
+    let asks_service = |row: &Request| {
+        let operation = requests.operation_of(row);
+        let has_tried = || {
+            requests
+                .facts_of(row, Measure::Failure)
+                .any(|(fact, _)| fact.service == service)
+                || requests
+                    .facts_of(row, Measure::RoundTrip)
+                    .any(|(fact, _)| fact.detail == service)
+        };
+        operation.service == service || operation == effect.difference.table.operation || has_tried()
+    };
+    let load = |side| {
+        let within = requests
+            .rows
+            .iter()
+            .filter(move |row| is_within(side, row.start_unix_nanos));
+        within.filter(|row| asks_service(row)).map(|row| row.trace)
+    };
     Cause {
         service: service.to_owned(),
         kind: finding.kind,
@@ -99,20 +163,56 @@ fn cause(requests: &Requests, suspect: &Suspect<'_>, windows: Windows, rules: &R
         confidence: finding.confidence,
         filter: finding.filter,
         requests: finding.requests,
-        traces: finding.traces,
-        effects: Vec::from_iter(
-            suspect.evidence[1..]
-                .iter()
-                .take(EFFECTS_MAX)
-                .map(|one| symptom(one.effect, rules)),
-        ),
+        traces: examples(requests, effect, finding.traces),
+        effects: others.take(EFFECTS_MAX).map(|effect| symptom(effect, rules)).collect(),
+        release: observed.releases.behind(requests, service, effect, course.since),
+        statement: None,
+        inputs: BTreeMap::new(),
+        clue: Some(Clue::of(effect).with_load([windows.old, during].map(load))),
+        error: Some(&effect.fact.detail)
+            .filter(|_| effect.measure == Measure::Error)
+            .cloned()
+            .unwrap_or_default(),
         impact: suspect.impact,
         course,
     }
 }
 
+/// The typical affected trace, and a typical earlier one of the same endpoint.
+fn examples(requests: &Requests, effect: &Effect<'_>, typical: Sides<String>) -> Sides<String> {
+    let Some(affected) = hits(effect).find(|row| row.trace.to_string() == typical.new) else {
+        return typical;
+    };
+    let roots: HashMap<_, _> = requests.traces().map(|trace| (trace[0].trace, &trace[0])).collect();
+    let endpoint = |row: &Request| {
+        let mut routes = requests.facts_of(roots[&row.trace], Measure::Route);
+        (
+            roots[&row.trace].operation,
+            routes.find(|(fact, _)| fact.name.is_empty()).map(|(fact, _)| fact),
+        )
+    };
+    let (table, wanted) = (effect.difference.table, endpoint(affected));
+    let is_usual =
+        |row: &&Request| endpoint(row) == wanted && requests.value_of(roots[&row.trace], Measure::Failed).is_none();
+    let mut usual = Vec::from_iter(table.old_rows().map(|at| table.requests[at]).filter(is_usual));
+    usual.sort_by_cached_key(|row| {
+        (
+            requests
+                .value_of(roots[&row.trace], Measure::Duration)
+                .map(f32::to_bits),
+            row.trace,
+        )
+    });
+    Sides {
+        old: usual
+            .get(usual.len() / 2)
+            .map_or(typical.old, |row| row.trace.to_string()),
+        new: typical.new,
+    }
+}
+
 /// The message, and its numbers if they are not those of the effect.
-fn message(lead: &Evidence<'_>, service: &str) -> (String, Option<[f64; 2]>) {
+fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, Option<[f64; 2]>) {
     let (effect, own) = (lead.effect, lead.service);
     let (fact, operation) = (effect.fact, short(&effect.difference.table.operation.name));
     let (span, [old, new]) = (short(&fact.name), [effect.old, effect.new].map(number));
@@ -122,7 +222,30 @@ fn message(lead: &Evidence<'_>, service: &str) -> (String, Option<[f64; 2]>) {
         true => String::new(),
         false => format!(": {}", fact.detail),
     };
+    if let Some([timeout, usual]) = lead.timeout.map(|millis| millis.map(number)) {
+        let calls = format!("calls to {}, which usually take {usual} ms", fact.service);
+        return (
+            format!("{own} has a new timeout of {timeout} ms for {calls}; they fail in {shares}{reason}"),
+            None,
+        );
+    }
     let message = match effect.measure {
+        Measure::Lag => {
+            let millis = [effect.old, longest_lag(requests, effect)];
+            let ([old, new], queue) = (
+                millis.map(|millis| number(millis / 1e3)),
+                format!("the queue {}", fact.detail),
+            );
+            let message = format!(
+                "messages wait up to {new} s instead of {old} in {} before {service} begins {operation}",
+                queue.trim_end()
+            );
+            return (message, Some(millis));
+        }
+        Measure::Transit if lead.is_queueing => {
+            let [caller, _] = effect.link("");
+            format!("{service} is busy: calls from {caller} wait {new} ms instead of {old} before it begins them")
+        }
         Measure::Transit if own == service => {
             let [caller, _] = effect.link("");
             format!("calls from {caller} to {service} spend {new} ms on the way instead of {old}")

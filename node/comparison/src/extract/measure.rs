@@ -7,12 +7,14 @@ use query::source::{ColumnRef, Expected};
 use query::trace_reader::{NONE, TreeNode};
 use query::value::Static;
 
+use super::targets::{Target, target_columns};
 use super::{Extraction, Grain};
 use crate::critical_path::{CriticalPath, Interval, OnPath};
 use crate::facts::{Dictionary, Fact, Measure, text};
+use crate::templates::without_literals;
 
 pub(super) const SERVER: u64 = 2;
-const CLIENT: u64 = 3;
+pub(super) const CLIENT: u64 = 3;
 pub(super) const PRODUCER: u64 = 4;
 pub(super) const CONSUMER: u64 = 5;
 pub(super) const STATUS_ERROR: u64 = 2;
@@ -31,19 +33,13 @@ pub(super) fn of_span(key: &str) -> ColumnRef {
     ColumnRef::Attribute(Scope::Span, key.into())
 }
 
-/// The attributes that name the target of a call.
-pub(super) fn target_columns() -> impl Iterator<Item = ColumnRef> {
-    use conventions::{DATABASE, PEER, QUEUE, RPC_SERVICE};
-    [&PEER[..], &QUEUE, &DATABASE, &RPC_SERVICE]
-        .concat()
-        .into_iter()
-        .map(of_span)
-}
-
-/// From the values of [`target_columns`]; empty if they name none.
-pub(super) fn target(values: &[Static]) -> String {
-    let name = |value| conventions::peer_name(&text(value)).map(str::to_owned);
-    values.iter().find_map(name).unwrap_or_default()
+/// The statement among the values of [`conventions::STATEMENT`], without its literals; empty if there is none.
+pub(super) fn statement(values: &[Static]) -> String {
+    let found = values.iter().find_map(|value| match value {
+        Static::Str(text) => Some(without_literals(text)),
+        _ => None,
+    });
+    found.unwrap_or_default()
 }
 
 /// The facts to which spans of one service, name, target and callee contribute.
@@ -55,21 +51,43 @@ struct SpanFacts {
     retries: u32,
     transit: u32,
     route: u32,
+    /// `RoundTrip` and `Failure`, or twice `Sent`. Only for the calls of a service.
+    outcomes: Option<[u32; 2]>,
     is_generic: bool,
 }
 
 impl SpanFacts {
-    /// `values` are of service, name and [`target_columns`]. `callee` is the service of the span's remote child, if any.
-    fn new(values: &[Static], callee: &str, grain: Grain, facts: &mut Dictionary<Fact>) -> Self {
+    /// `values` begin with service and name. `callee` is the service of the span's remote child, if any.
+    fn new(
+        values: &[Static],
+        target: &Target,
+        (kind, callee): (u64, &str),
+        grain: Grain,
+        facts: &mut Dictionary<Fact>,
+    ) -> Self {
         let service = match grain {
             Grain::Trace => text(&values[0]),
             Grain::Rollout | Grain::Service => String::new(),
         };
         let own = Fact::new(Measure::Time, &service, &text(&values[1]), "");
-        let target = Some(target(&values[2..])).filter(|target| !target.is_empty());
-        let call = Fact {
-            detail: target.unwrap_or_else(|| callee.to_owned()),
-            ..own.with(Measure::Calls)
+        // "What changed?" later finds the service at each address.
+        let peers = match grain {
+            Grain::Service => [callee, &target.address],
+            Grain::Rollout | Grain::Trace => [&target.name, callee],
+        };
+        let call = Fact::new(
+            Measure::Calls,
+            &service,
+            &own.name,
+            peers[usize::from(peers[0].is_empty())],
+        );
+        let outcomes = match (grain, kind) {
+            (Grain::Service, CLIENT) => Some([
+                Fact::new(Measure::RoundTrip, target.kind, &own.name, &call.detail),
+                Fact::new(Measure::Failure, &call.detail, &own.name, &target.address),
+            ]),
+            (Grain::Service, PRODUCER) => Some([(); 2].map(|()| Fact::new(Measure::Sent, "", "", &target.queue))),
+            _ => None,
         };
         Self {
             own_time: facts.intern(&own),
@@ -78,22 +96,23 @@ impl SpanFacts {
             calls: facts.intern(&call),
             transit: facts.intern(&Fact::new(Measure::Transit, callee, &own.name, &service)),
             route: facts.intern(&own.with(Measure::Route)),
+            outcomes: outcomes.map(|outcomes| outcomes.map(|fact| facts.intern(&fact))),
             is_generic: conventions::is_generic_name(&own.name),
         }
     }
 }
 
 /// Accumulates the values of one request at a time, with one entry per fact.
-pub(super) struct Sums {
-    pub(super) values: Vec<(u32, f32)>,
+pub(crate) struct Sums {
+    pub(crate) values: Vec<(u32, f32)>,
     /// Where the current request begins.
-    pub(super) from: usize,
+    pub(crate) from: usize,
     /// By fact: its last position in `values`, plus one.
     ends: Vec<usize>,
 }
 
 impl Sums {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             values: Vec::new(),
             from: 0,
@@ -101,7 +120,7 @@ impl Sums {
         }
     }
 
-    pub(super) fn of(&mut self, fact: u32) -> &mut f32 {
+    pub(crate) fn of(&mut self, fact: u32) -> &mut f32 {
         if self.ends.len() <= fact as usize {
             self.ends.resize(fact as usize + 1, 0);
         }
@@ -111,6 +130,11 @@ impl Sums {
             *end = self.values.len();
         }
         &mut self.values[*end - 1].1
+    }
+
+    pub(crate) fn raise(&mut self, fact: u32, value: f32) {
+        let known = self.of(fact);
+        *known = value.max(*known);
     }
 }
 
@@ -148,13 +172,24 @@ impl Extraction<'_> {
         })?;
         let durations = self.reader.numbers(&ColumnRef::Duration)?;
         let statuses = self.reader.numbers(&ColumnRef::Status)?;
-        let groups = self.reader.group(&columns(target_columns()), &rows)?;
-        let mut binary = self.errors(&statuses, &groups, grain)?;
+        let groups = self.group_by_target(&rows)?;
+        let targets = Vec::from_iter(groups.values.iter().map(|group| Target::of(group)));
+        let mut binary = self.errors(&rows, &statuses, &groups, grain)?;
         self.add_routes(&groups, &mut binary)?;
         match grain {
             Grain::Trace => self.add_attributes(&rows, &request_of_row, &mut binary)?,
             Grain::Service => self.add_places(&mut binary)?,
             Grain::Rollout => {}
+        }
+        let arrivals = match grain {
+            Grain::Service => self.arrivals(&groups, &targets, &durations)?,
+            Grain::Rollout | Grain::Trace => Vec::new(),
+        };
+        let mut arrivals = arrivals.into_iter().peekable();
+        let mut statements = Vec::new();
+        if self.details_of.is_some() {
+            self.add_inputs(&request_of_row, &mut binary)?;
+            statements = self.statements(&rows)?;
         }
 
         let mut requests = std::mem::take(&mut self.found.requests);
@@ -166,17 +201,32 @@ impl Extraction<'_> {
             Measure::Weight,
         ]
         .map(|measure| requests.facts.intern(&Fact::of_request(measure)));
-        let (mut of_group, mut with_callee) = (vec![None; groups.values.len()], HashMap::new());
+        let (mut of_group, mut with_callee) = (vec![None; 2 * groups.values.len()], HashMap::new());
         let mut facts_of = |row: u32, callee: Option<u32>| {
-            let group = groups.of_row[row as usize] as usize;
-            let mut new = |callee| SpanFacts::new(&groups.values[group], callee, grain, &mut requests.facts);
+            let (group, kind) = (groups.of_row[row as usize] as usize, self.kinds[row as usize]);
+            // Spans that are no calls share the facts of their group's client spans, and use only some of them.
+            let (slot, kind) = if kind == PRODUCER {
+                (2 * group + 1, kind)
+            } else {
+                (2 * group, CLIENT)
+            };
+            let mut new = |callee| {
+                SpanFacts::new(
+                    &groups.values[group],
+                    &targets[group],
+                    (kind, callee),
+                    grain,
+                    &mut requests.facts,
+                )
+            };
             match callee {
-                None => *of_group[group].get_or_insert_with(|| new("")),
+                None => *of_group[slot].get_or_insert_with(|| new("")),
                 Some(resource) => *with_callee
-                    .entry((group, resource))
+                    .entry((slot, resource))
                     .or_insert_with(|| new(&self.pods[resource as usize].1.service)),
             }
         };
+        let mut calls = Vec::new();
         let (mut sums, mut path, mut callees) = (Sums::new(), CriticalPath::default(), Vec::new());
         // The calls whose latest attempt in this request has failed.
         let mut failed = Vec::new();
@@ -187,18 +237,22 @@ impl Extraction<'_> {
             let first = spans[0].row;
             let times = self.critical_path(spans, &durations, grain, &mut path);
             self.find_callees(spans, times, &mut callees);
+            self.enclosing_calls(spans, grain, &mut calls);
             sums.from = sums.values.len();
             failed.clear();
             *sums.of(duration) = millis(durations[first as usize]);
             binary[at].iter().for_each(|fact| *sums.of(*fact) = 1.0);
-            if let Some(call) = self.calls[at] {
+            while let Some((_, fact, value)) = arrivals.next_if(|(request, ..)| *request == at) {
+                *sums.of(fact) = value;
+            }
+            if let Some(call) = self.call_of(at) {
                 *sums.of(transit_in) = millis(durations[call as usize].saturating_sub(durations[first as usize]));
             }
             let (own_weight, is_generic) = (weights.remove(&first).unwrap_or(1.0), facts_of(first, None).is_generic);
             if grain == Grain::Service {
                 *sums.of(weight) = own_weight;
             }
-            for ((span, time), callee) in spans.iter().zip(times).zip(&callees) {
+            for ((span, time), call) in spans.iter().zip(times).zip(&calls) {
                 let row = span.row as usize;
                 if grain != Grain::Trace && self.pod(span.row).0 != self.pod(first).0 {
                     if grain == Grain::Service {
@@ -217,14 +271,17 @@ impl Extraction<'_> {
                     }
                     continue;
                 }
-                let (facts, own) = (facts_of(span.row, callee.resource), millis(time.own));
+                // The time of a part of a call counts for the call.
+                let (callee, is_part) = (callees[*call as usize], spans[*call as usize].row != span.row);
+                let row = spans[*call as usize].row as usize;
+                let (facts, own) = (facts_of(row as u32, callee.resource), millis(time.own));
                 let is_link = is_call(self.kinds[row]) && callee.resource.is_some();
                 // A time of 0 is recorded too, so that a span off the critical path is not mistaken for a new span.
                 match (grain, is_link) {
                     (_, false) if is_call(self.kinds[row]) => *sums.of(facts.call_time) += own,
                     (_, false) => *sums.of(facts.own_time) += own,
                     (Grain::Rollout, true) => {
-                        *sums.of(facts.call_time) += own + millis(callee.nanos);
+                        *sums.of(facts.call_time) += own + if is_part { 0.0 } else { millis(callee.nanos) };
                         *sums.of(facts.transit) += own;
                     }
                     (Grain::Trace, true) => *sums.of(facts.transit) += own,
@@ -234,8 +291,19 @@ impl Extraction<'_> {
                 if grain == Grain::Service && !is_link {
                     *sums.of(own_total) += own;
                 }
-                if is_call(self.kinds[row]) {
+                if let Some(statement) = statements.get(row).copied().flatten() {
+                    *sums.of(statement) += own;
+                }
+                if is_call(self.kinds[row]) && !is_part {
                     *sums.of(facts.calls) += 1.0;
+                    if let Some(outcomes) = facts.outcomes {
+                        let value = if self.kinds[row] == PRODUCER {
+                            1.0
+                        } else {
+                            millis(durations[row])
+                        };
+                        sums.raise(outcomes[usize::from(statuses[row] == STATUS_ERROR)], value);
+                    }
                     if grain == Grain::Rollout && time.whole > durations[row] / 2 {
                         *sums.of(awaited) += 1.0;
                     }
@@ -253,6 +321,38 @@ impl Extraction<'_> {
         requests.values = sums.values;
         self.found.requests = requests;
         Ok(())
+    }
+
+    /// By row: the `Statement` fact of a call to a database.
+    fn statements(&mut self, rows: &[u32]) -> Result<Vec<Option<u32>>> {
+        let calls = Vec::from_iter(rows.iter().copied().filter(|row| self.kinds[*row as usize] == CLIENT));
+        let groups = self
+            .reader
+            .group(&columns(conventions::STATEMENT.map(of_span)), &calls)?;
+        let fact = |values: &Vec<Static>| {
+            let fact = Fact::new(Measure::Statement, "", &text(&values[1]), &statement(&values[2..]));
+            (!fact.detail.is_empty()).then(|| self.found.requests.facts.intern(&fact))
+        };
+        let facts: Vec<Option<u32>> = groups.values.iter().map(fact).collect();
+        Ok(groups
+            .of_row
+            .iter()
+            .map(|group| facts.get(*group as usize).copied().flatten())
+            .collect())
+    }
+
+    /// Replaces `calls` by a position for each span: that of the client span of which it is a part, such as the span of its
+    /// connection, or else its own.
+    pub(super) fn enclosing_calls(&self, spans: &[TreeNode], grain: Grain, calls: &mut Vec<u32>) {
+        calls.clear();
+        for (at, span) in (0..).zip(spans) {
+            let is_inner = grain != Grain::Trace && self.kinds[span.row as usize] < SERVER;
+            let call = calls.get(span.parent as usize).copied().filter(|call| {
+                let call = spans[*call as usize].row;
+                is_inner && self.kinds[call as usize] == CLIENT && !self.is_remote(span.row, call)
+            });
+            calls.push(call.unwrap_or(at));
+        }
     }
 
     /// Whether a span was timed by another clock than its parent.
@@ -307,7 +407,7 @@ impl Extraction<'_> {
     }
 }
 
-fn millis(nanos: u64) -> f32 {
+pub(super) fn millis(nanos: u64) -> f32 {
     nanos as f32 / 1e6
 }
 

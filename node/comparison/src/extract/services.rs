@@ -100,7 +100,7 @@ impl Extraction<'_> {
                         match requests.facts[fact].measure {
                             Measure::Weight => *sums.of(fact) += value.max(WEIGHT_MIN),
                             _ if request.pod != first.pod => {}
-                            measure if measure.is_binary() => *sums.of(fact) = 1.0,
+                            measure if measure.is_maximum() => sums.raise(fact, value),
                             _ => *sums.of(fact) += value / count as f32,
                         }
                     }

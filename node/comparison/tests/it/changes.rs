@@ -63,8 +63,9 @@ fn the_moment_of_a_change_that_is_over_is_found() {
 }
 
 #[test]
-fn a_quiet_answer_says_that_traces_have_stopped() {
-    let result = changes(&question(None, 1_200), &each_second(0..600, |at| order(at, 6))).result;
+fn a_quiet_answer_says_that_rare_traces_have_stopped() {
+    let spans = table((0..60).flat_map(|at| Vec::from_iter(trace_at(u128::from(at) + 1, at * 40, &order(at, 6)))));
+    let result = changes(&question(None, 2_970), &spans).result;
     assert!(
         result.message.ends_with("no trace has started for 10 minutes"),
         "{result:?}"
@@ -118,7 +119,7 @@ fn too_little_to_compare_is_inconclusive_with_the_reason() {
     let named_by_id = each_second(100..400, |at| format!("1 0 web server Get/{at} 0 5"));
     for (spans, start, end, reason) in [
         (&spans, Some(100), 400, "no traces of the time before"),
-        (&spans, Some(500), 600, "no traces start in this time"),
+        (&spans, Some(410), 440, "no traces start in this time"),
         (&spans, None, 50, "no traces start in this time"),
         (
             &spans,

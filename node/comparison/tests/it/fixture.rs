@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use comparison::changes::{Changes, Question, REQUESTS_MAX};
+use comparison::changes::{Changes, Question, REQUESTS_MAX, Store};
 use comparison::pods::Pod;
 use comparison::rollout::Thresholds;
 use comparison::scan::{Collector, Sample, Scan};
+use futures::FutureExt as _;
 use model::SpanTable;
 use model::proto::{write_bytes, write_fixed64, write_varint_field};
 use query::budget::{Budget, Limits};
-use query::source::TimeRange;
+use query::metrics::{MetricsPartial, MetricsPlan, Series, metrics_chunk};
+use query::source::{Chunk as _, TimeRange};
 use query::{SearchPlan, SearchRequest};
 use search::chunk::TableChunk;
 use traffic::template::Batch;
@@ -38,13 +40,68 @@ pub(crate) fn collect<'a>(scan: &Scan, tables: impl IntoIterator<Item = &'a Span
     collector.finish()
 }
 
-pub(crate) fn changes(question: &Question, table: &SpanTable) -> Changes {
-    let (collector, budget) = (Collector::new(REQUESTS_MAX), Budget::new(Limits::default()));
-    for scan in question.scans() {
-        let added = collector.add_chunk(&scan, &TableChunk::new(table), &|_| false, &budget);
-        added.unwrap();
+/// Tables as the chunks of a store.
+pub(crate) struct Tables<'a> {
+    pub(crate) tables: &'a [&'a SpanTable],
+    /// Whether samples say that they have skipped chunks, so that requests are counted by a metrics query.
+    pub(crate) is_large: bool,
+}
+
+impl Store for Tables<'_> {
+    type Error = query::Error;
+
+    fn step(&self, _: TimeRange) -> usize {
+        1
     }
-    question.explain(&collector.finish(), &Thresholds::default())
+
+    async fn sample(&self, scans: &[Scan]) -> query::Result<Sample> {
+        let (collector, budget) = (Collector::new(REQUESTS_MAX), Budget::new(Limits::default()));
+        for (scan, table) in scans
+            .iter()
+            .flat_map(|scan| self.tables.iter().map(move |table| (scan, table)))
+        {
+            let chunk = TableChunk::new(table);
+            if chunk.time_range().overlaps(&scan.window) {
+                collector.add_chunk(scan, &chunk, &|_| false, &budget)?;
+            }
+        }
+        let mut sample = collector.finish();
+        if self.is_large {
+            sample.mark_skipped_chunks();
+        }
+        Ok(sample)
+    }
+
+    async fn collect(&self, plan: Arc<MetricsPlan>) -> query::Result<MetricsPartial> {
+        let (mut all, budget) = (MetricsPartial::new(&plan), Budget::new(Limits::default()));
+        for chunk in self.tables.iter().map(|table| TableChunk::new(table)) {
+            if chunk.time_range().overlaps(&plan.intervals().window()) {
+                all.merge(metrics_chunk(&plan, &chunk, None, &budget)?.partial, usize::MAX);
+            }
+        }
+        Ok(all)
+    }
+
+    async fn count(&self, plan: Arc<MetricsPlan>) -> query::Result<Option<Vec<Series>>> {
+        let partial = self.collect(Arc::clone(&plan)).await?;
+        Ok(Some(partial.finish(&plan, &Budget::new(Limits::default()))?.series))
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> query::Result<T> {
+        Ok(work())
+    }
+}
+
+impl Tables<'_> {
+    pub(crate) fn changes(&self, question: &Question) -> Changes {
+        let answer = question.answer(self, &Thresholds::default()).now_or_never();
+        answer.unwrap().unwrap()
+    }
+}
+
+pub(crate) fn changes(question: &Question, table: &SpanTable) -> Changes {
+    let (tables, is_large) = (&[table], false);
+    Tables { tables, is_large }.changes(question)
 }
 
 /// The question about a window; without `start` the onset is searched. Times are seconds after [`NOW`].
@@ -100,7 +157,8 @@ fn write_attribute(out: &mut Vec<u8>, field: u32, key: &str, value: &str) {
 }
 
 /// Parses one span per line: id, parent, `service/version/pod`, kind, name, start and end in milliseconds after `second`,
-/// attributes as `key=value`, and an optional error message, or `!` for an error without one.
+/// attributes as `key=value`, and an optional error message, or `!` for an error without one. `·` is a space in a value, and
+/// `link=ID` links to span 1 of that trace.
 pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item = Batch> {
     lines.trim().lines().map(move |line| {
         let (attributes, words): (Vec<&str>, Vec<&str>) = line.split_whitespace().partition(|word| word.contains('='));
@@ -113,7 +171,14 @@ pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item
             write_attribute(&mut resource, 1, key, value);
         }
         for (key, value) in attributes.iter().filter_map(|pair| pair.split_once('=')) {
-            write_attribute(&mut span, 9, key, value);
+            if key == "link" {
+                let mut link = Vec::new();
+                write_bytes(&mut link, 1, &value.parse::<u128>().unwrap().to_be_bytes());
+                write_bytes(&mut link, 2, &1_u64.to_be_bytes());
+                write_bytes(&mut span, 13, &link);
+            } else {
+                write_attribute(&mut span, 9, key, &value.replace('·', " "));
+            }
         }
         write_bytes(&mut span, 1, &id.to_be_bytes());
         write_bytes(&mut span, 2, &number(0).to_be_bytes());
@@ -121,7 +186,7 @@ pub(crate) fn trace_at(id: u128, second: u64, lines: &str) -> impl Iterator<Item
             write_bytes(&mut span, 4, &number(1).to_be_bytes());
         }
         write_bytes(&mut span, 5, words[4].as_bytes());
-        let kind = ["internal", "server", "client"]
+        let kind = ["internal", "server", "client", "producer", "consumer"]
             .iter()
             .position(|kind| *kind == words[3]);
         write_varint_field(&mut span, 6, kind.unwrap() as u64 + 1);

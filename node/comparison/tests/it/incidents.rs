@@ -30,7 +30,10 @@ fn planted_incidents_are_named_first() {
         for seed in 0..rounds() {
             for (answer, named) in answers(scenario, seed).iter().zip(&mut named) {
                 let first = answer.causes.first();
-                let is_right = first.is_some_and(|cause| cause.service == scenario.service());
+                let is_right = first.is_some_and(|cause| {
+                    cause.service == scenario.culprit.unwrap_or(scenario.service())
+                        && cause.message.contains(scenario.detail)
+                });
                 let since = first.map(|cause| cause.since as i64 - (NOW / SECOND + ONSET) as i64);
                 if seed == 0 || !is_right {
                     let (name, causes) = (scenario.to_string(), answer.causes.len());
@@ -54,8 +57,12 @@ fn harmless_changes_have_no_cause() {
     let mut alarms = 0;
     for scenario in HARMLESS {
         for answer in (0..rounds()).flat_map(|seed| answers(scenario, seed)) {
-            if answer.result.verdict != Verdict::Same {
-                println!("{:36} {:?}", scenario.to_string(), answer.result);
+            let is_noted =
+                scenario.detail.is_empty() || answer.notes.iter().any(|note| note.message.contains(scenario.detail));
+            // Too few requests may be left to compare when a service sends no spans.
+            let is_quiet = answer.result.verdict == Verdict::Same || answer.result.message.contains("sends no spans");
+            if !is_quiet || !answer.causes.is_empty() || !is_noted {
+                println!("{:36} {:?} {:?}", scenario.to_string(), answer.result, answer.notes);
                 alarms += 1;
             }
         }

@@ -2,8 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod absences;
 mod caching;
 mod changes;
+mod everyday;
 mod fixture;
 mod ground_truth;
 mod incidents;
@@ -12,3 +14,4 @@ mod planning;
 mod requests;
 mod selections;
 mod verdicts;
+mod watching;

@@ -53,7 +53,7 @@ fn tag(key: &str, value: &str) -> String {
     let attribute = traceql::tag(&PRECEDENCE, key, value);
     match (key, value, kind_of(value.as_bytes())) {
         ("error", "true", _) => any(["status = error".to_owned(), attribute]),
-        ("error", "false", _) => any(["status != error".to_owned(), attribute]),
+        ("error", "false", _) => format!("(status != error && !({}))", traceql::tag(&PRECEDENCE, key, "true")),
         ("span.kind", _, Some(kind)) => any([format!("kind = {}", kind.word()), attribute]),
         ("event", ..) => any([format!("event:name = {}", string(value)), attribute]),
         ("hostname", ..) => any([format!("resource.host.name = {}", string(value)), attribute]),

@@ -24,7 +24,7 @@ fn records() -> Vec<u8> {
 
 #[test]
 fn events_and_exceptions_of_a_span_are_kept_and_other_records_counted() {
-    let converted = from_protobuf(&records(), BYTES_MAX).unwrap();
+    let converted = from_protobuf(&records(), BYTES_MAX, 7).unwrap();
     assert_eq!(converted.skipped, [("no_event", 1), ("no_span", 1), ("not_sampled", 1)]);
     let described = spans(&converted.request).into_iter().map(|span| {
         let [event] = &span.events[..] else { panic!("{span:?}") };
@@ -40,7 +40,7 @@ fn events_and_exceptions_of_a_span_are_kept_and_other_records_counted() {
             r#"9 click ["event.name"]"#
         ]
     );
-    assert_eq!(from_protobuf(&records(), 100), Err(Error::TooLarge { limit: 100 }));
+    assert_eq!(from_protobuf(&records(), 100, 7), Err(Error::TooLarge { limit: 100 }));
 }
 
 #[test]
@@ -71,7 +71,7 @@ proptest! {
             write_bytes(&mut resource, 2, &scope);
             write_bytes(&mut request, 1, &resource);
         }
-        let converted = from_protobuf(&request, BYTES_MAX).unwrap();
+        let converted = from_protobuf(&request, BYTES_MAX, 7).unwrap();
         let found = spans(&converted.request).into_iter().map(|span| {
             (span.trace_id[0], span.span_id[0], span.events[0].name.clone(), span.events[0].time_unix_nano)
         });

@@ -79,6 +79,7 @@ impl Admin {
             .validate()
             .and_then(|()| context::reload::check_rules(&settings))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
+        self.context.redaction.configure(&settings.limits);
         self.context.tenancy.configure(&settings.limits);
         self.context.limits.store(Arc::new(settings.limits));
         Ok(())

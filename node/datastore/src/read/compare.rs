@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use admin_protocol::feature_level;
 use comparison::answer::Answer;
 use comparison::changes::{self, Changes};
 use comparison::plan::Question;
@@ -16,12 +17,14 @@ use comparison::scan::{Collector, Sample, Scan};
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::TenantId;
 use query::budget::Limits;
+use query::metrics::{MetricsPartial, MetricsPlan, Series};
+use query::source::TimeRange;
 use search::context::QueryContext;
 use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
 
 use super::query_snapshot::QuerySnapshot;
-use super::reader::Reader;
+use super::reader::{CancelOnDrop, Reader};
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{ChangesQuery, CompareQuery, Compared, ScanStats};
 
@@ -57,6 +60,14 @@ struct Comparison<'a, C> {
 }
 
 impl Reader {
+    /// Below feature level 3 other nodes may extract other facts, so this node reads all blocks.
+    fn comparing_context<C>(&self, query: &CompareQuery<C>, limits: Limits) -> (QueryContext, CancelOnDrop) {
+        match self.ring.ring_view().state.feature_level >= feature_level::PINNED_SNAPSHOTS {
+            true => self.shared_context(&query.tenants, query.view.clone(), limits),
+            false => self.context(&query.tenants, query.view.clone(), limits),
+        }
+    }
+
     pub(super) async fn run_compare(
         &self,
         snapshot: Arc<QuerySnapshot<'_>>,
@@ -67,7 +78,7 @@ impl Reader {
         if matches!(query.compared, Compared::Rollout(_)) {
             limits.bytes_max = u64::MAX;
         }
-        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let (context, _cancel) = self.comparing_context(query, limits);
         let comparison = Comparison {
             reader: self,
             snapshot: &snapshot,
@@ -94,7 +105,7 @@ impl Reader {
             bytes_max: u64::MAX,
             ..query.limits
         };
-        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let (context, _cancel) = self.comparing_context(query, limits);
         let comparison = Comparison {
             reader: self,
             snapshot: &snapshot,
@@ -110,23 +121,73 @@ impl Reader {
 
 impl Comparison<'_, changes::Question> {
     async fn changes(&self) -> Result<Changes, Stop> {
-        let (question, thresholds) = (self.query.compared.clone(), self.query.thresholds.clone());
-        let mut scans = question.scans();
-        if self.is_thinned(&scans) {
+        let question = &self.query.compared;
+        if self.is_thinned(&question.scans()) {
             let reason = "only kept traces are left of this time, and they are no fair sample; see thin_after";
             return Ok(Answer::inconclusive(reason).into());
         }
-        self.set_strides(&mut scans, CHANGES_SPANS);
-        loop {
-            let sample = self.collect(&scans, self.query.requests_max).await?;
-            let mut is_enough = true;
-            for (stratum, scan) in (0..).zip(&mut scans) {
-                is_enough &= !scan.stride.widen([!changes::is_sample_enough(&sample, stratum); 2]);
-            }
-            if is_enough {
-                return self.compute(move || question.explain(&sample, &thresholds)).await;
-            }
+        Box::pin(question.answer(self, &self.query.thresholds)).await
+    }
+}
+
+impl changes::Store for Comparison<'_, changes::Question> {
+    type Error = Stop;
+
+    fn step(&self, window: TimeRange) -> usize {
+        search::compare::step(&self.reader.stored_blocks(&self.query.tenants), window, CHANGES_SPANS)
+    }
+
+    async fn sample(&self, scans: &[Scan]) -> Result<Sample, Stop> {
+        // A cause may lie in another team's service.
+        let view = self.context.view.as_ref().map(|view| Arc::new(view.with_outlines()));
+        let context = QueryContext {
+            view,
+            ..self.context.clone()
+        };
+        let outlined = Comparison { context, ..*self };
+        outlined.collect_requests(scans, self.query.requests_max).await
+    }
+
+    async fn collect(&self, plan: Arc<MetricsPlan>) -> Result<MetricsPartial, Stop> {
+        let mut all = MetricsPartial::new(&plan);
+        for tenant in self.query.tenants.iter() {
+            let snapshot = self.snapshot(tenant, RemotePlan::Metrics(Arc::clone(&plan))).await?;
+            let found = Box::pin(search::metrics_query::measure(&snapshot, &plan, &self.context, None)).await?;
+            all.merge(found.partial, self.query.limits.series_max);
         }
+        Ok(all)
+    }
+
+    async fn count(&self, plan: Arc<MetricsPlan>) -> Result<Option<Vec<Series>>, Stop> {
+        let (tenants, budget) = (&self.query.tenants, self.context.budget.clone());
+        let stored = self.reader.stored_blocks(tenants);
+        if stored
+            .iter()
+            .any(|blocks| blocks.thinned_until(plan.intervals().window()).is_some())
+        {
+            return Ok(None);
+        }
+        let found = search::metrics_source::scan(
+            &plan,
+            &stored,
+            |plan| self.snapshot.steps(tenants, plan, &self.context),
+            &self.context,
+            None,
+        );
+        let found = Box::pin(found).await?;
+        let is_complete = found
+            .stats
+            .missing
+            .iter()
+            .all(|note| note.starts_with(search::estimate::NOTE));
+        let set = self
+            .run_blocking(move || found.partial.finish(&plan, &budget))
+            .await??;
+        Ok(Some(set.series).filter(|_| is_complete && !set.is_cut))
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
+        self.run_blocking(work).await
     }
 }
 
@@ -141,32 +202,39 @@ impl Comparison<'_, Compared> {
             return Err(ApiError::new(Kind::Rejected, message).into());
         }
         let (mut scans, checkpoint) = (plan.scans, plan.checkpoint);
-        self.set_strides(&mut scans, ROLLOUT_SPANS);
+        let stored = self.reader.stored_blocks(&self.query.tenants);
+        for scan in &mut scans {
+            scan.stride.steps = [search::compare::step(&stored, scan.window, ROLLOUT_SPANS); 2];
+        }
         loop {
-            let (sample, thresholds) = (self.collect(&scans, requests_max).await?, thresholds.clone());
+            let (sample, thresholds) = (self.collect_requests(&scans, requests_max).await?, thresholds.clone());
             let heading = Answer {
                 sampled: sample.is_partial(),
                 ..plan.heading.clone()
             };
-            let judging = self.compute(move || judge(heading, &sample.requests, checkpoint, &thresholds));
-            let answer = judging.await?;
+            let judging = self.run_blocking(move || judge(heading, &sample.requests, checkpoint, &thresholds));
+            let mut answer = judging.await?;
             let mut is_enough = true;
             for scan in &mut scans {
                 is_enough &= !scan.stride.widen(rollout::needs_more(&answer, requests_max));
             }
             if is_enough {
+                let scans = answer.scans_for_details(&scans);
+                answer.add_details(&self.collect_requests(&scans, requests_max).await?);
                 return Ok(answer);
             }
         }
     }
 
     async fn selection(&self, selection: Selection) -> Result<Answer, Stop> {
-        let Some(roots) = Roots::of(&self.collect(&[selection.scan_for_roots()], TRACES_MAX).await?) else {
+        let Some(roots) = Roots::of(&self.collect_requests(&[selection.scan_for_roots()], TRACES_MAX).await?) else {
             return Ok(Answer::inconclusive("the query selects no trace in this window"));
         };
-        let sample = self.collect(&[selection.scan_for_facts(&roots)], TRACES_MAX).await?;
+        let sample = self
+            .collect_requests(&[selection.scan_for_facts(&roots)], TRACES_MAX)
+            .await?;
         let thresholds = self.query.thresholds.clone();
-        self.compute(move || selection.explain(&roots, &sample, &thresholds))
+        self.run_blocking(move || selection.explain(&roots, &sample, &thresholds))
             .await
     }
 
@@ -191,14 +259,7 @@ impl<C> Comparison<'_, C> {
         scans.iter().any(is_thinned)
     }
 
-    fn set_strides(&self, scans: &mut [Scan], spans_max: u64) {
-        let stored = self.reader.stored_blocks(&self.query.tenants);
-        for scan in scans {
-            scan.stride.steps = [search::compare::step(&stored, scan.window, spans_max); 2];
-        }
-    }
-
-    async fn collect(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
+    async fn collect_requests(&self, scans: &[Scan], requests_max: usize) -> Result<Sample, Stop> {
         let collector = Arc::new(Collector::new(requests_max));
         for tenant in self.query.tenants.iter() {
             for scan in scans {
@@ -215,11 +276,11 @@ impl<C> Comparison<'_, C> {
     }
 
     async fn snapshot(&self, tenant: &TenantId, plan: RemotePlan) -> Result<Arc<Snapshot>, ApiError> {
-        self.snapshot.step(tenant, &plan, &self.context.budget).await
+        self.snapshot.step(tenant, &plan, &self.context).await
     }
 
     /// Runs the statistics on a query thread, holding one of the tenant's CPU slots.
-    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
+    async fn run_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Stop> {
         let scheduler = &self.context.scheduler;
         let slot = self.query.tenants.first().map(|tenant| scheduler.of(tenant));
         let running = scheduler.spawn(move || {

@@ -17,7 +17,7 @@ use consensus::ring::RingView;
 use futures::future::join_all;
 use lifecycle::Hiding;
 use model::{LogIndex, NodeId, TenantId, TraceId};
-use query::budget::Limits;
+use search::context::QueryContext;
 use search::live_scan::{LiveResult, LiveScanRequest, LiveScanResponse, Pin};
 use search::remote_plan::{Hidden, RemotePlan};
 use tokio::time::Instant;
@@ -45,7 +45,7 @@ pub(super) struct LiveScans<'a> {
     consistency: Consistency,
     plan: &'a RemotePlan,
     hiding: &'a Hiding,
-    limits: Limits,
+    context: &'a QueryContext,
     /// Set if leaders are to keep their snapshots.
     pinning: Option<&'a Pinning>,
     results: Vec<Scanned>,
@@ -82,7 +82,7 @@ impl<'a> LiveScans<'a> {
         consistency: Consistency,
         plan: &'a RemotePlan,
         hiding: &'a Hiding,
-        limits: Limits,
+        context: &'a QueryContext,
     ) -> Self {
         Self {
             reader,
@@ -90,7 +90,7 @@ impl<'a> LiveScans<'a> {
             consistency,
             plan,
             hiding,
-            limits,
+            context,
             pinning: None,
             results: Vec::new(),
             leaders: BTreeMap::new(),
@@ -218,7 +218,8 @@ impl<'a> LiveScans<'a> {
             ring_index: view.applied,
             generations: watermarks(view, generations),
             needs_majority: self.consistency != Consistency::Stale,
-            limits: self.limits,
+            limits: *self.context.budget.limits(),
+            view: self.context.view.clone(),
             hidden: Hidden::of(&self.hiding.traces, &self.hiding.rules, is_in_ranges),
             plan: self.plan.clone(),
             pin,

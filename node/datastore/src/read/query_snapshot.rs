@@ -20,7 +20,7 @@ use lifecycle::Hiding;
 use model::{NodeId, TenantId};
 use parking_lot::Mutex;
 use peer::request::PeerRequest;
-use query::budget::Budget;
+use search::context::QueryContext;
 use search::live_scan::{Pin, ScannedTails};
 use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
@@ -113,6 +113,22 @@ pub(super) enum Steps {
 }
 
 impl Reader {
+    /// A snapshot with all tails on this node, for a scan that leaders do not know.
+    pub(super) async fn mirrored_snapshot(
+        &self,
+        tenant: &TenantId,
+        consistency: Consistency,
+        context: &QueryContext,
+    ) -> Result<Arc<Snapshot>, ApiError> {
+        let pinning = Pinning {
+            tails: Arc::clone(&self.tails),
+            mirrored: None,
+            asked: Mutex::default(),
+        };
+        let taking = self.pinned_snapshot(tenant, consistency, None, Some(&pinning), context);
+        Ok(Arc::new(Box::pin(taking).await?.0))
+    }
+
     /// Runs `query` on one snapshot, and again if that is lost.
     pub(super) async fn on_one_snapshot<'a, T, F: Future<Output = Result<T, ApiError>>>(
         &'a self,
@@ -146,18 +162,18 @@ impl Reader {
 }
 
 impl QuerySnapshot<'_> {
-    /// The tenant's spans for the step `plan`. The leaders' results are charged to `budget`.
+    /// The tenant's spans for the step `plan`. The leaders' results are charged to the context's budget.
     pub(super) async fn step(
         &self,
         tenant: &TenantId,
         plan: &RemotePlan,
-        budget: &Budget,
+        context: &QueryContext,
     ) -> Result<Arc<Snapshot>, ApiError> {
         let kept = self.kept.lock().get(tenant).cloned();
         let Some(kept) = kept else {
             let taking =
                 self.reader
-                    .pinned_snapshot(tenant, self.consistency, Some(plan), self.pinning.as_ref(), budget);
+                    .pinned_snapshot(tenant, self.consistency, Some(plan), self.pinning.as_ref(), context);
             let (snapshot, leaders) = Box::pin(taking).await?;
             if let Some(leaders) = leaders {
                 let local = Snapshot {
@@ -171,7 +187,7 @@ impl QuerySnapshot<'_> {
             return Ok(Arc::new(snapshot));
         };
         let PinnedLeaders { view, pins, hiding } = &kept.leaders;
-        let scans = LiveScans::new(self.reader, tenant, self.consistency, plan, hiding, *budget.limits());
+        let scans = LiveScans::new(self.reader, tenant, self.consistency, plan, hiding, context);
         let is_needed = needed_by(Some(plan), tenant);
         let needed = Vec::from_iter(pins.iter().filter(|pin| pin.generations.iter().any(&is_needed)));
         let scanning = needed.iter().map(|pin| scans.scan_pinned(view, pin));
@@ -183,7 +199,7 @@ impl QuerySnapshot<'_> {
         let results =
             results.ok_or_else(|| ApiError::new(Kind::Unavailable, "a leader has lost the query's snapshot"))?;
         Ok(Arc::new(Snapshot {
-            scanned: Arc::new(ScannedTails::new(results, budget)?),
+            scanned: Arc::new(ScannedTails::new(results, &context.budget)?),
             ..kept.local.clone()
         }))
     }
@@ -193,11 +209,11 @@ impl QuerySnapshot<'_> {
         &self,
         tenants: &[TenantId],
         plan: RemotePlan,
-        budget: &Budget,
+        context: &QueryContext,
     ) -> Result<Vec<Arc<Snapshot>>, ApiError> {
         let mut snapshots = Vec::new();
         for tenant in tenants {
-            snapshots.push(self.step(tenant, &plan, budget).await?);
+            snapshots.push(self.step(tenant, &plan, context).await?);
         }
         Ok(snapshots)
     }

@@ -8,6 +8,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use admin_protocol::feature_level;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
 use lifecycle::{ErasureStatus, Erasures};
@@ -23,8 +25,10 @@ use search::snapshot::Snapshot;
 use search::summary::DaySums;
 use settings::retention_rules::RetentionRules;
 use shard::blocks::Blocks;
+use tokio::sync::mpsc::Sender;
 
 use super::answers::{MetricsWatcher, finish};
+use super::incidents::Incidents;
 use super::links;
 use super::live_tails::LiveTails;
 use super::query_snapshot::{QuerySnapshot, Steps};
@@ -36,8 +40,9 @@ use crate::write::router::Router;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
-    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, MetricsAnswer, MetricsQuery, Querier, ScanStats,
-    SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery, UsageQuery, ValuesAnswer, ValuesQuery,
+    ChangesAnswer, ChangesQuery, CompareAnswer, CompareQuery, ExportQuery, Incident, MetricsAnswer, MetricsQuery,
+    OptionalView, Querier, ScanStats, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, TraceAnswer, TraceQuery,
+    UsageQuery, ValuesAnswer, ValuesQuery,
 };
 use context::NodeContext;
 use peer::PeerTransport;
@@ -65,6 +70,7 @@ pub(crate) struct Reader {
     /// `None` on a standalone node.
     pub(super) peers: Option<PeerTransport>,
     backoff: PeerBackoff,
+    pub(super) incidents: Incidents,
     pub(crate) day_sums: DaySums,
     pub(crate) usage: Arc<Usage>,
     pub(crate) erasures: Arc<Erasures>,
@@ -112,6 +118,7 @@ impl Reader {
             )),
             tenant_pools: Mutex::default(),
             backoff: PeerBackoff::default(),
+            incidents: Incidents::new(stored.blocks.store().clone()),
             erasures: Arc::clone(&node_context.erasures),
             day_sums: DaySums::new(node_context.budgets.summaries.bytes()),
             node_context,
@@ -120,12 +127,17 @@ impl Reader {
 
     /// A query's context, and a guard that cancels the query on drop. A federated query's memory is charged to its
     /// first tenant.
-    pub(crate) fn context(&self, tenants: &[TenantId], limits: Limits) -> (QueryContext, CancelOnDrop) {
+    pub(crate) fn context(
+        &self,
+        tenants: &[TenantId],
+        view: OptionalView,
+        limits: Limits,
+    ) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
         shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
         let context = self.context_within(Budget::sharing(limits, shared), self.threads);
         let cancel = CancelOnDrop(context.budget.clone());
-        (context, cancel)
+        (QueryContext { view, ..context }, cancel)
     }
 
     pub(super) fn context_within(&self, budget: Budget, threads: usize) -> QueryContext {
@@ -136,22 +148,29 @@ impl Reader {
             threads,
             budget,
             scanners: None,
+            view: None,
         }
     }
 
     /// [`Reader::context`] for a query whose blocks other nodes may scan. Each of them adds its share to the limits on
     /// bytes and spans.
-    pub(super) fn shared_context(&self, tenants: &[TenantId], mut limits: Limits) -> (QueryContext, CancelOnDrop) {
-        let view = self.ring.ring_view();
-        let scan_peers = self.peers.clone().and_then(|peers| {
+    pub(super) fn shared_context(
+        &self,
+        tenants: &[TenantId],
+        view: OptionalView,
+        mut limits: Limits,
+    ) -> (QueryContext, CancelOnDrop) {
+        let ring = self.ring.ring_view();
+        let peers_know_query = view.is_none() || ring.state.feature_level >= feature_level::PINNED_SNAPSHOTS;
+        let scan_peers = self.peers.clone().filter(|_| peers_know_query).and_then(|peers| {
             let clock = Arc::clone(&self.node_context.clock);
             let share_delay = self.node_context.settings.query.share_after.duration();
-            ScanPeers::of(&view, peers, clock, share_delay, self.backoff.clone())
+            ScanPeers::of(&ring, peers, clock, share_delay, self.backoff.clone())
         });
-        if let Some(scan_peers) = scan_peers.as_ref().filter(|_| self.is_scaled_out(&view)) {
+        if let Some(scan_peers) = scan_peers.as_ref().filter(|_| self.is_scaled_out(&ring)) {
             limits = scan_peers.pooled(limits);
         }
-        let (mut context, cancel) = self.context(tenants, limits);
+        let (mut context, cancel) = self.context(tenants, view, limits);
         context.scanners = scan_peers.map(|scan_peers| Arc::new(scan_peers) as _);
         (context, cancel)
     }
@@ -187,25 +206,51 @@ impl Reader {
         mut query: SearchQuery,
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
-        let (context, _cancel) = self.shared_context(&query.tenants, query.limits);
-        let budget = &context.budget;
-        let mut stats = ScanStats::default();
+        let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), query.limits);
+        let (mut stats, mut outside) = (ScanStats::default(), vec![Vec::new(); query.tenants.len()]);
         if query.plan.follows_links() {
             let links;
             let asked = (query.plan.text(), query.plan.window());
-            (links, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
+            (links, outside, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
             query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
         }
         let remote_plan = RemotePlan::Search(Arc::clone(&query.plan));
-        let snapshots = snapshot.steps(&query.tenants, remote_plan, budget).await?;
+        let snapshots = snapshot.steps(&query.tenants, remote_plan, &context).await?;
+        // Traces outside the window may displace previewed ones.
+        let on_progress = on_progress.filter(|_| outside.iter().all(Vec::is_empty));
         let observer = on_progress.map(|preview| preview as _);
         let mut page = RankedPage::search(&snapshots, &query.plan, &context, observer).await?;
+        drop(snapshots);
+        for (at, (tenant, mut traces)) in query.tenants.iter().zip(outside).enumerate() {
+            let earlier = query.plan.still_running(self.node_context.clock.unix_nanos());
+            if let Some(earlier) = earlier.filter(|_| page.has_room_for_earlier()).map(Arc::new) {
+                let snapshot = snapshot
+                    .step(tenant, &RemotePlan::Search(Arc::clone(&earlier)), &context)
+                    .await?;
+                let found = Box::pin(search::search::search(&snapshot, &earlier, &context, None)).await?;
+                traces.extend(found.traces.iter().map(|trace| trace.trace_id));
+                stats.add(ScanStats {
+                    missing: found.stats.missing,
+                    ..ScanStats::default()
+                });
+            }
+            traces.extend(page.unattached(at));
+            traces.sort_unstable();
+            traces.dedup();
+            if !traces.is_empty() {
+                let plan = Arc::new(query.plan.without_window(traces.len()));
+                let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
+                let snapshot = snapshot.step(tenant, &lookup, &context).await?;
+                let found = Box::pin(search::search::look_up(&snapshot, &plan, &traces, &context)).await?;
+                page.add_whole(at, &traces, found);
+            }
+        }
         for (at, tenant) in query.tenants.iter().enumerate() {
             let Some((plan, traces)) = page.lookups(at) else {
                 continue;
             };
             let lookup = RemotePlan::Lookup(Arc::clone(&plan), traces.clone());
-            let snapshot = snapshot.step(tenant, &lookup, budget).await?;
+            let snapshot = snapshot.step(tenant, &lookup, &context).await?;
             page.add(at, search::search::look_up(&snapshot, &plan, &traces, &context).await?);
         }
         let page = page.finish();
@@ -244,12 +289,12 @@ impl Reader {
             series_max: query.plan.kept_series_max(series_max),
             ..query.limits
         };
-        let (context, _cancel) = self.shared_context(&query.tenants, limits);
+        let (context, _cancel) = self.shared_context(&query.tenants, query.view.clone(), limits);
         let mut stats = ScanStats::default();
         if query.plan.follows_links() {
             let links;
             let asked = (query.plan.text(), query.plan.intervals().window());
-            (links, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
+            (links, _, stats) = links::follow(asked, &query.tenants, &snapshot, &context).await?;
             query.plan = Arc::new(Arc::unwrap_or_clone(query.plan).with_links(links));
         }
         let watcher = on_progress
@@ -262,7 +307,7 @@ impl Reader {
             });
         let observer = watcher.map(|watcher| Arc::new(watcher) as _);
         let stored = self.stored_blocks(&query.tenants);
-        let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context.budget);
+        let snapshots = |plan| snapshot.steps(&query.tenants, plan, &context);
         let answering =
             search::metrics_source::answer(query.plan, &stored, snapshots, (&context, &self.day_sums), observer);
         let (plan, found) = Box::pin(answering).await?;
@@ -295,6 +340,10 @@ impl Querier for Reader {
             let run = |snapshot| self.run_changes(snapshot, &query);
             self.on_one_snapshot(query.consistency, Steps::Several, run).await
         })
+    }
+
+    fn incidents(&self, query: ChangesQuery) -> BoxFuture<'_, Result<Vec<Incident>, ApiError>> {
+        Box::pin(self.open_incidents(query))
     }
 
     fn compare(&self, query: CompareQuery) -> BoxFuture<'_, Result<CompareAnswer, ApiError>> {
@@ -331,14 +380,12 @@ impl Querier for Reader {
         on_progress: OnProgress<MetricsAnswer>,
     ) -> BoxFuture<'_, Result<MetricsAnswer, ApiError>> {
         Box::pin(async move {
-            // A short range that allows an estimate gets one if its scan costs too much. Previews cannot be taken back.
-            let may_repeat = query.plan.may_estimate() && !query.plan.is_long_range() && on_progress.is_none();
-            match self.measure(&query, on_progress).await {
-                Err(error) if may_repeat && error.kind == Kind::AnswerTooLarge => {
-                    let plan = Arc::new(Arc::unwrap_or_clone(query.plan).into_long_range());
-                    self.measure(&MetricsQuery { plan, ..query }, None).await
-                }
-                outcome => outcome,
+            let outcome = self.measure(&query, on_progress).await;
+            let is_too_large = outcome.as_ref().is_err_and(|error| error.kind == Kind::AnswerTooLarge);
+            // A stream's last message has all samples, so the estimate replaces those that were previewed.
+            match is_too_large.then(|| query.plan.estimate()).flatten().map(Arc::new) {
+                Some(plan) => self.measure(&MetricsQuery { plan, ..query }, None).await,
+                None => outcome,
             }
         })
     }
@@ -357,6 +404,10 @@ impl Querier for Reader {
         on_progress: OnProgress<ValuesAnswer>,
     ) -> BoxFuture<'_, Result<ValuesAnswer, ApiError>> {
         Box::pin(self.read_values(query, on_progress))
+    }
+
+    fn export(&self, query: ExportQuery, sink: Sender<Bytes>) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(self.run_export(query, sink))
     }
 
     fn usage(&self, query: UsageQuery) -> BoxFuture<'_, usage::Report> {

@@ -27,18 +27,36 @@ impl Reader {
     /// values.
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
         let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
-        let (context, _cancel) = self.context(std::slice::from_ref(&tenant), limits);
-        let (tenant, budget) = (&tenant, &context.budget);
-        let snapshot_for = move |plan: Option<RemotePlan>| async move {
-            self.snapshot(tenant, Consistency::Strict, plan.as_ref(), budget).await
+        let (context, _cancel) = self.context(std::slice::from_ref(&tenant), None, limits);
+        let rewrite = |queries: &[String]| -> Result<_, ApiError> {
+            let stored = queries
+                .iter()
+                .map(|query| self.node_context.redaction.query(&tenant, query));
+            stored.collect()
         };
-        lifecycle::trial::run(snapshot_for, &rules, &context).await
+        let rules = RetentionRules {
+            keep: rewrite(&rules.keep)?,
+            erase: rewrite(&rules.erase)?,
+            ..rules
+        };
+        let (tenant, context) = (&tenant, &context);
+        let snapshot_for = move |plan: Option<RemotePlan>| async move {
+            self.snapshot(tenant, Consistency::Strict, plan.as_ref(), context).await
+        };
+        lifecycle::trial::run(snapshot_for, &rules, context).await
     }
 }
 
 impl Host for Reader {
     fn limits(&self) -> Arc<LimitSettings> {
         self.node_context.limits.load_full()
+    }
+
+    fn with_hashes(&self, tenant: &TenantId, query: &str) -> anyhow::Result<String> {
+        self.node_context
+            .redaction
+            .query(tenant, query)
+            .map_err(anyhow::Error::msg)
     }
 
     fn settings(&self) -> &RetentionSettings {
@@ -61,8 +79,8 @@ impl Host for Reader {
     ) -> BoxFuture<'a, anyhow::Result<Snapshot>> {
         let plan = rules.remote_plan(target, &self.ring.view());
         Box::pin(async move {
-            let (nothing, budget) = (Hiding::default(), self.background_context().budget);
-            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, None, &budget);
+            let (nothing, context) = (Hiding::default(), self.background_context());
+            let snapshot = self.take_snapshot(tenant, Consistency::Strict, plan.as_ref(), &nothing, None, &context);
             Ok(snapshot.await.map_err(anyhow::Error::msg)?.0)
         })
     }

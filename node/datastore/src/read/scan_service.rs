@@ -42,7 +42,7 @@ impl Reader {
         limits.bytes_max = limits.bytes_max.min(remote_scan.bytes_max);
         limits.series_max = remote_scan.series_max;
         let tenants = [remote_scan.tenant.clone()];
-        let (context, _cancel) = self.context(&tenants, limits);
+        let (context, _cancel) = self.context(&tenants, remote_scan.view.clone(), limits);
         let view = Arc::clone(self.ring.ring_view().state.catalog.view());
         let response = search::remote_worker::run(remote_scan, view, hidden, &context).await?;
         self.node_context
@@ -95,7 +95,7 @@ impl Reader {
             Err(response) => return Ok(response),
         };
         let gap = std::mem::take(&mut snapshot.missing);
-        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.limits);
+        let (context, _cancel) = self.context(std::slice::from_ref(&request.tenant), request.view, request.limits);
         let mut result = search::live_worker::run(snapshot, &request.plan, &context).await?;
         result.stats.jobs += gap.len() as u32;
         result.stats.missing.extend(gap);

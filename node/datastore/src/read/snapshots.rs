@@ -15,7 +15,7 @@ use admin_protocol::feature_level;
 use consensus::ring::RingView;
 use lifecycle::Hiding;
 use model::TenantId;
-use query::budget::Budget;
+use search::context::QueryContext;
 use search::live_scan::ScannedTails;
 use search::remote_plan::RemotePlan;
 use search::snapshot::Snapshot;
@@ -41,15 +41,15 @@ impl Reader {
     }
 
     /// The snapshot for a query whose only step is `plan`, without the traces that are being erased. `None`: live spans do not
-    /// matter. The leaders' results are charged to `budget`.
+    /// matter. The leaders' results are charged to the context's budget.
     pub(super) async fn snapshot(
         &self,
         tenant: &TenantId,
         consistency: Consistency,
         plan: Option<&RemotePlan>,
-        budget: &Budget,
+        context: &QueryContext,
     ) -> Result<Arc<Snapshot>, ApiError> {
-        let (snapshot, _) = self.pinned_snapshot(tenant, consistency, plan, None, budget).await?;
+        let (snapshot, _) = self.pinned_snapshot(tenant, consistency, plan, None, context).await?;
         Ok(Arc::new(snapshot))
     }
 
@@ -61,7 +61,7 @@ impl Reader {
         consistency: Consistency,
         plan: Option<&RemotePlan>,
         pinning: Option<&Pinning>,
-        budget: &Budget,
+        context: &QueryContext,
     ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let limits = &self.node_context.limits;
         // Later steps may read any time.
@@ -74,7 +74,7 @@ impl Reader {
             let was_withheld = is_withheld();
             let hiding = self.erasures.hiding(tenant, &limits.load());
             let (mut snapshot, leaders) = self
-                .take_snapshot(tenant, consistency, plan, &hiding, pinning, budget)
+                .take_snapshot(tenant, consistency, plan, &hiding, pinning, context)
                 .await?;
             if !was_withheld || snapshot.is_empty() {
                 self.erasures.apply(hiding, &mut snapshot);
@@ -109,16 +109,18 @@ impl Reader {
         plan: Option<&RemotePlan>,
         hiding: &Hiding,
         pinning: Option<&Pinning>,
-        budget: &Budget,
+        context: &QueryContext,
     ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let unconfirmed = self.tails.confirm_ring(consistency).await;
         let is_for_plan = needed_by(plan, tenant);
         let is_needed = |generation: &LiveGeneration| pinning.is_some() || is_for_plan(generation);
         let leaders_pin = self.ring.ring_view().state.feature_level >= feature_level::PINNED_SNAPSHOTS;
-        let mut scans = plan.map(|plan| {
-            LiveScans::new(self, tenant, consistency, plan, hiding, *budget.limits())
-                .pinning(pinning.filter(|_| leaders_pin))
-        });
+        let mut scans = plan
+            .filter(|plan| leaders_pin || (plan.is_of_level_two() && context.view.is_none()))
+            .map(|plan| {
+                LiveScans::new(self, tenant, consistency, plan, hiding, context)
+                    .pinning(pinning.filter(|_| leaders_pin))
+            });
         let mut failure = None;
         for _ in 0..=STALE_RETRIES_MAX {
             let stale_view = seeded_bugs::is(SeededBug::LiveBeforeCatalog).then(|| self.ring.ring_view());
@@ -147,7 +149,7 @@ impl Reader {
                     let scans = scans.filter(|_| round.is_some());
                     let is_kept = pinning.is_some() && (leaders_pin || scans.is_none());
                     let (results, pins) = scans.map(LiveScans::into_results).unwrap_or_default();
-                    snapshot.scanned = Arc::new(ScannedTails::new(results, budget)?);
+                    snapshot.scanned = Arc::new(ScannedTails::new(results, &context.budget)?);
                     snapshot.missing.splice(..0, unconfirmed);
                     let leaders = is_kept.then(|| PinnedLeaders {
                         view: Arc::clone(&view),

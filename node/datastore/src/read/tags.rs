@@ -32,7 +32,7 @@ impl Reader {
         let scopes: Vec<Scope> = query.scope.map_or(PRECEDENCE.to_vec(), |scope| vec![scope]);
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
-        let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
         let lookup = TagLookup::new(window, query.filter.as_ref(), query.names_max);
         let plan = RemotePlan::TagNames(lookup, scopes.clone());
         let names = Arc::new(Mutex::new(TagNames::new(query.names_max)));
@@ -47,9 +47,7 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let snapshot = self
-                .snapshot(tenant, query.consistency, Some(&plan), &context.budget)
-                .await?;
+            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let scan = search::tags::names(&snapshot, window, &wanted, &scopes, &context, Option::clone(&observer));
             let scanned = with_timeout(scan, query.time_max, &context.budget).await?;
             stats.add(scanned.stats);
@@ -72,7 +70,7 @@ impl Reader {
     ) -> Result<ValuesAnswer, ApiError> {
         let window = query.window.unwrap_or(TimeRange::ALWAYS);
         let wanted = Arc::new(TagFilter::new(window, query.filter.as_ref())?);
-        let (context, _cancel) = self.context(&query.tenants, query.limits);
+        let (context, _cancel) = self.context(&query.tenants, query.view.clone(), query.limits);
         let lookup = TagLookup::new(window, query.filter.as_ref(), query.values_max);
         let plan = RemotePlan::TagValues(lookup, query.field.clone());
         let values = Arc::new(Mutex::new(TagValues::new(query.values_max)));
@@ -90,9 +88,7 @@ impl Reader {
         });
         let mut stats = ScanStats::default();
         for tenant in query.tenants.iter() {
-            let snapshot = self
-                .snapshot(tenant, query.consistency, Some(&plan), &context.budget)
-                .await?;
+            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let scan = search::tags::values(
                 &snapshot,
                 window,

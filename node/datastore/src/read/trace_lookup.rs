@@ -31,9 +31,11 @@ const RESPONSE_SIZE_FACTOR: usize = 4;
 impl Reader {
     /// Looks the trace up on a node that has all its spans.
     pub(super) async fn find_trace(&self, query: TraceQuery) -> Result<TraceAnswer, ApiError> {
-        // Peer messages cannot carry a pick, and only a strict query that includes live spans needs the leader.
-        let is_forwarded =
-            query.sources != TraceSources::Blocks && query.pick.is_none() && query.consistency == Consistency::Strict;
+        // Peer messages cannot carry a pick or a view, and only a strict query that includes live spans needs the leader.
+        let is_forwarded = query.sources != TraceSources::Blocks
+            && query.pick.is_none()
+            && query.view.is_none()
+            && query.consistency == Consistency::Strict;
         let Some(peers) = self.peers.as_ref().filter(|_| is_forwarded) else {
             return self.find_trace_locally(query).await;
         };
@@ -119,8 +121,9 @@ impl Reader {
             memory_max: u64::MAX,
             ..budget_limits(&self.node_context.limits.load().of(tenant))
         };
-        let (context, _cancel) = self.context(&query.tenants, limits);
-        let budget = context.budget;
+        // The view is applied to the whole trace, which decides whether its foreign spans are shown.
+        let (context, _cancel) = self.context(&query.tenants, None, limits);
+        let budget = context.budget.clone();
         let mut held = 0;
         let sources = search::trace::TraceSources {
             blocks: query.sources != TraceSources::Recent,
@@ -130,10 +133,9 @@ impl Reader {
         let mut found = Vec::new();
         for tenant in query.tenants.iter() {
             let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
-            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &budget).await?;
+            let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
             let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
-            answer.is_cut |= whole.is_cut;
             answer.stats.add(ScanStats {
                 bytes: whole.inspected_bytes,
                 reads: whole.reads,
@@ -143,7 +145,15 @@ impl Reader {
             let bytes = whole.spans.heap_bytes();
             budget.hold(bytes)?;
             held += bytes;
-            found.push(whole.spans);
+            let spans = match query.view.clone() {
+                Some(view) => {
+                    self.assemble(move || Ok(search::viewed_trace::apply(&view, &whole.spans)?))
+                        .await?
+                }
+                None => whole.spans,
+            };
+            answer.is_cut |= whole.is_cut && (query.view.is_none() || !spans.is_empty());
+            found.push(spans);
         }
         let bytes_max = usize::try_from(query.bytes_max).unwrap_or(usize::MAX);
         let assembling = move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max);

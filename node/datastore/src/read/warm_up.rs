@@ -70,9 +70,9 @@ impl Reader {
             limits.bytes_max = limits.bytes_max.min(BYTES_MAX);
             let tenants = [tenant];
             // Hitting a limit is fine; the next query reads other columns or another tenant.
-            let (context, _cancel) = self.context(&tenants, limits);
+            let (context, _cancel) = self.context(&tenants, None, limits);
             let measured = search::metrics_query::measure(&blocks, &latencies, &context, None).await;
-            let (context, _cancel) = self.context(&tenants, limits);
+            let (context, _cancel) = self.context(&tenants, None, limits);
             let found = search::search::search(&blocks, &calls, &context, None).await;
             for error in [measured.err(), found.err()].into_iter().flatten() {
                 tracing::debug!(%error, tenant = %tenants[0], "warmed up in part");

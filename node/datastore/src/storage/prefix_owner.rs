@@ -26,10 +26,9 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore,
     ObjectStoreExt as _, PutMode, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result, UploadPart,
 };
+use object_store_client::folder_move::FOLDERS;
 use serde::{Deserialize, Serialize};
 
-/// The folders of blocks, trace-id indexes and catalog checkpoints.
-const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
 /// Ten times the size of the file that we write.
 const OWNER_BYTES_MAX: u64 = 4 << 10;
 /// How long startup waits to learn the prefix's owner.

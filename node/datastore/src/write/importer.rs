@@ -11,17 +11,20 @@
 //!   revision that was checked, so this also holds for retries and for concurrent imports on other nodes.
 //! - A failure or cancellation leaves at most an announced object, which garbage collection deletes.
 //!
-//! Out of scope: spans that are still in a log are not compared.
+//! Spans that are still in a log are not compared, because readers fold such copies. The exception are recent spans that an
+//! export has shown under substitute ids: their traces are looked up.
 
 mod overlap;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 use admin_protocol::feature_level;
 use admin_protocol::receipt::Receipt;
 use block::{BlockStats, BlockWriter, Schema, SectionSummary};
 use bytes::Bytes;
 use catalog::{BlockRecord, ByteRange, CatalogError, Command, ObjectId, ObjectRecord};
+use futures::stream::{self, StreamExt as _};
+use model::times::SPAN_REACH_NANOS;
 use model::{BlockId, ShardId, SpanTable, TenantId, TimeCoverage};
 use settings::{Limits, Period};
 use shard::blocks::Blocks;
@@ -39,6 +42,7 @@ use super::writer::ingest_limits;
 use crate::membership::ring::RingClient;
 use crate::storage::Storage;
 use backend::api_error::{ApiError, Kind};
+use backend::querier::{Consistency, Querier, TraceQuery, TraceSources};
 use context::NodeContext;
 use net::admission::RateLimiter;
 
@@ -48,6 +52,7 @@ const ADOPT_ATTEMPTS_MAX: usize = 32;
 /// blocks do not count, because a block that is alone in its compaction window is never merged.
 const BACKLOG_BLOCKS_MAX: usize = 1024;
 const BACKLOG_NANOS: u64 = 3_600 * 1_000_000_000;
+const LOOKUPS_IN_FLIGHT: usize = 8;
 
 pub(crate) struct Importer {
     context: NodeContext,
@@ -59,6 +64,8 @@ pub(crate) struct Importer {
     running: Semaphore,
     /// Separate from the receivers' rate limiter, so that an import does not use up the rate of live traffic.
     rates: RateLimiter,
+    /// Set once the read path exists, which is built on the write path.
+    pub(crate) querier: OnceLock<Weak<dyn Querier>>,
 }
 
 impl Importer {
@@ -71,6 +78,7 @@ impl Importer {
             new_block_id: Arc::clone(&storage.new_block_id),
             running: Semaphore::new(1),
             rates: RateLimiter::default(),
+            querier: OnceLock::new(),
         }
     }
 
@@ -94,6 +102,7 @@ impl Importer {
 
         overlap.refuse_erased(&erased);
         overlap.check(&self.blocks, &self.ring.view()).await?;
+        self.check_substitute_ids(&tenant, &mut overlap, now).await?;
         let rejected = outcome.reasons().map(|(reason, count)| (reason.label(), count));
         let rejected: Vec<_> = rejected.chain(overlap.refused()).collect();
         let stored = match overlap.new_spans() {
@@ -118,6 +127,38 @@ impl Importer {
                 .collect(),
             changed: changed.map(|(label, count)| (label.to_owned(), count)).collect(),
         })
+    }
+
+    async fn check_substitute_ids(&self, tenant: &TenantId, overlap: &mut Overlap, now: u64) -> Result<(), ApiError> {
+        let Some(querier) = self.querier.get().and_then(Weak::upgrade) else {
+            return Ok(());
+        };
+        let look_up = |trace_id| {
+            let finding = querier.trace_by_id(TraceQuery {
+                view: None,
+                tenants: vec![tenant.clone()].into(),
+                consistency: Consistency::default(),
+                trace_id,
+                window: None,
+                sources: TraceSources::All,
+                bytes_max: u64::MAX,
+                pick: None,
+            });
+            async move { (trace_id, finding.await) }
+        };
+        let traces = overlap.with_substitute_ids(now.saturating_sub(SPAN_REACH_NANOS));
+        let mut lookups = stream::iter(traces).map(look_up).buffer_unordered(LOOKUPS_IN_FLIGHT);
+        while let Some((trace, found)) = lookups.next().await {
+            let found = found?;
+            if let Some(missing) = found.stats.missing.first() {
+                return Err(ApiError::new(
+                    Kind::Unavailable,
+                    format!("cannot compare with stored spans: {missing}"),
+                ));
+            }
+            overlap.check_shown(trace, &found.trace).map_err(internal)?;
+        }
+        Ok(())
     }
 
     fn check_backlog(&self, tenant: &TenantId) -> Result<(), ApiError> {

@@ -275,3 +275,19 @@ async fn a_link_keeps_its_target_although_its_block_is_merged_during_the_verdict
     node.run_until(4 * DAY).await;
     assert_eq!(node.stored().await, (0..2).map(|trace| (id(trace), 1)).collect());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_trace_is_not_judged_until_it_is_given_up() {
+    for (thin_after, kept) in [("2h", vec![id(1), id(2)]), ("30h", vec![id(1)])] {
+        let mut node = Node::new(&ERRORS.replace("48h", thin_after));
+        let running = |trace| opentelemetry_proto::tonic::trace::v1::Span {
+            end_time_unix_nano: 0,
+            ..span_of(trace, 0, 5, 1)
+        };
+        node.flush(&[span_of(1, 0, 5, 4), running(2), running(3)]).await;
+        node.flush(&[span_of(3, 0, 5, 1), span_of(1, 1, 5, 4)]).await;
+        node.run_until(if thin_after == "2h" { 20 * HOUR } else { 3 * DAY })
+            .await;
+        assert_eq!(Vec::from_iter(node.stored().await.into_keys()), kept, "{thin_after}");
+    }
+}

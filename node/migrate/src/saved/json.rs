@@ -3,6 +3,9 @@
 //! | saved from | shape |
 //! |---|---|
 //! | OTLP, the Collector, Jaeger's API v3 | `{"resourceSpans":[…]}`, also within `result` |
+//! | Java's `logging-otlp` | `{"resource":{…},"scopeSpans":[…]}` |
+//! | Python's and Go's console exporters | spans with `context` or `SpanContext` ([`console`]) |
+//! | the Collector's logs | `{"resourceLogs":[…]}`, for the events and exceptions of spans |
 //! | Tempo, Vivace, Grafana | `{"batches":[…]}`, `{"trace":{"resourceSpans":[…]}}` |
 //! | Jaeger | `{"data":[{"spans":[…],"processes":{…}}]}`, or one trace |
 //! | Zipkin, v1 and v2 | spans with `traceId` and `id`, in lists of any depth |
@@ -15,7 +18,7 @@ use compat::Converted;
 use serde_json::Value;
 
 use super::scanner::{Scanner, Syntax};
-use super::{FORMATS, Reader, otlp_json};
+use super::{FORMATS, Reader, console, otlp_json};
 use crate::import::TRACE_BYTES_MAX;
 
 const DEPTH_MAX: u32 = 16;
@@ -73,6 +76,8 @@ struct Keys {
     has_zipkin_trace_id: bool,
     has_xray_trace_id: bool,
     has_id: bool,
+    is_resource_spans: bool,
+    is_console_span: bool,
     is_partial: bool,
     message: String,
 }
@@ -93,7 +98,8 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
             | b"Document"
             | b"TraceSegmentDocuments" => value(scanner, reader, depth + 1)?,
             // The Collector's file exporter writes all signals into one file.
-            b"resourceMetrics" | b"resourceLogs" | b"resourceProfiles" => drop(scanner.value()?),
+            b"resourceMetrics" | b"resourceProfiles" => drop(scanner.value()?),
+            b"resourceLogs" => log_events(scanner, reader)?,
             _ => {
                 text.extend_from_slice(&key);
                 text.push(b':');
@@ -117,6 +123,16 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
     text.extend_from_slice(b"}]");
     let list = otlp_json::as_utf8(&text, line, reader)?;
     let object = &list[1..list.len() - 1];
+    if keys.is_resource_spans {
+        return resource_spans(list.as_bytes(), line, reader);
+    }
+    if let Some(resource) = keys
+        .is_console_span
+        .then(|| console::to_resource_spans(object))
+        .flatten()
+    {
+        return resource_spans(format!("[{resource}]").as_bytes(), line, reader);
+    }
     let converted = if keys.has_processes {
         compat::jaeger::from_json_trace(object.as_bytes(), TRACE_BYTES_MAX)
     } else if keys.has_id && keys.has_zipkin_trace_id {
@@ -130,6 +146,31 @@ fn object(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>, depth: u32) -> Res
     pass_on(converted, line, reader)
 }
 
+/// Converts a list of `ResourceSpans` that began in `line`.
+fn resource_spans(mut list: &[u8], line: u64, reader: &mut Reader<'_>) -> Result<()> {
+    let mut scanner = Scanner::new(&mut list);
+    scanner.line = line;
+    otlp_json::resources(&mut scanner, reader)
+}
+
+/// Passes on the log records that are events or exceptions of a span. Like metrics, other records are no part of a trace.
+fn log_events(scanner: &mut Scanner<'_>, reader: &mut Reader<'_>) -> Result<()> {
+    otlp_json::elements(scanner, |scanner| {
+        let line = scanner.line;
+        let request = [br#"{"resourceLogs":["#, scanner.value()?.as_slice(), b"]}"].concat();
+        let request = match wire::json::logs_request(&request) {
+            Ok(request) => request,
+            Err(error) => return reader.problem(&format!("line {line}: invalid log records: {error}")),
+        };
+        let now = crate::window::unix_nanos(jiff::Timestamp::now());
+        match compat::logs::from_protobuf(&request, TRACE_BYTES_MAX, now) {
+            Ok(converted) if converted.request.is_empty() => Ok(()),
+            Ok(converted) => reader.spans(converted.request),
+            Err(error) => reader.problem(&format!("line {line}: {error}")),
+        }
+    })
+}
+
 impl Keys {
     /// Records a member. Returns its text if it says that the source left data out.
     fn note(&mut self, key: &[u8], value: &[u8]) -> Option<String> {
@@ -139,6 +180,8 @@ impl Keys {
             b"traceId" => self.has_zipkin_trace_id = true,
             b"trace_id" => self.has_xray_trace_id = true,
             b"id" => self.has_id = true,
+            b"scopeSpans" | b"scope_spans" => self.is_resource_spans = true,
+            b"context" | b"SpanContext" => self.is_console_span = true,
             b"status" => self.is_partial = value == b"\"PARTIAL\"",
             b"message" => self.message = parsed().ok()?.as_str()?.to_owned(),
             b"errors" | b"UnprocessedTraceIds" | b"NextToken" | b"LimitExceeded" => {

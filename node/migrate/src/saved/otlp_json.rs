@@ -64,7 +64,7 @@ fn objects(scanner: &mut Scanner<'_>, mut each: impl FnMut(&mut Scanner<'_>) -> 
     })
 }
 
-fn elements(scanner: &mut Scanner<'_>, mut each: impl FnMut(&mut Scanner<'_>) -> Result<()>) -> Result<()> {
+pub(super) fn elements(scanner: &mut Scanner<'_>, mut each: impl FnMut(&mut Scanner<'_>) -> Result<()>) -> Result<()> {
     if !scanner.enter(b'[')? {
         let is_null = scanner.value()? == b"null";
         return is_null

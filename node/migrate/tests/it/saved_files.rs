@@ -53,6 +53,21 @@ fn grafana() -> Value {
          "status": {"code": 2, "message": ""}, "links": [{"traceId": "00000000000000aa", "spanId": "00000000000000bb"}]}]}]}]})
 }
 
+fn python_console() -> Value {
+    json!({"name": "gét", "context": {"trace_id": format!("0x{TRACE}"), "span_id": "0x00000000000000de", "trace_state": "[]"},
+        "kind": "SpanKind.SERVER", "parent_id": null, "status": {"status_code": "ERROR", "description": "no"},
+        "start_time": "2023-11-14T22:13:20.000001Z", "end_time": "2023-11-14T22:13:20.002501Z",
+        "attributes": {"n": 1, "list": ["a"]}, "events": [{"name": "e", "timestamp": "2023-11-14T22:13:20Z", "attributes": {}}],
+        "links": [], "resource": {"attributes": {"service.name": "shop"}, "schema_url": ""}})
+}
+
+fn go_console() -> Value {
+    json!({"Name": "gét", "SpanContext": {"TraceID": TRACE, "SpanID": "00000000000000de", "TraceState": ""}, "SpanKind": 2,
+        "Parent": {"TraceID": "0".repeat(32), "SpanID": "0".repeat(16)}, "Status": {"Code": "Unset", "Description": ""},
+        "StartTime": "2023-11-14T23:13:20.000001+01:00", "EndTime": "2023-11-14T23:13:20.002501+01:00", "Events": null,
+        "Resource": [{"Key": "service.name", "Value": {"Type": "STRING", "Value": "shop"}}]})
+}
+
 fn samples() -> Vec<Value> {
     let mut tempo = Vec::new();
     wire::json::write(&table::TRACE_V1, &protobuf(), Dialect::Tempo, &mut tempo).unwrap();
@@ -70,6 +85,9 @@ fn samples() -> Vec<Value> {
     let v1 = json!({"traceId": "abc", "id": "de", "name": "gét", "timestamp": 1_700_000_000_000_001_u64, "duration": 2500,
         "binaryAnnotations": [{"key": "lc", "value": "", "endpoint": endpoint}]});
     vec![
+        python_console(),
+        go_console(),
+        otlp_json()["resourceSpans"][0].clone(),
         otlp_json(),
         json!({"result": otlp_json()}),
         json!({"trace": {"resourceSpans": tempo["batches"]}, "metrics": {"inspectedBytes": "1"}}),

@@ -326,7 +326,8 @@ fn trace_metadata(found: &TraceMatch, ids: Ids) -> TraceSearchMetadata {
         root_trace_name: name,
         start_time_unix_nano: found.start_unix_nanos,
         duration_ms: u32::try_from(found.duration_nanos / 1_000_000).unwrap_or(u32::MAX),
-        span_set: span_sets.first().cloned(),
+        // Grafana reads `span_sets` only if this older field is absent.
+        span_set: span_sets.first().filter(|_| span_sets.len() == 1).cloned(),
         span_sets,
         service_stats: services,
     }

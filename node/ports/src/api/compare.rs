@@ -9,11 +9,11 @@ use query::source::TimeRange;
 
 use super::answer::EncodedAnswer;
 use super::params::{Params, parse_changes, parse_compare, refuse};
-use super::queries::Timeout;
+use super::queries::{Caller, Timeout};
 use super::query_log::Asked;
 use super::{Api, status};
 use backend::api_error::{ApiError, Kind};
-use backend::querier::{CompareAnswer, CompareQuery, Compared, budget_limits};
+use backend::querier::{ChangesQuery, CompareAnswer, CompareQuery, Compared, budget_limits};
 
 impl Api {
     /// `body` is empty, or the payload of a Flagger webhook.
@@ -27,12 +27,13 @@ impl Api {
         let canary = (!body.is_empty()).then(|| serde_json::from_slice(body)).transpose();
         let canary =
             canary.map_err(|_| refuse("invalid body: JSON with the name and namespace of a Canary is expected"))?;
-        let params = parse_compare(params, canary, &self.rules(&caller.limits))?;
+        let params = parse_compare(params, canary, &self.rules(&caller))?;
         let asked = match &params.compared {
             Compared::Rollout(rollout) => Asked::new("rollout", rollout.service.clone(), Some(rollout.window)),
             Compared::Selection(of) => Asked::new("selection", Some(of.search.text().to_owned()), Some(of.window)),
         };
         let query = CompareQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits: budget_limits(&caller.limits),
@@ -60,21 +61,7 @@ impl Api {
 
     pub(super) async fn changes(&self, headers: &HeaderMap, params: &Params) -> Result<EncodedAnswer, ApiError> {
         let caller = self.caller(headers)?;
-        let (question, thresholds) = parse_changes(params, &self.rules(&caller.limits))?;
-        let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
-            start_unix_nanos,
-            end_unix_nanos: question.end_unix_nanos,
-        });
-        let text = question.search.as_ref().map(|search| search.text().to_owned());
-        let asked = Asked::new("changes", text, window);
-        let query = CompareQuery {
-            tenants: caller.tenants.clone(),
-            consistency: caller.consistency,
-            limits: budget_limits(&caller.limits),
-            compared: question,
-            thresholds,
-            requests_max: comparison::changes::REQUESTS_MAX,
-        };
+        let (asked, query) = self.changes_query(&caller, params)?;
         let running = self.querier.changes(query);
         json(
             &match self.run_queued(&caller, Timeout::Metrics, asked, running).await {
@@ -82,6 +69,30 @@ impl Api {
                 other => other?,
             },
         )
+    }
+
+    pub(super) fn changes_query<T>(
+        &self,
+        caller: &Caller,
+        params: &Params,
+    ) -> Result<(Asked<T>, ChangesQuery), ApiError> {
+        let (question, thresholds) = parse_changes(params, &self.rules(caller))?;
+        let window = question.start_unix_nanos.map(|start_unix_nanos| TimeRange {
+            start_unix_nanos,
+            end_unix_nanos: question.end_unix_nanos,
+        });
+        let text = question.search.as_ref().map(|search| search.text().to_owned());
+        let asked = Asked::new("changes", text, window);
+        let query = CompareQuery {
+            view: caller.view.clone(),
+            tenants: caller.tenants.clone(),
+            consistency: caller.consistency,
+            limits: budget_limits(&caller.limits),
+            compared: question,
+            thresholds,
+            requests_max: comparison::changes::REQUESTS_MAX,
+        };
+        Ok((asked, query))
     }
 }
 

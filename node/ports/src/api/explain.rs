@@ -11,12 +11,16 @@ use query::metrics::MetricsPlan;
 
 use super::answer::EncodedAnswer;
 use super::params::{Params, flag};
+use super::queries::{Caller, beyond_view};
 use super::status;
 use backend::api_error::ApiError;
 use backend::querier::{MetricsAnswer, ScanStats, SearchAnswer};
 
-pub(super) fn wants_explanation(params: &Params) -> Result<bool, ApiError> {
-    Ok(flag(params, "explain")?.unwrap_or(false))
+pub(super) fn wants_explanation(params: &Params, caller: &Caller) -> Result<bool, ApiError> {
+    match flag(params, "explain")?.unwrap_or(false) {
+        true if caller.view.is_some() => Err(beyond_view("explain")),
+        is_wanted => Ok(is_wanted),
+    }
 }
 
 pub(super) fn search(plan: &SearchPlan, answer: &SearchAnswer, took: Duration) -> EncodedAnswer {

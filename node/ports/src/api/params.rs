@@ -29,7 +29,7 @@ use backend::querier::TraceSources;
 
 pub(crate) use compare::{parse_changes, parse_compare};
 pub(crate) use ignored::ignored_header;
-pub(crate) use metrics::{Shape, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
+pub(crate) use metrics::{Shape, bounds, flag, long_scan_advice, parse_metrics, parse_scrape, window_of};
 pub(crate) use pick::{parse_pick, parse_pruning};
 use time::instant;
 pub(crate) use time::{text_of_nanos, unix_nanos, unix_seconds};
@@ -123,6 +123,8 @@ pub(crate) struct ValuesParams {
 pub(crate) struct Rules<'a> {
     pub(crate) query: &'a QuerySettings,
     pub(crate) limits: &'a Limits,
+    /// The redactors whose hashes a query has to find.
+    pub(crate) redactors: &'a [Arc<redaction::Redactor>],
     pub(crate) now_unix_nanos: u64,
 }
 
@@ -130,7 +132,7 @@ pub(crate) fn refuse(message: impl Into<String>) -> ApiError {
     ApiError::new(Kind::Rejected, message.into())
 }
 
-fn invalid_query(error: impl std::fmt::Display) -> ApiError {
+pub(super) fn invalid_query(error: impl std::fmt::Display) -> ApiError {
     refuse(format!("invalid TraceQL query: {error}"))
 }
 
@@ -338,7 +340,7 @@ pub(crate) fn parse_search(params: &Params, rules: &Rules<'_>) -> Result<SearchP
         }
         (None, tags) => legacy_query(params, tags, durations)?,
     };
-    check_length(&query, rules)?;
+    let query = for_stored_values(&query, rules)?;
     let limit = match params.number::<u32>("limit")? {
         Some(0) => return Err(refuse("invalid limit: must be a positive number")),
         // Clamped, so that a client can request all results with a large number.
@@ -413,6 +415,12 @@ fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
         )));
     }
     Ok(())
+}
+
+/// Checks a query's length, and has it also find the values that redaction has hashed.
+pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
+    check_length(query, rules)?;
+    context::redactors::with_hashes(rules.redactors, query)
 }
 
 pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParams, ApiError> {

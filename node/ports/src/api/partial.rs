@@ -1,7 +1,7 @@
 //! Adapts partial metrics results for clients that do not show the status PARTIAL, such as Grafana's Tempo data source.
 
 use ::http::{HeaderMap, HeaderValue, header};
-use query::metrics::Series;
+use query::metrics::{MetricsPlan, Series};
 use query::value::Static;
 
 use super::answer::series::completeness;
@@ -35,11 +35,26 @@ impl Audience {
         }
     }
 
+    pub(super) fn prepare(self, plan: MetricsPlan) -> MetricsPlan {
+        match self {
+            Self::Program => plan,
+            Self::Dashboard => plan.for_dashboard(),
+            Self::AlertRule => plan.drawn(),
+        }
+    }
+
     /// Errors: [`Kind::Unavailable`] for a partial answer to an alert rule.
-    pub(super) fn adapt(self, mut answer: MetricsAnswer, series_max: u32) -> Result<MetricsAnswer, ApiError> {
+    pub(super) fn adapt(
+        self,
+        mut answer: MetricsAnswer,
+        plan: &MetricsPlan,
+        series_max: u32,
+    ) -> Result<MetricsAnswer, ApiError> {
         let (_, reason) = completeness(&answer, series_max);
         match (self, reason.is_empty()) {
             (Self::Program, _) | (Self::Dashboard, true) => {}
+            // Drilldown takes every series of a histogram for a bucket.
+            (Self::Dashboard, false) if plan.is_histogram() => {}
             (Self::Dashboard, false) => answer.series.push(Series {
                 labels: vec![("warning".to_owned(), Static::str(&format!("PARTIAL: {reason}")))],
                 samples: Vec::new(),

@@ -18,12 +18,20 @@ use super::partial::Audience;
 use super::query_log::{Asked, Requester};
 use super::{consistency, running, trace_size};
 use crate::api::pruning::{Pruned, Pruning};
+use access::view::GrantView;
 use backend::api_error::{ApiError, Kind};
 use backend::progress::OnProgress;
 use backend::querier::{
-    Consistency, MetricsAnswer, MetricsQuery, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, Tenants, TraceAnswer,
-    TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
+    Consistency, MetricsAnswer, MetricsQuery, OptionalView, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, Tenants,
+    TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
 };
+use context::redactors::with_hashes;
+use query::view::View;
+use redaction::Redactor;
+
+/// A search this long stops at its budget instead of failing: a week, less an hour of daylight saving and a minute between
+/// two clocks.
+const LONG_SEARCH_NANOS: u64 = ((7 * 24 - 1) * 60 - 1) * 60 * 1_000_000_000;
 
 /// The version of Tempo's trace-by-id API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,10 +49,15 @@ pub(super) struct FoundTrace {
     pub(super) pruned: Pruned,
 }
 
-/// A query's tenants, limits and consistency level.
+/// A query's tenants, view, limits and consistency level.
 #[derive(Debug, Clone)]
 pub(super) struct Caller {
     pub(super) tenants: Tenants,
+    pub(super) view: OptionalView,
+    /// The grants that the view consists of.
+    pub(super) view_grants: Vec<GrantView>,
+    /// The tenants' redactors that hash values.
+    redactors: Vec<Arc<Redactor>>,
     /// A federated read has the limits of its first tenant.
     pub(super) limits: Limits,
     pub(super) consistency: Consistency,
@@ -60,14 +73,48 @@ pub(super) enum Timeout {
     Metrics,
 }
 
+impl Caller {
+    /// Has a stream's previews edited, if the caller has a view.
+    fn edit_previews<T>(&self, previews: &OnProgress<T>, edit: fn(&mut T)) {
+        if let (Some(previews), Some(_)) = (previews, &self.view) {
+            previews.edit_with(edit);
+        }
+    }
+
+    /// The filter of suggestions, from a query that may be unfinished.
+    fn filter(&self, query: &str) -> Option<query::ast::Expr> {
+        let mut filter = query::parse_lenient(query)?;
+        self.redactors.iter().for_each(|redactor| redactor.filter(&mut filter));
+        Some(filter)
+    }
+}
+
+/// The refusal of something that tells of a whole tenant.
+pub(super) fn beyond_view(what: &str) -> ApiError {
+    let message = format!("{what} covers all spans of the tenant, and this credential sees only a view of them");
+    ApiError::new(Kind::Forbidden, message)
+}
+
 impl Api {
     /// Identifies the caller from the headers of a request or the metadata of a call.
     pub(super) fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
         let tenants = self.tenancy.of_read(headers)?;
         let first = tenants.first().map_or("", |tenant| tenant.as_str());
         let limits = self.limits.load().of(first);
+        let redactors = Vec::from_iter(tenants.iter().filter_map(|tenant| self.redaction.for_queries(tenant)));
+        let view_grants = access::view::of(headers)?;
+        let written = |grant: &GrantView| Ok((with_hashes(&redactors, &grant.spans)?, grant.hide.clone()));
+        let written: Vec<_> = view_grants.iter().map(written).collect::<Result<_, ApiError>>()?;
+        let view = (!written.is_empty())
+            .then(|| View::new(written).map(Arc::new))
+            .transpose();
         Ok(Caller {
             tenants,
+            view: view.map_err(|error| {
+                ApiError::new(Kind::Forbidden, format!("the credential's view is invalid: {error}"))
+            })?,
+            view_grants,
+            redactors,
             limits,
             consistency: consistency::of(headers)?,
             audience: Audience::of(headers),
@@ -90,7 +137,7 @@ impl Api {
         let mut params = params::parse_trace(&pairs, self.clock.unix_nanos())?;
         let mut pruning = None;
         if api == TraceApi::V2 {
-            params.pick = params::parse_pick(&pairs, &self.rules(&caller.limits))?;
+            params.pick = params::parse_pick(&pairs, &self.rules(&caller))?;
             pruning = params::parse_pruning(&pairs)?;
         }
         let bytes_max = caller.limits.trace_bytes_max.bytes();
@@ -141,8 +188,9 @@ impl Api {
         params: TraceParams,
     ) -> Result<TraceAnswer, ApiError> {
         let asked = Asked::new("trace", Some(trace_id.to_string()), params.window);
-        let asked = asked.with_stats(|answer: &TraceAnswer| &answer.stats);
+        let asked = asked.with_stats(|answer: &mut TraceAnswer| &mut answer.stats);
         let query = TraceQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             trace_id,
@@ -166,14 +214,16 @@ impl Api {
         on_progress: OnProgress<SearchAnswer>,
     ) -> Result<SearchAnswer, ApiError> {
         let asked = Asked::new("search", Some(plan.text().to_owned()), Some(plan.request().window));
-        let asked = asked.with_stats(|answer: &SearchAnswer| &answer.stats);
+        let asked = asked.with_stats(|answer: &mut SearchAnswer| &mut answer.stats);
+        caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let window = plan.request().window;
         let end_unix_nanos = window.end_unix_nanos.min(self.clock.unix_nanos());
-        if end_unix_nanos.saturating_sub(window.start_unix_nanos) > params::nanos(settings::limits::WEEK) {
+        if end_unix_nanos.saturating_sub(window.start_unix_nanos) >= LONG_SEARCH_NANOS {
             let time_max = self.settings.query.search_timeout.min(caller.limits.query_time_max);
             plan = Arc::new(Arc::unwrap_or_clone(plan).stopping_within(time_max.duration()));
         }
         let query = SearchQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits: budget_limits(&caller.limits),
@@ -193,13 +243,16 @@ impl Api {
         let mut limits = budget_limits(&caller.limits);
         limits.series_max = series_max as usize;
         let asked = Asked::new("metrics", Some(plan.text().to_owned()), Some(plan.intervals().window()));
-        let asked = asked.with_stats(|answer: &MetricsAnswer| &answer.stats);
+        let asked = asked.with_stats(|answer: &mut MetricsAnswer| &mut answer.stats);
+        caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let advice = params::long_scan_advice(&plan);
+        let plan = Arc::new(caller.audience.prepare(Arc::unwrap_or_clone(plan)));
         let query = MetricsQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits,
-            plan,
+            plan: Arc::clone(&plan),
         };
         let answer = self
             .run_queued(
@@ -215,7 +268,7 @@ impl Api {
                 }
                 _ => refusal,
             })?;
-        caller.audience.adapt(answer, series_max)
+        caller.audience.adapt(answer, &plan, series_max)
     }
 
     pub(super) async fn tags(
@@ -224,7 +277,7 @@ impl Api {
         query: Option<&str>,
     ) -> Result<(TagsAnswer, TagScope), ApiError> {
         let caller = self.caller(headers)?;
-        let params = params::parse_tags(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let params = params::parse_tags(&Params::parse(query)?, &self.rules(&caller))?;
         let scope = params.scope;
         Ok((self.run_tags(&caller, params, None).await?, scope))
     }
@@ -242,13 +295,15 @@ impl Api {
             TagScope::Only(scope) => Some(scope),
         };
         let asked = Asked::new("tags", Some(params.query.clone()), params.window);
-        let asked = asked.with_stats(|answer: &TagsAnswer| &answer.stats);
+        let asked = asked.with_stats(|answer: &mut TagsAnswer| &mut answer.stats);
+        caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let query = TagsQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits: budget_limits(&caller.limits),
             scope,
-            filter: query::parse_lenient(&params.query),
+            filter: caller.filter(&params.query),
             window: params.window,
             names_max: params.names_max,
             time_max: self.settings.query.tag_timeout.duration(),
@@ -275,13 +330,15 @@ impl Api {
         }
         let text = format!("{field} {}", params.query).trim_end().to_owned();
         let asked = Asked::new("tag-values", Some(text), params.window);
-        let asked = asked.with_stats(|answer: &ValuesAnswer| &answer.stats);
+        let asked = asked.with_stats(|answer: &mut ValuesAnswer| &mut answer.stats);
+        caller.edit_previews(&on_progress, |preview| preview.stats.hide_cost());
         let query = ValuesQuery {
+            view: caller.view.clone(),
             tenants: caller.tenants.clone(),
             consistency: caller.consistency,
             limits: budget_limits(&caller.limits),
             field,
-            filter: query::parse_lenient(&params.query),
+            filter: caller.filter(&params.query),
             window: params.window,
             values_max: params.values_max,
             bytes_max: caller.limits.tag_values_bytes_max.as_usize(),
@@ -321,20 +378,24 @@ impl Api {
             let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
             work.await
         };
-        let entry = self.begin_entry(caller, asked);
-        let result = tokio::time::timeout(time, served)
+        let (stats, entry) = (asked.stats, self.begin_entry(caller, asked));
+        let mut result = tokio::time::timeout(time, served)
             .await
             .unwrap_or_else(|_| Err(ApiError::new(Kind::TimedOut, format!("query exceeds {name}: {time:?}"))));
         if let Some(entry) = entry {
-            entry.finish(&result);
+            entry.finish(&mut result);
+        }
+        if let (Ok(answer), Some(stats), Some(_)) = (&mut result, stats, &caller.view) {
+            stats(answer).hide_cost();
         }
         result
     }
 
-    pub(super) fn rules<'a>(&'a self, limits: &'a Limits) -> Rules<'a> {
+    pub(super) fn rules<'a>(&'a self, caller: &'a Caller) -> Rules<'a> {
         Rules {
             query: &self.settings.query,
-            limits,
+            limits: &caller.limits,
+            redactors: &caller.redactors,
             now_unix_nanos: self.clock.unix_nanos(),
         }
     }

@@ -47,7 +47,7 @@ pub(super) struct Asked<T> {
     kind: &'static str,
     text: Option<String>,
     window: Option<TimeRange>,
-    stats: Option<fn(&T) -> &ScanStats>,
+    pub(super) stats: Option<fn(&mut T) -> &mut ScanStats>,
 }
 
 impl<T> Asked<T> {
@@ -61,7 +61,7 @@ impl<T> Asked<T> {
         }
     }
 
-    pub(super) fn with_stats(self, stats: fn(&T) -> &ScanStats) -> Self {
+    pub(super) fn with_stats(self, stats: fn(&mut T) -> &mut ScanStats) -> Self {
         let stats = Some(stats);
         Self { stats, ..self }
     }
@@ -73,6 +73,8 @@ struct Line<'a> {
     #[serde(flatten)]
     requester: &'a Requester,
     tenants: Vec<&'a str>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    view: &'a [access::view::GrantView],
     kind: &'static str,
     query: Option<&'a str>,
     start: Option<String>,
@@ -95,13 +97,14 @@ pub(super) struct Entry<'a, T> {
 }
 
 impl<T> Entry<'_, T> {
-    pub(super) fn finish(mut self, result: &Result<T, ApiError>) {
-        let stats = result.as_ref().ok().zip(self.asked.stats);
-        let stats = stats.map(|(answer, stats)| stats(answer));
+    pub(super) fn finish(mut self, result: &mut Result<T, ApiError>) {
+        let stats = result.as_mut().ok().zip(self.asked.stats);
+        let stats = stats.map(|(answer, stats)| &*stats(answer));
+        let is_partial = stats.is_some_and(|stats| !stats.missing.is_empty());
         self.bytes_read = stats.map(|stats| stats.bytes);
         self.error = result.as_ref().err().map(|error| error.message.to_string());
         self.outcome = match result.as_ref().map_err(|error| error.kind) {
-            Ok(_) if stats.is_some_and(|stats| !stats.missing.is_empty()) => "partial",
+            Ok(_) if is_partial => "partial",
             Ok(_) => "ok",
             Err(Kind::TimedOut) => "timeout",
             Err(Kind::Cancelled) => "cancelled",
@@ -125,6 +128,7 @@ impl<T> Drop for Entry<'_, T> {
             time: rfc3339(self.began.0),
             requester: &self.caller.requester,
             tenants: self.caller.tenants.iter().map(TenantId::as_str).collect(),
+            view: &self.caller.view_grants,
             kind: self.asked.kind,
             query: self.asked.text.as_deref(),
             start: self.asked.window.and_then(|window| rfc3339(window.start_unix_nanos)),

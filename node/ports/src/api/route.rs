@@ -33,6 +33,7 @@ pub(crate) enum Route {
     MetricsInstant,
     Compare,
     Changes,
+    Export,
     TraceDiff,
     TraceFile,
     Mcp,
@@ -43,6 +44,7 @@ pub(crate) enum Route {
     Metrics,
     SpanMetrics,
     QueryScrape,
+    ChangesScrape,
     Status,
     StatusVersion,
     StatusConfig,
@@ -79,6 +81,7 @@ static ROUTES: &[Route] = &[
     Route::MetricsInstant,
     Route::Compare,
     Route::Changes,
+    Route::Export,
     Route::TraceDiff,
     Route::TraceFile,
     Route::Mcp,
@@ -89,6 +92,7 @@ static ROUTES: &[Route] = &[
     Route::Metrics,
     Route::SpanMetrics,
     Route::QueryScrape,
+    Route::ChangesScrape,
     Route::Status,
     Route::StatusVersion,
     Route::StatusConfig,
@@ -231,11 +235,41 @@ impl Route {
             | Self::MetricsInstant
             | Self::Compare
             | Self::Changes
+            | Self::Export
             | Self::QueryScrape
+            | Self::ChangesScrape
             | Self::RetentionTrial
             | Self::TraceDiff
             | Self::TraceFile
             | Self::Mcp => &[Role::Read],
+        }
+    }
+
+    /// Whether a reader with a view may use the route: it applies the view, or reads no spans.
+    pub(crate) fn serves_views(&self) -> bool {
+        match self {
+            Self::TraceV1(_)
+            | Self::TraceV2(_)
+            | Self::Search
+            | Self::Tags
+            | Self::TagsV2
+            | Self::TagValues(_)
+            | Self::TagValuesV2(_)
+            | Self::MetricsRange
+            | Self::MetricsInstant
+            | Self::Compare
+            | Self::Changes
+            | Self::Export
+            | Self::QueryScrape
+            | Self::TraceDiff
+            | Self::Mcp
+            | Self::Echo
+            | Self::BuildInfo
+            | Self::OpenApi
+            | Self::PageSettings
+            | Self::TraceFile => true,
+            // A view limits the role `read` alone, so a new route with that role is refused until it is listed.
+            _ => !self.roles().contains(&Role::Read),
         }
     }
 
@@ -263,6 +297,7 @@ impl Route {
             Self::MetricsInstant => "/api/metrics/query",
             Self::Compare => "/api/compare",
             Self::Changes => "/api/changes",
+            Self::Export => "/api/export",
             Self::TraceDiff => "/api/v2/traces/diff",
             Self::TraceFile => "/api/file",
             Self::Mcp => "/api/mcp",
@@ -273,6 +308,7 @@ impl Route {
             Self::Metrics => "/metrics",
             Self::SpanMetrics => "/metrics/spans",
             Self::QueryScrape => "/metrics/query",
+            Self::ChangesScrape => "/metrics/changes",
             Self::Status => "/status",
             Self::StatusVersion => "/status/version",
             Self::StatusConfig => "/status/config",

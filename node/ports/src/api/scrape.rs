@@ -1,4 +1,5 @@
-//! `/metrics/query`: a TraceQL metrics query as gauges that Prometheus scrapes, for alerts and recording rules.
+//! Gauges that Prometheus scrapes, for alerts and recording rules. `/metrics/query` has those of a TraceQL metrics query, and
+//! `/metrics/changes` one for each open incident.
 //!
 //! Invariant: the page is complete or the scrape fails, so that Prometheus never stores a sample that is too low.
 
@@ -13,15 +14,17 @@ use super::Api;
 use super::answer::EncodedAnswer;
 use super::params::{Params, parse_scrape, refuse};
 use super::partial::Audience;
+use super::queries::Timeout;
 use super::status::open_metrics;
 use crate::api::span_metrics::page;
 use backend::api_error::ApiError;
+use backend::querier::Incident;
 
 impl Api {
     pub(super) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
         let mut caller = self.caller(headers)?;
         caller.audience = Audience::AlertRule;
-        let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller.limits))?;
+        let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self
             .run_metrics(&caller, params.plan()?, params.series_max, None)
             .await?;
@@ -29,6 +32,31 @@ impl Api {
         let held = answer.held.clone();
         let write = move || Ok(open_metrics(page::write(&gauges(&name.into(), &answer.series)?, "")));
         self.encode_counted(held_bytes, held, write).await
+    }
+
+    pub(super) async fn scrape_changes(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
+        let caller = self.caller(headers)?;
+        if caller.tenants.len() != 1 {
+            return Err(refuse("incidents are read for one tenant at a time"));
+        }
+        let (asked, query) = self.changes_query(&caller, &Params::parse(None)?)?;
+        let incidents = self.run_queued(&caller, Timeout::Metrics, asked, self.querier.incidents(query));
+        let gauge = |incident: Incident| {
+            let labels = [
+                ("service", incident.service),
+                ("kind", incident.kind.word().to_owned()),
+                ("since", incident.since.to_string()),
+                ("message", incident.message),
+            ];
+            span_metrics::Series {
+                name: "vivace_change".into(),
+                labels: Labels::new(labels.map(|(name, value)| (name.into(), value.into())).into()),
+                started_ms: 0,
+                value: Value::Gauge(1.0),
+            }
+        };
+        let gauges = Vec::from_iter(incidents.await?.into_iter().map(gauge));
+        Ok(open_metrics(page::write(&gauges, "")))
     }
 }
 

@@ -158,7 +158,7 @@ impl StreamingQuerier for Streaming {
     async fn search(&self, request: Request<tempopb::SearchRequest>) -> Result<Response<Self::SearchStream>, Status> {
         let caller = self.api.caller(&headers(&request))?;
         let params = search_params(request.into_inner());
-        let plan = params::parse_search(&params, &self.api.rules(&caller.limits))?.plan()?;
+        let plan = params::parse_search(&params, &self.api.rules(&caller))?.plan()?;
         let difference = Traces::new(ids(&caller.limits));
         let running = self.start(|api, on_progress| async move { api.run_search(&caller, plan, on_progress).await });
         Ok(respond(running, difference, &self.trailers))
@@ -254,7 +254,7 @@ impl Streaming {
         pairs: Vec<(&'static str, String)>,
     ) -> Result<(Running<MetricsAnswer>, RangeSeries), ApiError> {
         let caller = self.api.caller(headers)?;
-        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller.limits))?;
+        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller))?;
         let plan = params.plan()?;
         let difference = RangeSeries::new(plan.intervals(), params.series_max);
         let running = self.start(|api, on_progress| async move {
@@ -270,7 +270,7 @@ impl Streaming {
         pairs.push(("scope", request.scope));
         pairs.push(("q", request.query));
         pairs.push(("limit", request.max_tags_per_scope.to_string()));
-        let params = params::parse_tags(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
+        let params = params::parse_tags(&Params::from_pairs(pairs), &self.api.rules(&caller))?;
         let scope = params.scope;
         let running = self.start(|api, on_progress| async move { api.run_tags(&caller, params, on_progress).await });
         Ok((running, scope))
@@ -289,7 +289,7 @@ impl Streaming {
         let mut pairs = window(request.start, request.end);
         pairs.push(("q", request.query));
         pairs.push(("limit", request.max_tag_values.to_string()));
-        let params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller.limits))?;
+        let params = params::parse_values(&Params::from_pairs(pairs), &self.api.rules(&caller))?;
         Ok(self.start(|api, on_progress| async move { api.run_values(&caller, field, params, on_progress).await }))
     }
 }

@@ -31,10 +31,13 @@ impl Api {
         Ok(encode(file, if is_immutable { IMMUTABLE } else { NO_STORE }))
     }
 
-    /// The settings that the page needs, with the limits of the caller's tenant.
+    /// The settings that the page needs, with the limits of the caller's tenant and the grants of its view.
     pub(super) fn ui_settings(&self, headers: &HeaderMap) -> Result<EncodedAnswer, ApiError> {
-        let limits = self.caller(headers)?.limits;
+        let caller = self.caller(headers)?;
+        let limits = caller.limits;
         Ok(json_page(&serde_json::json!({
+            "view": caller.view_grants,
+            "thinned_before_ms": caller.tenants.iter().filter_map(|tenant| self.querier.thinned_until(tenant)).max().map(|until| until / 1_000_000),
             "logs_url": self.settings.query.ui_logs_url,
             "search_range_max_seconds": limits.searched_range().duration().as_secs(),
             "metrics_range_max_seconds": limits.metrics_range_max.duration().as_secs(),

@@ -9,13 +9,13 @@ use std::time::Instant;
 use compat::{Converted, Converter};
 use http::header::{ALLOW, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use model::TenantId;
 use settings::receivers::Port;
 use wire::inflate::{Encoding, inflate};
 
 use super::cors::Cors;
 use super::{INLINE_BYTES_MAX, Receiver, TEXT, refuse, respond};
 use crate::api::ports::Purpose;
+use access::Sender;
 use backend::api_error::{ApiError, Kind};
 use net::Received;
 use net::grpc::framing;
@@ -42,10 +42,10 @@ impl Receiver {
                 return Err(ApiError::new(Kind::WrongMethod, "use POST"));
             }
             let authorized = self
-                .tenant_with_cors(cors, port.name(), request.headers(), &request.body().client())
+                .sender_with_cors(cors, port.name(), request.headers(), &request.body().client())
                 .await?;
-            tenant = Some(authorized.clone());
-            self.receive(port, convert, authorized, request).await
+            tenant = Some(authorized.tenant.clone());
+            self.receive(port, convert, &authorized, request).await
         };
         let response = match result.await {
             Ok(()) if is_call => grpc::reply(&[]),
@@ -63,7 +63,7 @@ impl Receiver {
         &self,
         port: Port,
         convert: Converter,
-        tenant: TenantId,
+        sender: &Sender,
         request: Request<Received>,
     ) -> Result<(), ApiError> {
         let is_call = grpc::is_call(request.headers());
@@ -91,7 +91,7 @@ impl Receiver {
         // The original body has been dropped, so a new permit covers the converted bytes.
         permit = self.in_flight.permit();
         let transport = port.transport().unwrap_or_default();
-        let outcome = self.ingest_converted(transport, tenant, converted, &mut permit).await?;
+        let outcome = self.ingest_converted(transport, sender, converted, &mut permit).await?;
         if outcome.accepted_spans == 0 && outcome.rejected_spans > 0 {
             return Err(ApiError::new(Kind::Rejected, outcome.message));
         }

@@ -19,6 +19,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio_util::sync::CancellationToken;
 
 use super::Receiver;
+use access::Sender;
 use backend::api_error::ApiError;
 use net::admission::{InFlight, Permit};
 use telemetry::metrics::DatagramLabels;
@@ -82,7 +83,7 @@ pub async fn serve(
     let sink = &Sink {
         receiver,
         transport,
-        tenant,
+        sender: Sender { tenant, resource: None },
         queued: InFlight::new(QUEUE_BYTES_MAX),
     };
     // Bounded by the permits that its entries hold.
@@ -124,7 +125,7 @@ pub async fn serve(
 struct Sink {
     receiver: Arc<Receiver>,
     transport: &'static str,
-    tenant: TenantId,
+    sender: Sender,
     queued: Arc<InFlight>,
 }
 
@@ -145,7 +146,7 @@ impl Sink {
     async fn store(&self, mut queue: UnboundedReceiver<(Converted, Permit)>) {
         while let Some((mut batch, _permit)) = queue.recv().await {
             // A batch larger than the tenant's burst would never be admitted.
-            let burst = self.receiver.limits.load().of(self.tenant.as_str()).ingest_burst;
+            let burst = self.receiver.limits.load().of(self.sender.tenant.as_str()).ingest_burst;
             let batch_bytes = BATCH_BYTES.min(burst.as_usize() / 2);
             if self.queued.held() < batch_bytes as u64 {
                 tokio::time::sleep(BATCH_DELAY).await;
@@ -163,7 +164,7 @@ impl Sink {
             let mut permit = self.receiver.in_flight.permit();
             let stored = self
                 .receiver
-                .ingest_converted(self.transport, self.tenant.clone(), batch, &mut permit);
+                .ingest_converted(self.transport, &self.sender, batch, &mut permit);
             if let Err(refusal) = stored.await {
                 self.refuse(refusal.kind.label(), datagrams, &refusal);
             }
@@ -171,7 +172,7 @@ impl Sink {
     }
 
     fn refuse(&self, reason: &'static str, datagrams: u64, refusal: &ApiError) {
-        self.receiver.note_refused(Some(&self.tenant), refusal);
+        self.receiver.note_refused(Some(&self.sender.tenant), refusal);
         self.count_dropped(reason, datagrams);
     }
 

@@ -31,10 +31,11 @@ async fn import(receiver: &Receiver, request: Request<Received>) -> Result<Recei
             "an import is uncompressed application/x-protobuf",
         ));
     }
-    let tenant = receiver.tenant("otlp-http", headers, &body.client()).await?;
+    let sender = receiver.sender("otlp-http", headers, &body.client()).await?;
     let mut permit = receiver.in_flight.permit();
     let body = collect(body, &receiver.body_limits, &mut permit).await?;
+    let body = receiver.edit(&sender, body, &mut permit).await?;
     // The importer holds at most one request, so the in-flight budget is released for live traffic.
     drop(permit);
-    receiver.ingest.import(tenant, body).await
+    receiver.ingest.import(sender.tenant, body).await
 }

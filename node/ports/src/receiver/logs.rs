@@ -3,11 +3,11 @@
 
 use bytes::Bytes;
 use compat::Converted;
-use model::TenantId;
 use model::limit::Grouped;
 use wire::inflate::{Encoding, inflate};
 
 use super::{INLINE_BYTES_MAX, Receiver, refuse};
+use access::Sender;
 use backend::api_error::ApiError;
 use backend::ingest::IngestOutcome;
 use net::admission::Permit;
@@ -23,27 +23,25 @@ impl Receiver {
     /// Decompresses, converts and stores a log request. `permit` covers `body` and grows by the converted size.
     pub(super) async fn ingest_logs(
         &self,
-        tenant: TenantId,
+        sender: &Sender,
         encoding: Encoding,
         format: BodyFormat,
         body: Bytes,
         permit: &mut Permit,
     ) -> Result<IngestOutcome, ApiError> {
         let is_small = encoding == Encoding::Identity && body.len() <= INLINE_BYTES_MAX;
-        let limits = self.inflate_limits;
+        let (limits, now) = (self.inflate_limits, self.clock.unix_nanos());
         let work = move || -> Result<Converted, ApiError> {
             let mut message = inflate(encoding, body, &limits).map_err(refuse)?;
             if format == BodyFormat::Json {
                 message = wire::json::logs_request(&message).map_err(refuse)?.into();
             }
-            Ok(compat::logs::from_protobuf(&message, limits.bytes_max)?)
+            Ok(compat::logs::from_protobuf(&message, limits.bytes_max, now)?)
         };
         let mut converted = if is_small { work()? } else { self.cpu.run(work).await?? };
         let dropped = std::mem::take(&mut converted.skipped);
-        let mut outcome = self
-            .ingest_converted("otlp_logs", tenant.clone(), converted, permit)
-            .await?;
-        self.metrics.count_dropped_log_records(&tenant, &dropped);
+        let mut outcome = self.ingest_converted("otlp_logs", sender, converted, permit).await?;
+        self.metrics.count_dropped_log_records(&sender.tenant, &dropped);
         let count = dropped.iter().map(|(_, count)| count).sum();
         if count == 0 {
             return Ok(outcome);

@@ -91,8 +91,8 @@ async fn export(
             "content type must be application/grpc or application/grpc+proto",
         ));
     }
-    let tenant = receiver.tenant("otlp-grpc", headers, &request.body().client()).await?;
-    *authorized_tenant = Some(tenant.clone());
+    let sender = receiver.sender("otlp-grpc", headers, &request.body().client()).await?;
+    *authorized_tenant = Some(sender.tenant.clone());
     let declared = framing::declared(headers)?;
     let mut permit = receiver.in_flight.permit();
     let mut body = receiver.read_body(request.into_body(), &mut permit).await?;
@@ -101,11 +101,11 @@ async fn export(
         return Ok(ExportResponse::default());
     }
     if route == Some(LOGS_PATH) {
-        let stored = receiver.ingest_logs(tenant, encoding, BodyFormat::Protobuf, body, &mut permit);
+        let stored = receiver.ingest_logs(&sender, encoding, BodyFormat::Protobuf, body, &mut permit);
         return Ok(Box::pin(stored).await?.into());
     }
     let outcome = receiver
-        .ingest_otlp("otlp_grpc", tenant, encoding, BodyFormat::Protobuf, body, &mut permit)
+        .ingest_otlp("otlp_grpc", &sender, encoding, BodyFormat::Protobuf, body, &mut permit)
         .await?;
     Ok(outcome.into())
 }

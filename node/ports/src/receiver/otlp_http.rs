@@ -96,10 +96,10 @@ async fn export(
         return Err(ApiError::new(Kind::WrongMethod, "use POST"));
     }
     let format = format.clone()?;
-    let tenant = receiver
-        .tenant("otlp-http", request.headers(), &request.body().client())
+    let sender = receiver
+        .sender("otlp-http", request.headers(), &request.body().client())
         .await?;
-    *authorized_tenant = Some(tenant.clone());
+    *authorized_tenant = Some(sender.tenant.clone());
     let encoding = encoding(request.headers())?;
     let mut permit = receiver.in_flight.permit();
     let body = receiver.read_body(request.into_body(), &mut permit).await?;
@@ -107,11 +107,11 @@ async fn export(
         return Ok(ExportResponse::default());
     }
     if route == Some(LOGS_PATH) {
-        let stored = receiver.ingest_logs(tenant, encoding, format, body, &mut permit);
+        let stored = receiver.ingest_logs(&sender, encoding, format, body, &mut permit);
         return Ok(Box::pin(stored).await?.into());
     }
     let outcome = receiver
-        .ingest_otlp("otlp_http", tenant, encoding, format, body, &mut permit)
+        .ingest_otlp("otlp_http", &sender, encoding, format, body, &mut permit)
         .await?;
     Ok(outcome.into())
 }

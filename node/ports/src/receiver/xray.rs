@@ -71,10 +71,10 @@ async fn put_segments(
     authorized_tenant: &mut Option<TenantId>,
 ) -> Result<Value, ApiError> {
     let port = Port::XrayTcp;
-    let tenant = receiver
-        .tenant(port.name(), request.headers(), &request.body().client())
+    let sender = receiver
+        .sender(port.name(), request.headers(), &request.body().client())
         .await?;
-    *authorized_tenant = Some(tenant.clone());
+    *authorized_tenant = Some(sender.tenant.clone());
     let (encoding, limits) = (super::otlp_http::encoding(request.headers())?, receiver.inflate_limits);
     let mut permit = receiver.in_flight.permit();
     let body = receiver.read_body(request.into_body(), &mut permit).await?;
@@ -84,7 +84,7 @@ async fn put_segments(
     };
     let (converted, mut unprocessed) = receiver.cpu.run(convert).await??;
     let outcome = receiver
-        .ingest_converted(port.transport().unwrap_or_default(), tenant, converted, &mut permit)
+        .ingest_converted(port.transport().unwrap_or_default(), &sender, converted, &mut permit)
         .await?;
     if outcome.rejected_spans > 0 {
         // Ingest counts rejected spans and does not keep their ids.

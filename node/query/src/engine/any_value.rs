@@ -28,7 +28,7 @@ fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Res
         .into_iter()
         .filter(|one| scope.is_none_or(|scope| scope == *one))
     {
-        fields.extend(ctx.chunk.attribute_key_list(one)?.iter().map(|key| Field {
+        fields.extend(ctx.chunk.possible_attribute_keys(one)?.iter().map(|key| Field {
             of_parent: false,
             name: Name::Attribute(Some(one), key.clone()),
         }));

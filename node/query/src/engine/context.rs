@@ -453,6 +453,16 @@ impl<'c> Context<'c> {
         }
     }
 
+    /// A tree of rows in depth-first order, with its roots and orphans by start and then by id.
+    fn with_sorted_tops(&self, tree: Tree, run: TraceRun<'_>) -> Result<Tree> {
+        let (starts, mut tops) = (self.starts()?, Vec::new());
+        for at in (0..run.len() as u32).filter(|at| tree.parent[*at as usize] == NONE) {
+            tops.push((starts.get(run.row(at)).cast_unsigned(), self.span_id(run.row(at))?, at));
+        }
+        tops.sort_unstable();
+        Ok(tree.with_tops_in_order(tops.into_iter().map(|(.., at)| at)))
+    }
+
     pub(crate) fn tree(&self, ordinal: u32) -> Result<Rc<Tree>> {
         if let Some(known) = self.trees.borrow().get(&ordinal) {
             return Ok(known.clone());
@@ -462,11 +472,15 @@ impl<'c> Context<'c> {
             (Some(preorder), TraceRun::Range(start, end)) => {
                 let roots = self.roots()?;
                 let range = start as usize..end as usize;
-                Tree::from_preorder(
+                let tree = Tree::from_preorder(
                     &preorder.descendants[range.clone()],
                     &preorder.parent_distance[range],
                     run.iter().map(|row| roots.contains(row)).collect(),
-                )
+                );
+                match self.chunk.is_subset() && tree.below.first().is_some_and(|below| below + 1 < end - start) {
+                    true => self.with_sorted_tops(tree, run)?,
+                    false => tree,
+                }
             }
             _ => {
                 let starts = self.starts()?;

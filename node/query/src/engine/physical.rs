@@ -102,7 +102,7 @@ pub(crate) fn raw_value(message: &[u8]) -> Static {
     Value::from_any_value(message).map_or(Static::Nil, |value| plain_value(&value))
 }
 
-/// Converts an attribute value to TraceQL: lists of one scalar type stay lists, other nested values become JSON text,
+/// Converts an attribute value to TraceQL: lists of scalars stay lists, other nested values become JSON text,
 /// and bytes become hex text.
 pub(crate) fn plain_value(value: &Value) -> Static {
     match value {
@@ -115,8 +115,8 @@ pub(crate) fn plain_value(value: &Value) -> Static {
             let simple: Option<Vec<Static>> = items.iter().map(scalar).collect();
             match simple {
                 Some(list) if list.is_empty() => Static::Nil,
-                Some(list) if list.iter().all(|item| item.ty() == list[0].ty()) => Static::List(list.into()),
-                _ => Static::Str(json(value).into()),
+                Some(list) => Static::List(list.into()),
+                None => Static::Str(json(value).into()),
             }
         }
         Value::KvList(_) => Static::Str(json(value).into()),

@@ -377,22 +377,24 @@ impl<'p, 'c> Run<'p, 'c> {
         Ok(())
     }
 
-    /// One spanset per value, in the order of the values.
+    /// One spanset per [`Static::canonical`] value, in their order. A group shows the first of its spellings.
     fn group(&self, program: usize, label: &str, run: TraceRun<'_>, set: Spanset) -> Result<Vec<Spanset>> {
         let runner = self.runner(program)?;
         let mut keyed = Vec::with_capacity(set.positions.len());
         for at in set.positions {
-            keyed.push((runner.run(self.ctx, run.row(at))?.value, at));
+            let value = runner.run(self.ctx, run.row(at))?.value;
+            keyed.push((value.canonical(), value, at));
         }
         // Stable, so that positions stay ascending inside a group.
-        keyed.sort_by(|(a, _), (b, _)| a.total_order(b));
-        let spanset = |group: &[(Static, u32)]| {
+        keyed.sort_by(|(a, ..), (b, ..)| a.total_order(b));
+        let spanset = |group: &[(Static, Static, u32)]| {
             let mut attributes = set.attributes.clone();
-            attributes.push((label.to_owned(), group[0].0.clone()));
-            let positions = group.iter().map(|(_, at)| *at).collect();
+            let shown = group.iter().map(|(_, value, _)| value).min_by(|a, b| a.total_order(b));
+            attributes.extend(shown.map(|value| (label.to_owned(), value.clone())));
+            let positions = group.iter().map(|(.., at)| *at).collect();
             Spanset { positions, attributes }
         };
-        let groups = keyed.chunk_by(|(a, _), (b, _)| a.total_order(b).is_eq());
+        let groups = keyed.chunk_by(|(a, ..), (b, ..)| a.total_order(b).is_eq());
         Ok(groups.map(spanset).collect())
     }
 

@@ -1,7 +1,8 @@
 //! Expressions evaluated span by span: arithmetic, fields against fields, group keys.
 //!
 //! A [`Program`] is an expression with its fields numbered and its patterns compiled, so that nothing is looked up or
-//! compiled per row. Missing values, overflow and division by zero give nil, and every comparison with nil is false.
+//! compiled per row. Missing values, overflow and division by zero give nil, and every comparison with such a value
+//! is false. Only the literal `nil` asks whether there is one.
 
 use crate::ast::{ArithOp, Expr, LogicOp};
 use crate::error::Result;
@@ -25,11 +26,7 @@ impl Cell {
 
     /// The elements of a list, or the one value; nil has none.
     pub(crate) fn items(&self) -> &[Static] {
-        match &self.value {
-            Static::Nil => &[],
-            Static::List(items) => items,
-            single => std::slice::from_ref(single),
-        }
+        self.value.items()
     }
 
     /// Whether the matcher accepts any element or, for `!=` and `!~` on an array, all of them; see [`Cell::each`].
@@ -58,6 +55,7 @@ enum Node {
     Not(Box<Node>),
     Neg(Box<Node>),
     Logic(LogicOp, Vec<Node>),
+    Exists(Box<Node>),
     Match(Matcher, Box<Node>),
     Compare(CompareOp, Box<Node>, Box<Node>),
     Arith(ArithOp, Box<Node>, Box<Node>),
@@ -118,6 +116,16 @@ fn lower(expr: &Expr, fields: &mut Vec<Field>) -> Result<Node> {
             _ => Node::Static(Static::Bool(false)),
         },
         Expr::Compare { op, lhs, rhs } => match (&**lhs, &**rhs, op.flipped()) {
+            (operand, Expr::Static(Static::Nil), _) | (Expr::Static(Static::Nil), operand, _)
+                if matches!(op, CompareOp::Eq | CompareOp::Ne) && lhs != rhs =>
+            {
+                let exists = Node::Exists(lower(operand, fields)?.into());
+                if *op == CompareOp::Ne {
+                    exists
+                } else {
+                    Node::Not(exists.into())
+                }
+            }
             // A string literal can also match numbers and booleans.
             (_, Expr::Static(text @ Static::Str(_)), _) => {
                 Node::Match(Matcher::new(*op, text)?, lower(lhs, fields)?.into())
@@ -160,6 +168,7 @@ fn run(node: &Node, read: &mut dyn FnMut(usize) -> Result<Cell>) -> Result<Cell>
             }
             truth(*op == LogicOp::And)
         }
+        Node::Exists(inner) => truth(run(inner, read)?.items().iter().any(|item| *item != Static::Nil)),
         Node::Match(matcher, inner) => truth(run(inner, read)?.satisfies(matcher)),
         Node::Compare(op, lhs, rhs) => truth(compare(*op, &run(lhs, read)?, &run(rhs, read)?)),
         Node::Arith(op, lhs, rhs) => {

@@ -157,7 +157,7 @@ pub(crate) fn find(
 ) -> Result<Finds> {
     let (chunk, budget) = (ctx.chunk, ctx.budget);
     let mut finds = Finds::default();
-    if ctx.rows == 0 {
+    if ctx.rows == 0 || (search.needs_running() && !ctx.unfinished()?.iter().any(|(_, is_running)| *is_running)) {
         return Ok(finds);
     }
     let run = Run::new(ctx, &search.plan);

@@ -48,6 +48,13 @@ impl Tree {
         Tree::numbered(parent, (0..n as u32).collect(), below, is_root)
     }
 
+    /// A tree from [`Tree::from_preorder`], with its roots and orphans in the order of `tops`.
+    pub(crate) fn with_tops_in_order(self, tops: impl Iterator<Item = u32>) -> Tree {
+        let order = Vec::from_iter(tops.flat_map(|top| top..=top + self.below[top as usize]));
+        let below = order.iter().map(|at| self.below[*at as usize]).collect();
+        Tree::numbered(self.parent, order, below, self.is_root)
+    }
+
     /// The tree of spans in any order, whose [`Node::row`] is their position. `kind` is only called where an id occurs
     /// twice.
     pub(crate) fn build(mut nodes: Vec<Node>, kind: impl Fn(&Node) -> u8) -> Tree {

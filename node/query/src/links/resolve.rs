@@ -4,7 +4,7 @@
 //! the window through the blocks' filters, and further away through the trace-id indexes. If the linking side has too many
 //! links and the linked side few spans, only the links to those spans are collected.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use model::TraceId;
@@ -45,9 +45,14 @@ impl Default for Bounds {
 #[derive(Clone, Debug, Default)]
 pub struct Resolved {
     pub links: Links,
+    /// For a search: the traces outside the window to which a link leads from inside, ascending. They have to be looked up.
+    pub outside: Vec<TraceId>,
     /// The bounds that were met, for the answer.
     pub notes: Vec<String>,
 }
+
+/// One end of a followed link: the start of the linking span, or the end of the linked span.
+type End = (SpanRef, u64);
 
 /// A linked span that was found.
 struct Target {
@@ -90,6 +95,7 @@ where
     if query.fields().iter().any(is_wait) {
         resolver.waits(&waiting_spans(query), linking).await?;
     }
+    let mut outside = BTreeSet::new();
     for expr in query.spansets() {
         let SpansetExpr::Op {
             op: SpansetOp::Link(direction, is_union),
@@ -101,15 +107,62 @@ where
         };
         let is_to = *direction == LinkDirection::To;
         let (sources, targets) = if is_to { (lhs, rhs) } else { (rhs, lhs) };
-        let pairs = resolver.pairs(sources, targets, linking).await?.into_iter();
-        let returned = pairs.flat_map(|(source, target)| {
-            let sides = [(source, !is_to), (target, is_to)].into_iter();
-            sides.filter_map(|(span, is_right)| (is_right || *is_union).then_some(span))
-        });
+        let pairs = resolver.pairs(sources, targets, linking, is_to).await?.into_iter();
+        let pairs =
+            Vec::from_iter(pairs.map(|(source, target)| if is_to { (source, target) } else { (target, source) }));
+        let is_inside = |(_, time): &End| (window.start_unix_nanos..=window.end_unix_nanos).contains(time);
+        let is_reached = |end: &End| is_inside(end) || outside.contains(&end.0.0);
+        let leaving = pairs
+            .iter()
+            .filter(|(left, right)| !is_metrics && is_reached(left) && !is_inside(right));
+        let leaving = Vec::from_iter(leaving.map(|(_, ((trace, _), _))| *trace));
+        outside.extend(leaving);
+        let returned = pairs
+            .iter()
+            .flat_map(|(left, right)| [Some(right.0), is_union.then_some(left.0)])
+            .flatten();
         let returned = Arc::new(returned.collect());
         resolver.resolved.links.returned.insert(expr.to_string(), returned);
     }
+    if outside.len() > bounds.lookups_max {
+        let (found, limit) = (outside.len(), bounds.lookups_max);
+        let note = format!(
+            "links lead to {found} traces outside the range, and only {limit} were looked up: extend the range"
+        );
+        resolver.resolved.notes.push(note);
+    }
+    resolver.resolved.outside = outside.into_iter().take(bounds.lookups_max).collect();
     Ok(resolver.resolved)
+}
+
+/// The end of each of `spans` that starts in `window` and has finished. `scan` is as for [`resolve`].
+///
+/// Errors: those of `scan`.
+pub async fn ends_of<E, F, S>(spans: Vec<SpanRef>, window: TimeRange, scan: F) -> Result<BTreeMap<SpanRef, u64>, E>
+where
+    E: From<Error>,
+    F: FnMut(Arc<MetricsPlan>) -> S,
+    S: Future<Output = Result<MetricsPartial, E>>,
+{
+    let mut resolver = Resolver {
+        scan,
+        bounds: Bounds::default(),
+        near: window,
+        is_sample: true,
+        resolved: Resolved::default(),
+    };
+    let collection = Collection {
+        among: Some(Arc::new(spans.into_iter().collect())),
+        ..Collection::default()
+    };
+    let found = resolver
+        .collect(&[&SpansetExpr::Filter(None)], window, collection)
+        .await?;
+    let finished = found
+        .into_iter()
+        .flat_map(Collected::into_entries)
+        .filter(|entry| entry.unix_nanos > 0);
+    Ok(finished.map(|entry| (entry.span, entry.unix_nanos)).collect())
 }
 
 /// Whether a pipeline is one filter, or `<<-` between two. The links of other spans than those it returns do not matter then.
@@ -245,13 +298,22 @@ where
         links.into_entries()
     }
 
-    /// Finds the spans that `links` point to, and which of them `side` selects.
-    async fn targets(&mut self, links: &[Entry], side: &SpansetExpr) -> Result<BTreeMap<SpanRef, Target>, E> {
+    /// Finds the spans that `links` point to, and which of them `side` selects. Unless they `may_be_far`, the window selects
+    /// them, and those far from it are looked up only if they are few.
+    async fn targets(
+        &mut self,
+        links: &[Entry],
+        side: &SpansetExpr,
+        may_be_far: bool,
+    ) -> Result<BTreeMap<SpanRef, Target>, E> {
         let (all, mut found) = (SpansetExpr::Filter(None), BTreeMap::new());
         let sides = if *side == all { &[side][..] } else { &[&all, side] };
         let mut wanted: SpanSet = links.iter().filter_map(|link| link.target).collect();
         for (window, is_lookup) in [(self.near, false), (TimeRange::ALWAYS, true)] {
             if let Some(first_left_out) = wanted.traces.get(self.bounds.lookups_max).filter(|_| is_lookup) {
+                if !may_be_far {
+                    break;
+                }
                 self.resolved.notes.push(format!(
                     "{} linked traces are not within an hour of the range, and only {} were looked up beyond it",
                     wanted.traces.len(),
@@ -289,7 +351,7 @@ where
     async fn waits(&mut self, of: &SpansetExpr, window: TimeRange) -> Result<(), E> {
         let links = self.links(of, window, None).await?;
         let links = self.kept(links);
-        let targets = self.targets(&links, &SpansetExpr::Filter(None)).await?;
+        let targets = self.targets(&links, &SpansetExpr::Filter(None), true).await?;
         let waits = Arc::make_mut(&mut self.resolved.links.waits);
         for link in links {
             let end = link.target.and_then(|target| targets.get(&target));
@@ -302,14 +364,18 @@ where
         Ok(())
     }
 
-    /// The links from a span of `sources` in `window` to a span of `targets`.
+    /// The links from a span of `sources` in `window` to a span of `targets`; see [`Resolver::targets`] for `may_be_far`.
     async fn pairs(
         &mut self,
         sources: &SpansetExpr,
         targets: &SpansetExpr,
         window: TimeRange,
-    ) -> Result<Vec<(SpanRef, SpanRef)>, E> {
-        let pair = |link: &Entry| Some((link.span, link.target?));
+        may_be_far: bool,
+    ) -> Result<Vec<(End, End)>, E> {
+        let pairs = |links: &[Entry], ends: BTreeMap<SpanRef, u64>| {
+            let pair = |link: &Entry| Some(((link.span, link.unix_nanos), (link.target?, *ends.get(&link.target?)?)));
+            links.iter().filter_map(pair).collect()
+        };
         let mut links = None;
         if one_trace(targets).is_none() {
             links = Some(self.links(sources, window, None).await?);
@@ -317,12 +383,15 @@ where
         if links.as_ref().is_none_or(Collected::is_cut) {
             let spans = self.collect(&[targets], self.near, Collection::default()).await?.pop();
             if let Some(spans) = spans.filter(|spans| !spans.is_cut()) {
-                let spans: SpanSet = spans.into_entries().into_iter().map(|entry| entry.span).collect();
-                if spans.spans.is_empty() {
+                let ends = spans.into_entries().into_iter();
+                let ends = BTreeMap::from_iter(ends.map(|entry| (entry.span, entry.unix_nanos)));
+                if ends.is_empty() {
                     return Ok(Vec::new());
                 }
-                let links = self.links(sources, window, Some(spans)).await?;
-                return Ok(self.kept(links).iter().filter_map(pair).collect());
+                let links = self
+                    .links(sources, window, Some(ends.keys().copied().collect()))
+                    .await?;
+                return Ok(pairs(&self.kept(links), ends));
             }
         }
         let links = match links {
@@ -330,8 +399,8 @@ where
             None => self.links(sources, window, None).await?,
         };
         let links = self.kept(links);
-        let found = self.targets(&links, targets).await?;
-        let is_selected = |(_, target): &(SpanRef, SpanRef)| found.get(target).is_some_and(|found| found.is_selected);
-        Ok(links.iter().filter_map(pair).filter(is_selected).collect())
+        let found = self.targets(&links, targets, may_be_far).await?.into_iter();
+        let selected = found.filter_map(|(span, target)| target.is_selected.then_some((span, target.end_unix_nanos)));
+        Ok(pairs(&links, selected.collect()))
     }
 }

@@ -1,17 +1,21 @@
 //! `compare()`: how often each value of each attribute occurs among selected spans and among the rest.
+//!
+//! An attribute holds at most [`limits::COMPARE_VALUES_MAX`] values. Beyond that, each chunk and each merge keeps the most
+//! frequent values of each side, so a count may lack the chunks in which its value was rare. Totals are always exact.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 
 use model::Scope;
-use model::column::{Rows, Values};
+use model::column::{ColumnView, Rows, Values, slice_at};
 
 use super::Intervals;
+use super::groups::encode_field;
 use super::partial::GroupKey;
 use super::weight::Weights;
-use crate::budget::BATCH;
-use crate::engine::context::{Context, Ints};
-use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
-use crate::engine::read::{Reader, intrinsic_column};
+use crate::engine::context::Context;
+use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::limits;
@@ -32,11 +36,11 @@ pub type Counts = BTreeMap<u32, u64>;
 /// Counts of one attribute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AttributeCounts {
-    /// By value (a key with one element), then by [`Side`]. Empty once `too_many` is set.
+    /// By value (a key with one element), then by [`Side`].
     pub values: BTreeMap<GroupKey, [Counts; 2]>,
     /// Over all values, by [`Side`].
     pub totals: [Counts; 2],
-    /// Whether the attribute has more than [`limits::COMPARE_VALUES_MAX`] values.
+    /// Whether rare values were dropped, because there are more than [`limits::COMPARE_VALUES_MAX`].
     pub too_many: bool,
 }
 
@@ -46,27 +50,46 @@ pub struct Comparison {
     pub attributes: BTreeMap<Field, AttributeCounts>,
 }
 
-impl AttributeCounts {
-    fn add(&mut self, value: Static, side: Side, index: u32, count: u64) {
-        *self.totals[side as usize].entry(index).or_default() += count;
-        if !self.too_many {
-            let counts = self.values.entry(GroupKey(vec![value.shown()])).or_default();
-            *counts[side as usize].entry(index).or_default() += count;
-            self.shrink();
+/// Which values to keep, given each one's count by side; `None` if all fit. Of equally frequent values the first stay.
+fn most_frequent(sums: &[[u64; 2]]) -> Option<Vec<bool>> {
+    const OF_SIDE: usize = limits::COMPARE_VALUES_MAX / 2;
+    sums.iter()
+        .filter(|sums| **sums != [0; 2])
+        .nth(limits::COMPARE_VALUES_MAX)?;
+    let mut is_kept = vec![false; sums.len()];
+    for side in 0..2 {
+        let present = sums.iter().enumerate().filter(|(_, sums)| sums[side] > 0);
+        let mut ranked = Vec::from_iter(present.map(|(at, sums)| (Reverse(sums[side]), at)));
+        if ranked.len() > OF_SIDE {
+            ranked.select_nth_unstable(OF_SIDE);
         }
+        ranked.iter().take(OF_SIDE).for_each(|(_, at)| is_kept[*at] = true);
     }
+    Some(is_kept)
+}
 
-    fn shrink(&mut self) {
-        if self.values.len() > limits::COMPARE_VALUES_MAX {
+impl AttributeCounts {
+    fn drop_rare_values(&mut self) {
+        if self.values.len() <= limits::COMPARE_VALUES_MAX {
+            return;
+        }
+        let sums = self
+            .values
+            .values()
+            .map(|sides| sides.each_ref().map(|counts| counts.values().sum()));
+        if let Some(is_kept) = most_frequent(&Vec::from_iter(sums)) {
+            let mut is_kept = is_kept.into_iter();
+            self.values.retain(|_, _| is_kept.next() == Some(true));
             self.too_many = true;
-            self.values.clear();
         }
     }
 }
 
-fn add_counts(mine: &mut Counts, theirs: Counts) {
-    for (index, count) in theirs {
-        *mine.entry(index).or_default() += count;
+pub(super) fn add_sides(mine: &mut [Counts; 2], theirs: &[Counts; 2]) {
+    for (mine, theirs) in mine.iter_mut().zip(theirs) {
+        for (index, count) in theirs {
+            *mine.entry(*index).or_default() += count;
+        }
     }
 }
 
@@ -74,22 +97,13 @@ impl Comparison {
     pub(crate) fn merge(&mut self, other: Comparison) {
         for (field, theirs) in other.attributes {
             let mine = self.attributes.entry(field).or_default();
-            for (mine, theirs) in mine.totals.iter_mut().zip(theirs.totals) {
-                add_counts(mine, theirs);
+            add_sides(&mut mine.totals, &theirs.totals);
+            mine.too_many |= theirs.too_many;
+            for (value, theirs) in theirs.values {
+                let known = mine.values.entry(value).and_modify(|mine| add_sides(mine, &theirs));
+                known.or_insert(theirs);
             }
-            if theirs.too_many {
-                mine.too_many = true;
-                mine.values.clear();
-            }
-            if !mine.too_many {
-                for (value, theirs) in theirs.values {
-                    let counts = mine.values.entry(value).or_default();
-                    for (mine, theirs) in counts.iter_mut().zip(theirs) {
-                        add_counts(mine, theirs);
-                    }
-                }
-                mine.shrink();
-            }
+            mine.drop_rare_values();
         }
     }
 
@@ -111,6 +125,14 @@ const COMPARED: [Intrinsic; 6] = [
     Intrinsic::RootService,
 ];
 
+/// Where the rows of a chunk are counted.
+struct Cells {
+    /// For each row: its interval, its side, and its weight, which is 0 if it is not counted.
+    by_row: Vec<(u32, Side, u64)>,
+    /// The interval of all counted rows, if they share one.
+    only_interval: Option<u32>,
+}
+
 /// Counts the attribute values of `rows`; the rows in `selected` are the selection, and the rest the baseline.
 pub(crate) fn compare_rows(
     ctx: &Context<'_>,
@@ -119,114 +141,169 @@ pub(crate) fn compare_rows(
     intervals: &Intervals,
     weights: &Weights<'_>,
 ) -> Result<Comparison> {
-    let mut comparison = Comparison::default();
-    let starts = ctx.starts()?;
-    for scope in [Scope::Span, Scope::Resource] {
-        for key in ctx.chunk.attribute_keys(scope)? {
-            // Not retained, or every column of the chunk would be in memory at once.
-            let columns: Physical<'_> = ctx
-                .chunk
-                .columns_once(&ColumnRef::Attribute(scope, key.clone()))?
-                .into();
-            let counts = count_columns(ctx, &columns, rows, selected, (&starts, intervals, weights))?;
-            if !counts.totals.iter().all(Counts::is_empty) {
-                comparison
-                    .attributes
-                    .insert(Field::attribute(Some(scope), &key), counts);
-            }
+    let (starts, mut by_row) = (ctx.starts()?, vec![(0, Side::Baseline, 0); ctx.rows]);
+    let (mut first, mut last) = (u32::MAX, 0);
+    for row in rows.iter() {
+        if let Some(index) = intervals.index(starts.get(row).cast_unsigned()) {
+            let side = if selected.contains(row) {
+                Side::Selection
+            } else {
+                Side::Baseline
+            };
+            by_row[row as usize] = (index, side, weights.of(row));
+            (first, last) = (first.min(index), last.max(index));
         }
     }
-    for which in COMPARED {
-        let field = Field::intrinsic(which);
-        let reader = Reader::new(ctx, &field, None)?;
-        let mut counts = AttributeCounts::default();
-        let mut by_value: BTreeMap<(GroupKey, Side, u32), u64> = BTreeMap::new();
-        let is_computed = intrinsic_column(which).is_none();
-        for (i, row) in rows.iter().enumerate() {
-            if i % BATCH == 0 {
-                ctx.budget.check()?;
-            }
-            let Some(index) = intervals.index(starts.get(row).cast_unsigned()) else {
-                continue;
-            };
-            let value = reader.read(ctx, row)?.value;
-            if value == Static::str("") && (is_computed || which == Intrinsic::StatusMessage) {
-                continue;
-            }
-            *by_value
-                .entry((GroupKey(vec![value]), side(selected, row), index))
-                .or_default() += weights.of(row);
-        }
-        for ((GroupKey(mut value), side, index), count) in by_value {
-            counts.add(value.pop().unwrap_or(Static::Nil), side, index, count);
-        }
+    let cells = Cells {
+        by_row,
+        only_interval: (first == last).then_some(first),
+    };
+    let mut comparison = Comparison::default();
+    let mut add = |field: Field, mut counts: AttributeCounts| {
+        counts.drop_rare_values();
         if !counts.totals.iter().all(Counts::is_empty) {
             comparison.attributes.insert(field, counts);
         }
+    };
+    for scope in [Scope::Span, Scope::Resource] {
+        for key in ctx.chunk.attribute_keys(scope)? {
+            let mut counts = AttributeCounts::default();
+            // Not retained, or every column of the chunk would be in memory at once.
+            for column in ctx.chunk.columns_once(&ColumnRef::Attribute(scope, key.clone()))? {
+                ctx.budget.check()?;
+                cells.count_column(column.view(), &mut counts);
+            }
+            add(Field::attribute(Some(scope), &key), counts);
+        }
+    }
+    for which in COMPARED {
+        let (field, mut counts) = (Field::intrinsic(which), AttributeCounts::default());
+        let encoded = encode_field(ctx, &field, rows)?;
+        let value_of = |code: usize| match &encoded.values[code] {
+            Static::Str(text) if text.is_empty() && which != Intrinsic::Name => Static::Nil,
+            value => value.clone(),
+        };
+        let coded = cells.counted(Rows::All, encoded.codes.iter().map(|code| *code as usize));
+        cells.count(coded, encoded.values.len(), true, value_of, &mut counts);
+        add(field, counts);
     }
     Ok(comparison)
 }
 
-fn side(selected: &RowSet, row: u32) -> Side {
-    if selected.contains(row) {
-        Side::Selection
-    } else {
-        Side::Baseline
+impl Cells {
+    /// The values of a column that are counted, each with its row.
+    fn counted<T>(
+        &self,
+        rows: Rows<'_>,
+        values: impl Iterator<Item = T> + Clone,
+    ) -> impl Iterator<Item = (usize, T)> + Clone {
+        values.enumerate().filter_map(move |(at, value)| {
+            let row = match rows {
+                Rows::All => at,
+                Rows::Sparse(rows) => *rows.get(at)? as usize,
+            };
+            (self.by_row.get(row)?.2 > 0).then_some((row, value))
+        })
     }
-}
 
-/// Counts values in place; dictionary columns are counted by id first.
-fn count_columns(
-    ctx: &Context<'_>,
-    columns: &Physical<'_>,
-    rows: &RowSet,
-    selected: &RowSet,
-    (starts, intervals, weights): (&Ints<'_>, &Intervals, &Weights<'_>),
-) -> Result<AttributeCounts> {
-    let mut counts = AttributeCounts::default();
-    for column in columns.iter() {
-        let view = column.view();
-        let mut by_id: HashMap<(u32, Side, u32), u64> = HashMap::new();
-        for at in 0..view.values.len() {
-            if at % BATCH == 0 {
-                ctx.budget.check()?;
+    fn count_column(&self, view: ColumnView<'_>, counts: &mut AttributeCounts) {
+        match view.values {
+            Values::Dict { ids, dict } => {
+                let coded = self.counted(view.rows, ids.iter().map(|id| *id as usize));
+                let value_of = |id| dict_value(&dict, id, LogicalType::Plain);
+                let is_text = matches!(dict, model::column::DictView::Bytes { .. });
+                self.count(
+                    coded.filter(|(_, id)| *id < dict.len()),
+                    dict.len(),
+                    !is_text,
+                    value_of,
+                    counts,
+                );
             }
-            let row = match view.rows {
-                Rows::All => at as u32,
-                Rows::Sparse(rows) => rows[at],
-            };
-            if row as usize >= ctx.rows || !rows.contains(row) {
-                continue;
+            Values::Int(values) => self.count_by(view, |at| values[at], counts),
+            Values::Double(values) => self.count_by(view, |at| values[at].to_bits(), counts),
+            Values::Bool(values) => self.count_by(view, |at| values[at], counts),
+            Values::Bytes { offsets, bytes } | Values::Raw { offsets, bytes } => {
+                self.count_by(view, |at| slice_at(offsets, bytes, at), counts);
             }
-            let Some(index) = intervals.index(starts.get(row).cast_unsigned()) else {
-                continue;
-            };
-            let side = side(selected, row);
-            match view.values {
-                Values::Dict { ids, .. } => *by_id.entry((ids[at], side, index)).or_default() += weights.of(row),
-                values => {
-                    let value = value_at(&values, at, LogicalType::Plain);
-                    add_value(&mut counts, value, side, index, weights.of(row));
+            Values::Fixed8(_) | Values::Fixed16(_) => self.count_by(view, |at| at, counts),
+        }
+    }
+
+    /// Counts a column without a dictionary, whose values are equal where their `key`s are.
+    fn count_by<K: Hash + Eq>(&self, view: ColumnView<'_>, key: impl Fn(usize) -> K, counts: &mut AttributeCounts) {
+        let (mut codes, mut first_positions) = (HashMap::new(), Vec::new());
+        let coded = self.counted(view.rows, 0..view.values.len()).map(|(row, at)| {
+            let code = codes.entry(key(at)).or_insert_with(|| {
+                first_positions.push(at);
+                first_positions.len() - 1
+            });
+            (row, *code)
+        });
+        let coded = Vec::from_iter(coded);
+        let value_of = |code: usize| value_at(&view.values, first_positions[code], LogicalType::Plain);
+        let is_raw = matches!(view.values, Values::Raw { .. });
+        self.count(coded.iter().copied(), first_positions.len(), is_raw, value_of, counts);
+    }
+
+    /// Counts rows by a code below `codes`, and decodes only the codes that are kept. With `may_be_lists`, a code may stand for
+    /// no value or for several, so all that occur are decoded.
+    fn count(
+        &self,
+        coded: impl Iterator<Item = (usize, usize)> + Clone,
+        codes: usize,
+        may_be_lists: bool,
+        value_of: impl Fn(usize) -> Static,
+        counts: &mut AttributeCounts,
+    ) {
+        let mut sums = vec![[0; 2]; codes];
+        for (row, code) in coded.clone() {
+            let (_, side, weight) = self.by_row[row];
+            sums[code][side as usize] += weight;
+        }
+        let is_kept = most_frequent(&sums).filter(|_| !may_be_lists);
+        counts.too_many |= is_kept.is_some();
+        // The code `codes` stands for all that are dropped.
+        let kept = |code: usize| match &is_kept {
+            Some(is_kept) if !is_kept[code] => codes,
+            _ => code,
+        };
+        let mut by_code: BTreeMap<usize, [Counts; 2]> = BTreeMap::new();
+        let mut add = |code: usize, side: usize, index: u32, count: u64| {
+            *by_code.entry(code).or_default()[side].entry(index).or_default() += count;
+        };
+        match self.only_interval {
+            Some(index) => {
+                let mut dropped = [0; 2];
+                for (code, side) in (0..codes).flat_map(|code| [(code, 0), (code, 1)]) {
+                    match sums[code][side] {
+                        0 => {}
+                        sum if kept(code) == codes => dropped[side] += sum,
+                        sum => add(code, side, index, sum),
+                    }
                 }
+                (0..2)
+                    .filter(|side| dropped[*side] > 0)
+                    .for_each(|side| add(codes, side, index, dropped[side]));
+            }
+            None => coded.for_each(|(row, code)| {
+                let (index, side, weight) = self.by_row[row];
+                add(kept(code), side as usize, index, weight);
+            }),
+        }
+        for (code, sides) in by_code {
+            if code == codes {
+                add_sides(&mut counts.totals, &sides);
+                continue;
+            }
+            // Every element of a list counts.
+            for value in value_of(code).items() {
+                add_sides(&mut counts.totals, &sides);
+                add_sides(
+                    counts.values.entry(GroupKey(vec![value.clone().shown()])).or_default(),
+                    &sides,
+                );
             }
         }
-        if let Values::Dict { dict, .. } = view.values {
-            for ((id, side, index), count) in by_id {
-                let value = dict_value(&dict, id as usize, LogicalType::Plain);
-                add_value(&mut counts, value, side, index, count);
-            }
-        }
-    }
-    Ok(counts)
-}
-
-/// Every element of a list counts.
-fn add_value(counts: &mut AttributeCounts, value: Static, side: Side, index: u32, count: u64) {
-    match value {
-        Static::Nil => {}
-        Static::List(items) => items
-            .iter()
-            .for_each(|item| counts.add(item.clone(), side, index, count)),
-        value => counts.add(value, side, index, count),
     }
 }

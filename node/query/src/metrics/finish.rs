@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::TraceId;
 use model::weight::ONE;
 
-use super::attributes::{Counts, Side};
-use super::partial::{Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, MetricsPartial, Timeline, seconds};
+use super::attributes::{Counts, Side, add_sides};
+use super::partial::{
+    Bucket, Exemplar, GroupKey, LegPartial, Log2Bucket, Measured, MetricsPartial, Timeline, merge_spellings, seconds,
+};
+use super::present::Present;
 use super::{Intervals, Leg, MetricsPlan};
 use crate::ast::{ArithOp, Function, MetricsExpr, SecondStage};
 use crate::budget::Budget;
@@ -26,7 +29,7 @@ pub struct SeriesSet {
 pub struct Series {
     /// Name and value, in the order of `by(...)`.
     pub labels: Vec<(String, Static)>,
-    /// Timestamp and value, ascending; never NaN, never empty.
+    /// Timestamp and value, ascending; never NaN. Only the marker of `compare()` has none.
     pub samples: Vec<(u64, f64)>,
     /// Ascending by time.
     pub exemplars: Vec<SeriesExemplar>,
@@ -89,10 +92,11 @@ impl MetricsPartial {
         let mut lines = evaluate(plan, &plan.expr, &mut legs, budget)?;
         lines.sort_by(|a, b| compare_labels(&a.labels, &b.labels));
         let shown = choose_exemplars(&lines, plan.exemplars);
+        let present = Present::of(plan, self);
         let series = lines
             .into_iter()
-            .map(|line| line.finish(&plan.intervals, &shown))
-            .filter(|series| !series.samples.is_empty())
+            .map(|line| line.finish(&plan.intervals, &present, &shown))
+            .filter(|series| !series.samples.is_empty() || series.labels.iter().any(|(name, _)| name == META_ERROR))
             .collect();
         Ok(SeriesSet {
             series,
@@ -120,7 +124,8 @@ fn choose_exemplars(lines: &[DenseSeries], limit: usize) -> BTreeSet<u64> {
 }
 
 impl DenseSeries {
-    fn finish(self, intervals: &Intervals, shown: &BTreeSet<u64>) -> Series {
+    fn finish(mut self, intervals: &Intervals, present: &Present, shown: &BTreeSet<u64>) -> Series {
+        self.values.truncate(present.samples);
         let mut exemplars: Vec<SeriesExemplar> = self
             .exemplars
             .iter()
@@ -137,7 +142,7 @@ impl DenseSeries {
         exemplars.sort_by_key(|exemplar| (exemplar.unix_nanos, exemplar.trace_id));
         let timed = self.values.iter().enumerate().filter(|(_, value)| !value.is_nan());
         let samples = timed
-            .map(|(i, value)| (intervals.timestamp_unix_nanos(i as u32), *value))
+            .map(|(i, value)| (present.timestamp_unix_nanos(intervals, i as u32), *value))
             .collect();
         Series {
             labels: self.labels,
@@ -234,7 +239,7 @@ fn join(op: ArithOp, left: Vec<DenseSeries>, right: Vec<DenseSeries>) -> Vec<Den
     let key = |line: &DenseSeries| -> BTreeMap<String, String> {
         let labels = line.labels.iter().filter(|(label, _)| label != NAME);
         labels
-            .map(|(label, value)| (label.clone(), value.to_string()))
+            .map(|(label, value)| (label.clone(), value.canonical().to_string()))
             .collect()
     };
     let by_labels: BTreeMap<_, &DenseSeries> = right.iter().map(|line| (key(line), line)).collect();
@@ -294,7 +299,17 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
     }
     let steps = plan.sliding_nanos.div_ceil(plan.intervals.step_nanos());
     let steps = steps.min(points as u64).max(1) as u32;
-    for (key, buckets) in &partial.groups {
+    let unfinished = plan.unfinished_step();
+    let mut groups = Vec::from_iter(merge_spellings(&partial.groups, |mine, theirs| {
+        mine.merge(theirs.clone())
+    }));
+    let no_labels = GroupKey(Vec::new());
+    let counts_spans = matches!(leg.first.function, Function::Rate | Function::CountOverTime);
+    if groups.is_empty() && leg.first.by.is_empty() && counts_spans {
+        groups.push((&no_labels, Default::default()));
+    }
+    for (key, buckets) in &groups {
+        let buckets: &Timeline = buckets;
         let windows = (steps > 1).then(|| buckets.sliding(steps, points as u32, budget));
         let windows = windows.transpose()?;
         let (buckets, held) = windows
@@ -317,7 +332,10 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
             Function::QuantileOverTime(_, quantiles) => {
                 for (i, q) in quantiles.iter().enumerate() {
                     let value = |bucket: &Bucket| quantile(bucket, *q).unwrap_or(0.0);
-                    let values = line(&value, 0.0);
+                    let mut values = line(&value, 0.0);
+                    if let Some(step) = unfinished.filter(|step| buckets.get(step.index).is_none()) {
+                        values[step.index as usize] = f64::NAN;
+                    }
                     let mut labels = labels.clone();
                     labels.push(("p".to_owned(), Static::Float(*q)));
                     // An exemplar is shown once, with the quantile it comes closest to.
@@ -353,9 +371,10 @@ fn leg_lines(plan: &MetricsPlan, leg: &Leg, partial: &LegPartial, budget: &Budge
                 let values = match function {
                     Function::Rate => {
                         let sums = line(&|bucket| bucket.count as f64 * scale / step_seconds, 0.0).into_iter();
-                        sums.zip(1u32..)
-                            .map(|(sum, had)| sum / f64::from(had.min(steps)))
-                            .collect()
+                        let rates = sums.zip(1u32..).map(|(sum, had)| sum / f64::from(had.min(steps)));
+                        let mut rates = Vec::from_iter(rates);
+                        unfinished.inspect(|step| step.complete_rate(&mut rates, steps));
+                        rates
                     }
                     Function::CountOverTime => line(&|bucket| bucket.count as f64 * scale, 0.0),
                     Function::MinOverTime(_) => line(&|bucket| of(bucket, |m| m.min), f64::NAN),
@@ -485,14 +504,19 @@ fn compare_lines(
     scale: f64,
     lines: &mut SeriesCollector<'_>,
 ) -> Result<()> {
-    let mut push = |kind: &str, more: Vec<(String, Static)>, counts: &Counts| {
-        let mut labels = vec![(META_TYPE.to_owned(), Static::str(kind))];
-        labels.extend(more);
+    let mut push = |(meta, kind): (&str, &str), value: (String, Static), counts: &Counts| {
+        let labels = vec![(meta.to_owned(), Static::str(kind)), value];
         let samples = counts.iter().map(|(index, count)| (*index, *count as f64 * scale));
         lines.push(labels, fill(points, f64::NAN, samples), Vec::new())
     };
     for (field, counts) in &partial.comparison.attributes {
         let label = field.to_string();
+        let nil = (label.clone(), Static::str("nil"));
+        // Without a side and samples, or Drilldown draws the marker as a value.
+        if counts.too_many {
+            push((META_ERROR, TOO_MANY), nil.clone(), &Counts::new())?;
+        }
+        let merged = Vec::from_iter(merge_spellings(&counts.values, add_sides));
         for (side, kind, total) in [
             (Side::Baseline, "baseline", "baseline_total"),
             (Side::Selection, "selection", "selection_total"),
@@ -501,25 +525,14 @@ fn compare_lines(
             if totals.is_empty() {
                 continue;
             }
-            let nil = (label.clone(), Static::str("nil"));
-            push(total, vec![nil.clone()], totals)?;
-            if counts.too_many {
-                let error = (META_ERROR.to_owned(), Static::str(TOO_MANY));
-                push(kind, vec![error, nil], totals)?;
-                continue;
-            }
-            let sum = |counts: &Counts| counts.values().sum::<u64>();
-            let mut values: Vec<(&GroupKey, &Counts)> = counts
-                .values
-                .iter()
-                .map(|(value, sides)| (value, &sides[side as usize]))
-                .collect();
+            push((META_TYPE, total), nil.clone(), totals)?;
+            let mut values = Vec::from_iter(merged.iter().map(|(value, sides)| (value, &sides[side as usize])));
             values.retain(|(_, counts)| !counts.is_empty());
             // Stable: equally frequent values stay in their own order.
-            values.sort_by_key(|(_, counts)| std::cmp::Reverse(sum(counts)));
+            values.sort_by_cached_key(|(_, counts)| std::cmp::Reverse(counts.values().sum::<u64>()));
             for (value, counts) in values.into_iter().take(top) {
                 let value = value.0.first().cloned().unwrap_or(Static::Nil);
-                push(kind, vec![(label.clone(), value)], counts)?;
+                push((META_TYPE, kind), (label.clone(), value), counts)?;
             }
         }
     }

@@ -13,7 +13,7 @@ use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::engine::read::{Group, Reader};
 use crate::error::Result;
-use crate::field::Field;
+use crate::field::{Field, Intrinsic};
 use crate::rowset::RowSet;
 use crate::value::Static;
 
@@ -119,12 +119,12 @@ impl Pairs {
 
 /// A dictionary-encoded field: each row's code, and the value of each code. Code 0 is nil.
 pub(super) struct EncodedField {
-    codes: Vec<u32>,
-    values: Vec<Static>,
+    pub(super) codes: Vec<u32>,
+    pub(super) values: Vec<Static>,
 }
 
 /// Dictionary-encodes the values of a field.
-fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
+pub(super) fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
     let reader = Reader::new(ctx, field, None)?;
     let mut encoder = Encoder {
         texts: HashMap::new(),
@@ -160,11 +160,23 @@ fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<E
         return Ok(encoded);
     }
     let mut codes = vec![NIL; ctx.rows];
+    let traces = match reader {
+        Reader::Computed(Intrinsic::RootName | Intrinsic::RootService) => Some(ctx.traces()?),
+        _ => None,
+    };
+    let mut by_trace = vec![UNSEEN; traces.map_or(0, |traces| traces.ids.len())];
     for (i, row) in rows.iter().enumerate() {
         if i % BATCH == 0 {
             ctx.budget.check()?;
         }
-        codes[row as usize] = encoder.code(reader.read(ctx, row)?.value);
+        let mut of_row = UNSEEN;
+        let code = traces.map_or(&mut of_row, |traces| {
+            &mut by_trace[traces.ordinals[row as usize] as usize]
+        });
+        if *code == UNSEEN {
+            *code = encoder.code(reader.read(ctx, row)?.value);
+        }
+        codes[row as usize] = *code;
     }
     Ok(Arc::new(EncodedField {
         codes,

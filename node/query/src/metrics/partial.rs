@@ -1,5 +1,6 @@
 //! Partial aggregates of series. Merging gives the same result in any order and for any partition of the spans.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -19,6 +20,20 @@ use crate::value::Static;
 pub struct GroupKey(pub Vec<Static>);
 
 impl Eq for GroupKey {}
+
+/// Merges the groups whose keys are equal by [`Static::canonical`]. Each keeps the first of its keys.
+pub(super) fn merge_spellings<T: Clone>(
+    groups: &BTreeMap<GroupKey, T>,
+    merge: impl Fn(&mut T, &T),
+) -> impl Iterator<Item = (&GroupKey, Cow<'_, T>)> {
+    let mut merged: BTreeMap<GroupKey, (&GroupKey, Cow<'_, T>)> = BTreeMap::new();
+    for (key, group) in groups {
+        let known = merged.entry(GroupKey(key.0.iter().map(Static::canonical).collect()));
+        let known = known.and_modify(|(_, known)| merge(known.to_mut(), group));
+        known.or_insert((key, Cow::Borrowed(group)));
+    }
+    merged.into_values()
+}
 
 impl PartialOrd for GroupKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
@@ -253,7 +268,7 @@ impl Timeline {
         Ok((Timeline(windows), held))
     }
 
-    fn merge(&mut self, other: Timeline) {
+    pub(super) fn merge(&mut self, other: Timeline) {
         let is_same = self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|((a, _), (b, _))| a == b);
         if is_same {
             let both = self.0.iter_mut().zip(other.0);

@@ -6,6 +6,7 @@
 //! Out of scope: reading summaries and caching their sums (`search::summary`).
 
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::Scope;
@@ -22,9 +23,10 @@ use crate::engine::context::Context;
 use crate::engine::filter::filter;
 use crate::error::Result;
 use crate::field::{Field, Intrinsic};
-use crate::predicate::Predicate;
+use crate::predicate::{Predicate, and};
 use crate::rowset::RowSet;
 use crate::source::Chunk;
+use crate::view::View;
 
 impl Intervals {
     /// Whether this is the single interval of an instant query.
@@ -68,10 +70,24 @@ impl MetricsPlan {
         if self.sampling.is_some() || self.links.is_some() || self.counts_running || self.collection.is_some() {
             return None;
         }
-        self.legs
-            .iter()
-            .map(|leg| SummaryPipeline::of(leg, self.extrapolates))
-            .collect()
+        let of = |leg| match &self.view {
+            Some(view) => SummaryPipeline::of(leg, self.extrapolates)?.within(view),
+            None => SummaryPipeline::of(leg, self.extrapolates),
+        };
+        self.legs.iter().map(of).collect()
+    }
+
+    /// The plan whose summary pipelines count only the spans of a view. If summaries cannot tell those from others, a long range
+    /// that they would have answered may be estimated.
+    #[must_use]
+    pub fn within(&self, view: &Arc<View>) -> MetricsPlan {
+        let mut plan = MetricsPlan {
+            view: Some(Arc::clone(view)),
+            ..self.clone()
+        };
+        let lacks_summaries = self.summary_pipelines().is_some() && plan.summary_pipelines().is_none();
+        plan.may_estimate |= lacks_summaries && self.is_long_range && !self.has_sample_hint;
+        plan
     }
 
     /// The length of the shortest cells that have the query's fields: an hour for span names.
@@ -183,6 +199,15 @@ impl SummaryPipeline {
             needs_roots: filter.needs_roots(),
             needs_totals,
             needs_weights,
+        })
+    }
+
+    fn within(self, view: &View) -> Option<Self> {
+        Some(Self {
+            filter: and(vec![self.filter, view.services()?]),
+            cache_key: format!("{} {}", self.cache_key, view.cache_key()),
+            needs_services: true,
+            ..self
         })
     }
 

@@ -391,7 +391,7 @@ fn the_exemplars_hint_overrides_the_request() {
 }
 
 #[test]
-fn attributes_of_too_many_values_are_not_compared() {
+fn of_too_many_values_the_most_frequent_of_each_side_are_compared() {
     let query = query::parse("{ } | compare({ status = error }, 1)").unwrap();
     let request = MetricsRequest {
         intervals: Intervals::range(1000, 2000, 1000).unwrap(),
@@ -418,16 +418,71 @@ fn attributes_of_too_many_values_are_not_compared() {
             format!("{{__meta_type=baseline_total, span.n=nil}} 1000:{most}"),
         ]
     );
-    let too_many = [
-        format!(
-            "{{__meta_type=baseline, __meta_error=__too_many_values__, span.n=nil}} 1000:{}",
-            most + 1
-        ),
-        format!("{{__meta_type=baseline_total, span.n=nil}} 1000:{}", most + 1),
+    let failed = read_spans("9.1 1000+1 a status=error span.n=7777");
+    let expected = [
+        "{__meta_error=__too_many_values__, span.n=nil}".to_owned(),
+        "{__meta_type=baseline, span.n=400} 1000:2".to_owned(),
+        format!("{{__meta_type=baseline_total, span.n=nil}} 1000:{}", 3 * most + 1),
+        "{__meta_type=selection, span.n=7777} 1000:1".to_owned(),
+        "{__meta_type=selection_total, span.n=nil} 1000:1".to_owned(),
     ];
-    assert_eq!(compared(&[of(0..most + 1)]), too_many);
-    // The result is the same when the values are spread over several chunks.
-    assert_eq!(compared(&[of(0..most), of(most..most + 1)]), too_many);
+    let again = read_spans("8.1 1000+1 a span.n=400");
+    assert_eq!(
+        compared(&[[of(0..3 * most), failed.clone(), again.clone()].concat()]),
+        expected
+    );
+    assert_eq!(compared(&[failed, of(0..3 * most), again]), expected);
+}
+
+#[test]
+fn a_chunk_keeps_a_bounded_number_of_values_and_exact_totals() {
+    let query = query::parse("{ } | compare({ status = error })").unwrap();
+    let spans = (0..10_000).map(|n| format!("{}.{} 1000+1 a span.id=c{}", 1 + n / 200, 1 + n % 200, n.max(49)));
+    let chunk = MemoryChunk::arrival(read_spans(&Vec::from_iter(spans).join("\n")));
+    for intervals in [Intervals::instant(1, 2000), Intervals::range(1, 2000, 500)] {
+        let (intervals, exemplars) = (intervals.unwrap(), 0);
+        let plan = MetricsPlan::new(&query, MetricsRequest { intervals, exemplars }).unwrap();
+        let partial = metrics_chunk(&plan, &chunk, None, &Budget::default()).unwrap().partial;
+        let mut attributes = partial.legs[0].comparison.attributes.values();
+        assert!(attributes.all(|counts| counts.values.len() <= limits::COMPARE_VALUES_MAX));
+        let all = describe(&partial.finish(&plan, &Budget::default()).unwrap().series);
+        let count = |labels: &str| all.lines().find(|line| line.contains(labels))?.rsplit(':').next();
+        assert_eq!(
+            [count("baseline, span.id=c49}"), count("total, span.id=nil}")],
+            [Some("50"), Some("10000")]
+        );
+    }
+}
+
+#[test]
+fn the_step_under_way_ends_now_and_is_no_drop() {
+    const MILLI: u64 = 1_000_000;
+    let spans = (1..=25).map(|at| format!("{at}.1 {}+1 a", at * MILLI));
+    let chunk = MemoryChunk::arrival(read_spans(&Vec::from_iter(spans).join("\n")));
+    let samples = |function: &str, prepare: fn(MetricsPlan) -> MetricsPlan| {
+        let (intervals, exemplars) = (Intervals::range(10 * MILLI, 60 * MILLI, 10 * MILLI).unwrap(), 0);
+        let query = query::parse(&format!("{{ }} | {function}")).unwrap();
+        let plan = prepare(
+            MetricsPlan::new(&query, MetricsRequest { intervals, exemplars })
+                .unwrap()
+                .at(25 * MILLI),
+        );
+        let partial = metrics_chunk(&plan, &chunk, None, &Budget::default()).unwrap().partial;
+        let series = partial.finish(&plan, &Budget::default()).unwrap().series;
+        Vec::from_iter(series[0].samples.iter().map(|(at, value)| (at / MILLI, value.round())))
+    };
+    assert_eq!(
+        samples("rate()", MetricsPlan::drawn),
+        [(10, 1000.0), (20, 1000.0), (25, 1000.0)]
+    );
+    assert_eq!(
+        samples("count_over_time()", |plan| plan)[1..4],
+        [(20, 10.0), (30, 5.0), (40, 0.0)]
+    );
+    assert_eq!(
+        samples("count_over_time()", MetricsPlan::drawn),
+        [(10, 10.0), (20, 10.0)]
+    );
 }
 
 /// Copies spans into one more chunk each, as if they were sent twice and far enough apart to be stored twice.

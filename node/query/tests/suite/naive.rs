@@ -22,7 +22,7 @@ use query::value::{CompareOp, SpanKind, Static, Status};
 
 use self::mentioned::mentioned;
 use self::values::{arith, compare_with_text, fold, plain, regex_lite};
-pub(crate) use self::values::{list, spelled};
+pub(crate) use self::values::{grouped, list, spelled};
 use crate::spans::{Span, span_id, trace_id};
 
 const SERVER: i64 = 2;
@@ -189,13 +189,18 @@ impl Trace {
                         let mut groups: Vec<(Static, Set)> = Vec::new();
                         for at in &set.spans {
                             let value = list(self.value(expr, *at).0);
-                            match groups.iter_mut().find(|(known, _)| known.total_order(&value).is_eq()) {
-                                Some((_, group)) => group.spans.push(*at),
+                            let key = grouped(&value);
+                            match groups.iter_mut().find(|(known, _)| known.total_order(&key).is_eq()) {
+                                Some((_, group)) => {
+                                    group.spans.push(*at);
+                                    let (_, shown) = group.attributes.last_mut().unwrap();
+                                    *shown = std::cmp::min_by(shown.clone(), value, Static::total_order);
+                                }
                                 None => {
                                     let mut attributes = set.attributes.clone();
-                                    attributes.push((format!("by({expr})"), value.clone()));
+                                    attributes.push((format!("by({expr})"), value));
                                     groups.push((
-                                        value,
+                                        key,
                                         Set {
                                             spans: vec![*at],
                                             attributes,

@@ -11,6 +11,16 @@ pub(crate) fn spelled(value: &Static) -> Static {
     number.or(text.parse().map(Static::Bool).ok()).unwrap_or(value.clone())
 }
 
+/// The value by which `by()` groups: whole floats are integers, and so is text that is exactly how they are printed.
+pub(crate) fn grouped(value: &Static) -> Static {
+    match (value, spelled(value)) {
+        (Static::List(items), _) => Static::List(items.iter().map(grouped).collect()),
+        (Static::Str(text), spelled) if spelled.display() != **text => value.clone(),
+        (_, Static::Float(number)) if number.fract() == 0.0 && number.abs() < 1e15 => Static::Int(number as i64),
+        (_, spelled) => spelled,
+    }
+}
+
 /// Compares a number or boolean with a string literal, by parsing the literal.
 pub(super) fn compare_with_text(op: CompareOp, value: &Static, text: &str) -> bool {
     let parsed: Vec<Static> = match value {

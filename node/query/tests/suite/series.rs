@@ -19,6 +19,9 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
     };
     let mut groups: BTreeMap<String, Vec<Vec<Static>>> = BTreeMap::new();
     let points = intervals.count() as usize;
+    if first.by.is_empty() && matches!(first.function, Function::Rate | Function::CountOverTime) {
+        groups.insert(String::new(), vec![vec![]; points]);
+    }
     for trace in naive::traces(spans) {
         let kept: BTreeSet<usize> = trace.run(pipeline).into_iter().flat_map(|set| set.spans).collect();
         for at in kept.into_iter().filter(|at| !trace.is_running[*at]) {
@@ -34,7 +37,7 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
                 .iter()
                 .filter_map(|field| match naive::list(trace.field(field, at).0) {
                     Static::Nil => None,
-                    value => Some(format!("{field}={value}")),
+                    value => Some(format!("{field}={}", naive::grouped(&value))),
                 })
                 .collect();
             let values = match &first.function {
@@ -112,7 +115,7 @@ pub(crate) fn compare(
             .labels
             .iter()
             .filter(|(k, v)| k != "__name__" && *v != Static::str("nil"))
-            .map(|(k, v)| format!("{k}={v}"))
+            .map(|(k, v)| format!("{k}={}", if k == "p" { v.clone() } else { naive::grouped(v) }))
             .collect();
         let mut key = labels.join(" ");
         if labels.len() == 1 && labels[0].starts_with("p=") {

@@ -198,6 +198,7 @@ impl Fixture {
             threads: 1,
             budget: Budget::default(),
             scanners: None,
+            view: None,
         };
         let (start, end) = (data::START_NANOS - 600 * SECOND, NOW);
         let stats;

@@ -20,7 +20,7 @@ use super::gather::{ColumnGather, RowRun, runs_of};
 use super::nested;
 
 /// `STATUS_CODE_ERROR`
-const ERROR: i64 = 2;
+pub(super) const ERROR: i64 = 2;
 
 /// A stored value, as far as folding has to know it.
 #[derive(Debug, Clone, Copy, PartialEq)]

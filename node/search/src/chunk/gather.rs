@@ -104,8 +104,12 @@ fn select_rows(column: &ColumnView<'_>, runs: &[RowRun]) -> (Vec<u32>, Vec<u32>)
             }
         }
         Rows::Sparse(listed) => {
-            let mut from = 0;
+            let (mut from, mut end) = (0, 0);
             for run in runs {
+                // The runs of a view do not always ascend.
+                if run.rows.start < std::mem::replace(&mut end, run.rows.end) {
+                    from = 0;
+                }
                 from += listed[from..].partition_point(|row| *row < run.rows.start);
                 while let Some(row) = listed.get(from).filter(|row| **row < run.rows.end) {
                     at.push(from as u32);
@@ -188,20 +192,26 @@ impl ValuesBuilder {
                 else {
                     return;
                 };
-                remap_ids(ids, input, at, |id| {
+                // The texts of one dictionary are distinct, so they are indexed only when a second one is added.
+                let is_first = offsets.len() == 1;
+                let unindexed = known.len()..offsets.len() - 1;
+                known.extend(unindexed.map(|id| (slice_at(offsets, bytes, id).into(), id as u32)));
+                remap_ids(ids, (input, dict.len()), at, |id| {
                     let text = slice_at(starts, texts, id);
-                    if let Some(number) = known.get(text) {
-                        return *number;
+                    let number = offsets.len() as u32 - 1;
+                    if !is_first {
+                        if let Some(number) = known.get(text) {
+                            return *number;
+                        }
+                        known.insert(text.into(), number);
                     }
-                    let number = known.len() as u32;
-                    known.insert(text.into(), number);
                     push_text(offsets, bytes, text);
                     number
                 });
             }
             (Self::Owners { ids, values }, Values::Dict { ids: input, dict }) => {
                 let DictView::Values(owners) = dict else { return };
-                remap_ids(ids, input, at, |id| {
+                remap_ids(ids, (input, dict.len()), at, |id| {
                     values.push(owners.get(id).cloned().flatten());
                     values.len() as u32 - 1
                 });
@@ -249,11 +259,26 @@ impl ValuesBuilder {
 }
 
 /// Copies dictionary ids, remapping them with `number`, which is called once per distinct id.
-fn remap_ids(output: &mut Vec<u32>, input: &[u32], at: &[u32], mut number: impl FnMut(usize) -> u32) {
-    let mut numbers: HashMap<u32, u32> = HashMap::new();
-    output.extend(at.iter().map(|at| match input.get(*at as usize) {
-        Some(&NULL_ID) | None => NULL_ID,
-        Some(id) => *numbers.entry(*id).or_insert_with(|| number(*id as usize)),
+fn remap_ids(
+    output: &mut Vec<u32>,
+    (input, dict_len): (&[u32], usize),
+    at: &[u32],
+    mut number: impl FnMut(usize) -> u32,
+) {
+    // A table is quicker than a map, unless it is much longer than the input.
+    let mut table = vec![NULL_ID; if dict_len <= 16 * at.len() { dict_len } else { 0 }];
+    let mut map: HashMap<u32, u32> = HashMap::new();
+    output.extend(at.iter().map(|at| {
+        let Some(id) = input.get(*at as usize).filter(|id| **id != NULL_ID) else {
+            return NULL_ID;
+        };
+        let known = table
+            .get_mut(*id as usize)
+            .unwrap_or_else(|| map.entry(*id).or_insert(NULL_ID));
+        if *known == NULL_ID {
+            *known = number(*id as usize);
+        }
+        *known
     }));
 }
 

@@ -45,7 +45,7 @@ use crate::stats::ScanStats;
 
 /// If a query reads at most one in this many rows of a column, only those rows are decoded. Otherwise the whole column
 /// is decoded and cached.
-const FEW_ROWS: usize = 16;
+pub(super) const FEW_ROWS: usize = 16;
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
 const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];

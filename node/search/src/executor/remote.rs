@@ -220,6 +220,7 @@ impl<W: ScanOperator> Shared<W> {
         let remote_scan = RemoteScanRequest {
             tenant: self.snapshot.tenant.clone(),
             plan: remote_query.plan,
+            view: self.context.view.clone(),
             series_max: limits.series_max,
             bytes_max: limits.bytes_max.saturating_sub(budget.bytes_spent()),
             floor: remote_query.floor,

@@ -4,6 +4,9 @@
 //! the tenants' own top-N lists decide which traces are on the page. Parts that are not in their tenant's list are then
 //! looked up by trace id: at most `limit` lookups per tenant.
 //!
+//! Traces that the window does not reach, at the end of a link or with a span that is still running, are looked up by id and
+//! ranked with the others ([`RankedPage::add_whole`]).
+//!
 //! Invariants: a trace has the matching spans of every tenant, and appears on exactly one page. A page omits traces that an
 //! earlier page has returned, so it can be short, or empty, and still have a successor.
 
@@ -12,7 +15,7 @@ use std::sync::Arc;
 
 use model::TraceId;
 use query::SearchPlan;
-use query::answer::{Place, TopTraces, TraceMatch};
+use query::answer::{Order, Place, TopTraces, TraceMatch};
 
 use super::{SearchAnswer, SearchObserver, search};
 use crate::context::QueryContext;
@@ -37,6 +40,8 @@ pub struct RankedPage {
     plan: Arc<SearchPlan>,
     /// The matches of each tenant.
     lists: Vec<Vec<TraceMatch>>,
+    /// For each tenant: traces that were evaluated whole, whatever their times; `None` if they do not match.
+    whole: Vec<BTreeMap<TraceId, Option<TraceMatch>>>,
     on_page: BTreeSet<TraceId>,
     next: Option<Place>,
     stats: ScanStats,
@@ -52,29 +57,72 @@ impl RankedPage {
         context: &QueryContext,
         observer: Option<SearchObserver>,
     ) -> Result<Self> {
-        let (limit, order) = (plan.request().limit, plan.order());
         // A preview of one tenant's results could be displaced by the next tenant's.
         let observer = observer.filter(|_| snapshots.len() == 1);
-        let mut stats = ScanStats::default();
-        let mut lists = Vec::with_capacity(snapshots.len());
-        let mut best: BTreeMap<TraceId, Place> = BTreeMap::new();
+        let mut page = Self {
+            plan: Arc::clone(plan),
+            lists: Vec::with_capacity(snapshots.len()),
+            whole: vec![BTreeMap::new(); snapshots.len()],
+            on_page: BTreeSet::new(),
+            next: None,
+            stats: ScanStats::default(),
+        };
         for snapshot in snapshots {
             let found = search(snapshot, plan, context, observer.clone()).await?;
-            for place in found.traces.iter().map(|trace| order.place(trace)) {
-                let known = best.entry(place.trace_id()).or_insert(place);
-                *known = place.min(*known);
-            }
-            stats.add(found.stats);
-            lists.push(found.traces);
+            page.stats.add(found.stats);
+            page.lists.push(found.traces);
+        }
+        page.rank();
+        Ok(page)
+    }
+
+    fn rank(&mut self) {
+        let (limit, order) = (self.plan.request().limit, self.plan.order());
+        let mut best: BTreeMap<TraceId, Place> = BTreeMap::new();
+        let whole = self.whole.iter().flat_map(BTreeMap::values).flatten();
+        for place in self.lists.iter().flatten().chain(whole).map(|trace| order.place(trace)) {
+            let known = best.entry(place.trace_id()).or_insert(place);
+            *known = place.min(*known);
         }
         let ranked: BTreeSet<Place> = best.into_values().collect();
-        Ok(Self {
-            plan: Arc::clone(plan),
-            lists,
-            on_page: ranked.iter().take(limit).map(Place::trace_id).collect(),
-            next: ranked.iter().nth(limit - 1).copied(),
-            stats,
-        })
+        self.on_page = ranked.iter().take(limit).map(Place::trace_id).collect();
+        self.next = ranked.iter().nth(limit - 1).copied();
+    }
+
+    /// Whether a trace that began before the window can still get onto the page.
+    pub fn has_room_for_earlier(&self) -> bool {
+        let start = self.plan.request().window.start_unix_nanos;
+        match self.plan.only_trace() {
+            Some(_) => self.on_page.is_empty(),
+            None => {
+                self.plan.order() == Order::Slowest || self.next.is_none_or(|last| last.start_unix_nanos() <= start)
+            }
+        }
+    }
+
+    /// The tenant's traces on the page that matched by an addition whose span was not seen: it may have begun hours earlier.
+    pub fn unattached(&self, tenant: usize) -> impl Iterator<Item = TraceId> {
+        let is_unattached = |trace: &&TraceMatch| {
+            let mut spans = trace.spansets.iter().flat_map(|set| &set.spans);
+            self.on_page.contains(&trace.trace_id) && spans.any(|span| span.name.is_empty())
+        };
+        self.lists[tenant]
+            .iter()
+            .filter(is_unattached)
+            .map(|trace| trace.trace_id)
+    }
+
+    /// Adds the result of looking up `traces` without a window. It replaces what the search has seen of them.
+    pub fn add_whole(&mut self, tenant: usize, traces: &[TraceId], found: SearchAnswer) {
+        let (after, order) = (self.plan.request().after, self.plan.order());
+        if found.stats.missing.is_empty() {
+            self.whole[tenant].extend(traces.iter().map(|trace| (*trace, None)));
+        }
+        let is_due = |trace: &TraceMatch| after.is_none_or(|after| order.place(trace) > after);
+        let matches = found.traces.into_iter().filter(is_due);
+        self.whole[tenant].extend(matches.map(|trace| (trace.trace_id, Some(trace))));
+        self.stats.add(found.stats);
+        self.rank();
     }
 
     /// The arguments of [`super::look_up`] for the traces on the page that the tenant's list may lack.
@@ -101,7 +149,11 @@ impl RankedPage {
     pub fn finish(self) -> SearchPage {
         let request = self.plan.request();
         let mut top = TopTraces::in_order(request.limit, self.plan.order());
-        for part in self.lists.into_iter().flatten() {
+        let parts = self.lists.into_iter().zip(self.whole).flat_map(|(mut list, whole)| {
+            list.retain(|part| !whole.contains_key(&part.trace_id));
+            list.into_iter().chain(whole.into_values().flatten())
+        });
+        for part in parts {
             if self.on_page.contains(&part.trace_id) {
                 top.push_of_other_tenant(part, request.spans_per_spanset);
             }

@@ -235,7 +235,11 @@ pub(crate) async fn ingest(case: &Case) -> Fixture {
 }
 
 async fn check(case: &Case) -> Result<(), TestCaseError> {
-    let fixture = ingest(case).await;
+    check_stored(&ingest(case).await, case).await
+}
+
+/// Runs the case's queries on `fixture`, which must show exactly the case's spans.
+pub(crate) async fn check_stored(fixture: &Fixture, case: &Case) -> Result<(), TestCaseError> {
     for search in &case.searches {
         let text = &search.text;
         let Ok(query) = query::parse(text) else {

@@ -67,6 +67,7 @@ pub(crate) struct Fixture {
     pub(crate) tenant: TenantId,
     /// Other nodes that scan blocks.
     pub(crate) scanners: Option<Arc<dyn RemoteScanners>>,
+    pub(crate) view: Option<Arc<query::view::View>>,
     pub(crate) day_sums: DaySums,
     /// Traces that every snapshot hides.
     pub(crate) hidden: Arc<[model::TraceId]>,
@@ -127,6 +128,7 @@ impl Fixture {
             caches: empty_caches(),
             tenant: TenantId::single(),
             scanners: None,
+            view: None,
             day_sums: DaySums::new(128 << 20),
             hidden: Arc::default(),
             log: Vec::new(),
@@ -200,6 +202,7 @@ impl Fixture {
             threads: 3,
             budget,
             scanners: self.scanners.clone(),
+            view: self.view.clone(),
         }
     }
 

@@ -134,6 +134,7 @@ impl Cluster {
         let (mut results, mut messages) = (Vec::new(), Vec::new());
         for (leader, plan) in self.leaders.iter().filter(is_alone).zip(plan.iter().cycle()) {
             let request = LiveScanRequest {
+                view: None,
                 tenant: self.fixture.tenant.clone(),
                 ring_index: LogIndex(1),
                 generations: vec![(leader.flusher.shard.group(), LogIndex(0))],

@@ -48,6 +48,7 @@ mod store_fixture;
 mod summaries;
 mod threads;
 mod trace_indexes;
+mod views;
 mod zero_ids;
 
 // `store_fixture` belongs to `shard`, and imports these modules through `crate::`.

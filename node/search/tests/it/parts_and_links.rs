@@ -167,7 +167,7 @@ async fn found(
     request: SearchRequest,
     bounds: Bounds,
 ) -> (Vec<TraceMatch>, Vec<String>) {
-    let Resolved { links, notes } = follow(fixture, text, request.window, bounds).await;
+    let Resolved { links, notes, .. } = follow(fixture, text, request.window, bounds).await;
     let plan = SearchPlan::new(&query::parse(text).unwrap(), request)
         .unwrap()
         .with_links(links);
@@ -379,7 +379,15 @@ async fn far_links_are_looked_up_by_id_and_each_bound_is_reported() {
     };
     for (links_max, lookups_max, text, traces, note) in [
         (9, 9, "{ link:wait > 29h }", 2, None),
-        (9, 1, "{ } <<- { }", 1, Some("3 linked traces are not within an hour")),
+        (9, 3, "{ } <<- { }", 2, None),
+        (9, 1, "{ } <<- { }", 0, None),
+        (
+            9,
+            1,
+            "{ link:wait > 29h }",
+            1,
+            Some("3 linked traces are not within an hour"),
+        ),
         (2, 9, "{ link:wait > 29h }", 1, Some("only the newest 2 of 3 links")),
         (
             1,

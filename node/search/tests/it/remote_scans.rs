@@ -248,6 +248,7 @@ pub(crate) fn of_each_kind(fixture: &Fixture) -> [RemoteScanRequest; 2] {
     let blocks = view.blocks_of(&fixture.tenant);
     let groups: Vec<_> = blocks.map(|record| (record.id, vec![0])).collect();
     plans.map(|plan| RemoteScanRequest {
+        view: None,
         tenant: fixture.tenant.clone(),
         plan,
         series_max: 10,

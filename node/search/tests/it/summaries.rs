@@ -173,7 +173,7 @@ async fn a_span_counts_in_the_step_that_ends_at_or_after_its_start() {
     );
     let (set, stats) = long_range_query(&fixture, COUNT, Intervals::range(DAY, 9 * DAY, HOUR).unwrap()).await;
     assert_eq!(
-        (set.series, stats.missing),
+        (samples(&set), stats.missing),
         (Vec::new(), Vec::new()),
         "a range without any data"
     );

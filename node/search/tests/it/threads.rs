@@ -44,6 +44,7 @@ async fn one_block_is_scanned_by_one_thread_per_cpu_slot() {
     let blocks = fixture.flush(&[(&owner, &spans)]).await;
     let snapshot = Arc::new(Snapshot::take(&*fixture.catalog, &[], &owner).await.unwrap());
     let context = QueryContext {
+        view: None,
         blocks: Arc::clone(&fixture.blocks),
         caches: Arc::new(QueryCaches::new(64 << 20, 64 << 20)),
         scheduler: FairScheduler::new(at_once, fixture.clock.clone()),

@@ -63,6 +63,8 @@ pub(crate) struct Shape {
     pub(crate) compaction: &'static str,
     /// Additional default limits as YAML, each preceded by a comma.
     pub(crate) limits: &'static str,
+    /// Changes any other settings.
+    pub(crate) adjust: fn(&mut settings::NodeSettings),
 }
 
 /// Nothing is flushed, so every result comes from live spans.
@@ -75,6 +77,7 @@ pub(crate) const LIVE: Shape = Shape {
     retention_interval: "10m",
     compaction: "{}",
     limits: "",
+    adjust: |_| {},
 };
 
 pub(crate) async fn start_with(folder: TempDir, bucket: &Path, join: &[Arc<str>], peer: &str, shape: Shape) -> Member {
@@ -99,6 +102,7 @@ pub(crate) async fn start_with_clock(
         retention_interval,
         compaction,
         limits,
+        adjust,
     } = shape;
     let mut settings = settings::parse(&format!(
         "
@@ -116,6 +120,7 @@ span_metrics: {{interval: 1s, defaults: {{processors: [span-metrics, service-gra
 "
     ))
     .unwrap();
+    adjust(&mut settings);
     settings.cluster.join = join.iter().map(ToString::to_string).collect();
     settings.node.data_dir = folder.path().to_owned();
     settings.storage.filesystem = Some(FilesystemSettings {
@@ -209,7 +214,7 @@ impl Member {
 
 /// One client for all requests, because building one reads the system's CA certificates. It keeps no idle connections,
 /// since those end with their test's runtime.
-fn http_client() -> reqwest::Client {
+pub(crate) fn http_client() -> reqwest::Client {
     static CLIENT: LazyLock<reqwest::Client> =
         LazyLock::new(|| reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap());
     CLIENT.clone()

@@ -90,8 +90,9 @@ async fn distributed_and_local_queries_return_the_same_results() {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
     let window = format!("start={}&end={}", now - 3_600, now + 3_600);
     let searches = SEARCHES.map(|query| ("/api/search", query, format!("{window}&limit=50")));
-    let metrics_queries =
-        METRICS_QUERIES.map(|query| ("/api/metrics/query_range", query, format!("{window}&step=60s")));
+    // Finished steps, because the one under way differs from one request to the next.
+    let steps = format!("start={}&end={now}&step=1s", now - 300);
+    let metrics_queries = METRICS_QUERIES.map(|query| ("/api/metrics/query_range", query, steps.clone()));
     for (path, query, more) in searches.into_iter().chain(metrics_queries) {
         let mut results = Vec::new();
         for member in &members {

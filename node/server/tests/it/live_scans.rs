@@ -131,7 +131,9 @@ async fn answer(member: &Member, path: &str, consistency: &str) -> Value {
 /// A path with the last ten minutes and the query `q`.
 fn with_query(path: &str, query: &str) -> String {
     let now = now_unix_nanos() as u64 / 1_000_000_000;
-    let window = [now - 600, now + 60].map(|time| time.to_string());
+    // Rates and quantiles of the step under way differ from one request to the next.
+    let is_by_step = query.contains("rate()") || query.contains("quantile");
+    let window = [now - 600, if is_by_step { now / 60 * 60 } else { now + 60 }].map(|time| time.to_string());
     let params = [("q", query), ("start", &window[0]), ("end", &window[1])];
     let url = reqwest::Url::parse_with_params(&format!("http://node{path}"), params).unwrap();
     format!("{}?{}", url.path(), url.query().unwrap())
@@ -179,8 +181,9 @@ async fn every_kind_of_query_sends_one_request_to_each_leader_and_copies_no_span
         let before = [twins.count(SCANS).await, twins.count(SCAN_BYTES).await];
         let answer = twins.same_answer(path, "strict").await;
         assert!(answer.to_string().contains(text), "{path}: {answer}");
-        // Three coordinating nodes, with two peers each.
-        assert_eq!(twins.count(SCANS).await - before[0], 3 * 2, "{path}");
+        // Three coordinating nodes, with two peers each. An earlier trace may be the slowest, so running ones are asked for too.
+        let rounds = 1 + u64::from(path.contains("slowest"));
+        assert_eq!(twins.count(SCANS).await - before[0], 3 * 2 * rounds, "{path}");
         let bytes = (twins.count(SCAN_BYTES).await - before[1]) / 3;
         println!("{bytes} bytes for {live} live spans: {path}");
         assert!(bytes < QUERY_BYTES_MAX, "{bytes} bytes for {path}");

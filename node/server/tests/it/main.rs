@@ -27,6 +27,7 @@ mod metrics_api;
 mod metrics_from_spans;
 mod migration;
 mod neighbours;
+mod non_interference;
 mod otlp_browsers;
 mod otlp_grpc;
 mod otlp_http;
@@ -34,7 +35,12 @@ mod otlp_json;
 mod otlp_refusals;
 mod otlp_wrong_port;
 mod pages;
+mod parquet_export;
 mod parts_and_links;
+#[path = "../../../query/tests/suite/random.rs"]
+mod random;
+mod range_edges;
+mod redaction;
 mod references;
 mod refused;
 #[path = "../../../fuzz/replay.rs"]
@@ -45,6 +51,9 @@ mod revision;
 mod shown_and_found;
 mod sign_in;
 mod single_node;
+#[path = "../../../query/tests/suite/spans.rs"]
+#[allow(dead_code, reason = "the tests of `query` use the rest")]
+mod spans;
 mod streaming;
 #[path = "../../../../e2e/src/strict.rs"]
 #[allow(unreachable_pub, reason = "a public module of the end-to-end tools")]
@@ -52,5 +61,6 @@ mod strict;
 mod test_server;
 mod tls;
 mod usage;
+mod views;
 mod xray;
 mod zipkin_jaeger;

@@ -35,25 +35,19 @@ async fn calls(http: SocketAddr) -> BTreeMap<String, f64> {
     calls
 }
 
-/// Seconds between the samples of a query. A power of two, so that a rate multiplied by it is exactly the count.
-const STEP: u32 = 64;
-
-/// Span counts by service from a TraceQL query: the sum of its rates, each times the step. With `extrapolated`, spans
-/// are weighted to compensate for sampling.
+/// Span counts by service from a TraceQL query. Rates would not add up to them, because that of the step under way is an estimate.
+/// With `extrapolated`, spans are weighted to compensate for sampling.
 async fn queried_counts(http: SocketAddr, extrapolated: bool) -> BTreeMap<String, f64> {
     let hint = if extrapolated { "with(extrapolate=true)" } else { "" };
-    let query = format!("%7B%7D%7Crate()by(resource.service.name){hint}");
-    let url = format!("http://{http}/api/metrics/query_range?q={query}&since=2h&step={STEP}s");
+    let query = format!("%7B%7D%7Ccount_over_time()by(resource.service.name){hint}");
+    let url = format!("http://{http}/api/metrics/query_range?q={query}&since=2h&step=60s");
     let response = strict::get(url).await.unwrap();
     let found: serde_json::Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
     let counted = found["series"].as_array().unwrap().iter().map(|series| {
         let service = series["labels"][0]["value"]["stringValue"].as_str().unwrap_or_default();
         let samples = series["samples"].as_array().unwrap().iter();
-        let rates = samples.filter_map(|sample| sample["value"].as_f64());
-        (
-            service.to_owned(),
-            rates.map(|rate| rate * f64::from(STEP)).sum::<f64>(),
-        )
+        let counts = samples.filter_map(|sample| sample["value"].as_f64());
+        (service.to_owned(), counts.sum::<f64>())
     });
     counted.filter(|(_, spans)| *spans > 0.0).collect()
 }

@@ -27,6 +27,7 @@ pub(crate) async fn vivace(line: &str) -> Result<String, String> {
     {
         Command::Import(command) => commands::import_export::import(command, &mut out).await,
         Command::Export(args) => commands::import_export::export(args, &mut out).await,
+        Command::Redact(args) => commands::redact::command(args, &mut out).await,
         other => panic!("{other:?}"),
     };
     let out = String::from_utf8(out).unwrap();
@@ -560,5 +561,57 @@ async fn jaeger_without_api_v1_is_imported_through_v3() {
         &vivace(&format!("{line}/wrong --service shop")).await.unwrap_err(),
         "404 Not Found",
     );
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn live_spans_that_share_an_id_are_not_doubled_by_their_own_export() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, dir) = (
+        start_with(&folder.path().join("data"), "").await,
+        folder.path().display(),
+    );
+    let of_kind = |kind: u8| {
+        let mut span = span(1, 1, now_unix_nanos() - 60 * SECOND);
+        span["kind"] = json!(kind);
+        span
+    };
+    post(
+        &node,
+        "/v1/traces",
+        &[of_kind(3), of_kind(2), span(1, 2, now_unix_nanos() - 60 * SECOND)],
+    )
+    .await;
+    vivace(&format!("export --start 1h --to {dir}/out --url http://{}", node.http))
+        .await
+        .unwrap();
+    let out = vivace(&format!("import file --from {dir}/out --to http://{}", node.otlp_http)).await;
+    assert_contains(&out.unwrap(), "stored 0, already there 3");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_file_with_log_events_and_pending_spans_is_imported_and_read_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let (node, file) = (
+        start_with(&folder.path().join("data"), "").await,
+        folder.path().join("all.json"),
+    );
+    let (start, text) = (now_unix_nanos() - 60 * SECOND, crate::parts_and_links::attribute);
+    let mut pending = span(1, 2, start);
+    pending["endTimeUnixNano"] = json!(start.to_string());
+    pending["attributes"] = json!([text("logfire.span_type", "pending_span")]);
+    let mut record = crate::parts_and_links::ids(1);
+    record["attributes"] = json!([text("exception.type", "KeyError")]);
+    let spans = crate::parts_and_links::traces("shop", &[pending, span(1, 1, start)]);
+    std::fs::write(&file, format!("{spans}\n{}\n", crate::parts_and_links::logs(&[record]))).unwrap();
+    let line = format!(
+        "import file --from {} --to http://{} --read-back http://{}",
+        file.display(),
+        node.otlp_http,
+        node.http
+    );
+    assert_contains(&vivace(&line).await.unwrap(), "read back 1 of 1");
+    assert_contains(&node.json("/api/v2/traces/1").await.to_string(), "KeyError");
     node.stop().await;
 }

@@ -115,6 +115,8 @@ async fn the_ui_gets_its_settings() {
         "logs_url": "https://logs.example/{trace_id}",
         "search_range_max_seconds": 1_209_600,
         "metrics_range_max_seconds": 86_400,
+        "thinned_before_ms": null,
+        "view": [],
     });
     assert_eq!(settings, expected);
 }

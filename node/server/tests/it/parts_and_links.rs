@@ -10,64 +10,64 @@ const SECOND: u64 = 1_000_000_000;
 const PRODUCER: u8 = 4;
 const CONSUMER: u8 = 5;
 
-fn now_unix_nanos() -> u64 {
+pub(crate) fn now_unix_nanos() -> u64 {
     crate::live_limits::now_unix_nanos().try_into().unwrap()
 }
 
-fn ids(trace: u64) -> Value {
+pub(crate) fn ids(trace: u64) -> Value {
     json!({"traceId": format!("{trace:032x}"), "spanId": format!("{:016x}", 1)})
 }
 
-fn merged(mut object: Value, members: &Value) -> Value {
+pub(crate) fn merged(mut object: Value, members: &Value) -> Value {
     let members = members.as_object().unwrap().clone();
     object.as_object_mut().unwrap().extend(members);
     object
 }
 
-fn attribute(key: &str, value: &str) -> Value {
+pub(crate) fn attribute(key: &str, value: &str) -> Value {
     json!({"key": key, "value": {"stringValue": value}})
 }
 
 /// The root of a trace, which lasts a second.
-fn root(trace: u64, kind: u8, start: u64) -> Value {
+pub(crate) fn root(trace: u64, kind: u8, start: u64) -> Value {
     let span = json!({"name": "work", "kind": kind, "startTimeUnixNano": start, "endTimeUnixNano": start + SECOND,
         "attributes": [attribute("messaging.destination.name", "orders")]});
     merged(span, &ids(trace))
 }
 
-fn traces(service: &str, spans: &[Value]) -> Value {
+pub(crate) fn traces(service: &str, spans: &[Value]) -> Value {
     let resource = json!({"attributes": [attribute("service.name", service)]});
     json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": spans}]}]})
 }
 
-fn logs(records: &[Value]) -> Value {
+pub(crate) fn logs(records: &[Value]) -> Value {
     let resource = json!({"attributes": [attribute("service.name", "shop")]});
     json!({"resourceLogs": [{"resource": resource, "scopeLogs": [{"logRecords": records}]}]})
 }
 
-async fn send(request: reqwest::RequestBuilder) -> Value {
+pub(crate) async fn send(request: reqwest::RequestBuilder) -> Value {
     let response = strict::send(request).await.unwrap();
     let (status, text) = (response.status(), response.text().await.unwrap());
     assert!(status.is_success(), "{status} {text}");
     serde_json::from_str(&text).unwrap_or(Value::String(text))
 }
 
-fn post(address: std::net::SocketAddr, path: &str, body: &Value) -> reqwest::RequestBuilder {
+pub(crate) fn post(address: std::net::SocketAddr, path: &str, body: &Value) -> reqwest::RequestBuilder {
     reqwest::Client::new()
         .post(format!("http://{address}{path}"))
         .json(body)
 }
 
-fn get(address: std::net::SocketAddr, path: &str) -> reqwest::RequestBuilder {
+pub(crate) fn get(address: std::net::SocketAddr, path: &str) -> reqwest::RequestBuilder {
     reqwest::Client::new().get(format!("http://{address}{path}"))
 }
 
-fn search(node: &Running, query: &str) -> reqwest::RequestBuilder {
+pub(crate) fn search(node: &Running, query: &str) -> reqwest::RequestBuilder {
     let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
     get(node.http, &format!("/api/search?q={query}"))
 }
 
-fn found(answer: &Value) -> usize {
+pub(crate) fn found(answer: &Value) -> usize {
     answer["traces"].as_array().map_or(0, Vec::len)
 }
 
@@ -172,7 +172,7 @@ async fn an_exception_in_a_log_record_is_an_event_of_its_span() {
 #[tokio::test]
 async fn log_records_arrive_as_protobuf_over_both_transports() {
     let server = open("receivers: {log_events: true}").await;
-    let records = logs(&[merged(json!({"eventName": "paid"}), &ids(7))]).to_string();
+    let records = logs(&[merged(json!({"eventName": "paid", "timeUnixNano": 5}), &ids(7))]).to_string();
     let request = wire::json::logs_request(records.as_bytes()).unwrap();
     let path = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
     let response = grpc_call(server.grpc, path, &[], framed(false, &request)).await;
@@ -187,7 +187,7 @@ async fn log_records_arrive_as_protobuf_over_both_transports() {
             .body(request.clone()),
     )
     .await;
-    let addition = compat::logs::from_protobuf(&request, 1 << 20).unwrap().request;
+    let addition = compat::logs::from_protobuf(&request, 1 << 20, 0).unwrap().request;
     let taken = Vec::from_iter(server.taken().into_iter().map(|(_, body)| body));
     assert_eq!(taken, [&addition[..]; 2]);
 }

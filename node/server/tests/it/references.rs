@@ -121,7 +121,7 @@ async fn the_openapi_document_has_the_nodes_routes_methods_and_parameters() {
         } else {
             // The examples are valid requests; only what they name may be missing.
             assert!(
-                response.status() == 404 && pattern.contains('{'),
+                response.status() == 204 || (response.status() == 404 && pattern.contains('{')),
                 "{url}: {}",
                 response.text().await.unwrap()
             );

@@ -56,8 +56,7 @@ async fn a_code_is_exchanged_for_a_token_that_the_grants_accept() {
     issuer.set_response("/token", "200 OK", tokens.to_string());
     assert_eq!(redeem(&server).await, (200, json!({"id_token": token}).to_string()));
     let request = issuer.last_request();
-    let form =
-        "grant_type=authorization_code&client_id=vivace&code=a%26b&code_verifier=v&redirect_uri=https%3A%2F%2Fui%2F";
+    let form = "grant_type=authorization_code&code=a%26b&code_verifier=v&redirect_uri=https%3A%2F%2Fui%2F";
     // The header has `vivace:s%3At`.
     assert!(
         request.ends_with(form) && request.contains("Basic dml2YWNlOnMlM0F0\r\n"),

@@ -168,7 +168,11 @@ async fn large_results_are_split_into_messages() {
         service: "x".repeat(400_000),
         name: String::new(),
     });
-    result.traces = vec![result.traces[0].clone(); 9];
+    let with_id = |id| TraceMatch {
+        trace_id: TraceId([id; 16]),
+        ..result.traces[0].clone()
+    };
+    result.traces = (1..=9).map(with_id).collect();
     *server.script.search.lock() = result;
     let response = call(&server, "Search", &tempopb::SearchRequest::default()).await;
     let traces: Vec<_> = response

@@ -25,9 +25,35 @@ pub(super) struct Growth {
     thinned_bytes_per_second: f64,
 }
 
-/// Bytes per second in the day up to `end`, or since the first of `blocks`; and the seconds of that time.
+/// The time from which `blocks` have filled until `end`. A few spans from long before the others do not move it.
+fn sending_since<'a>(blocks: impl Iterator<Item = &'a SizedBlock> + Clone, end: u64) -> Option<u64> {
+    const STRAGGLERS: u64 = 50;
+    let first = blocks.clone().map(SizedBlock::start).min()?;
+    let spans_before = |time: u64| -> f64 {
+        let share = |block: &SizedBlock| block.bytes_within(0, time) / block.bytes_within(0, u64::MAX).max(1.0);
+        blocks
+            .clone()
+            .map(|block| block.record.spans as f64 * share(block))
+            .sum()
+    };
+    let few = spans_before(u64::MAX) / STRAGGLERS as f64;
+    let (mut early, mut late) = (first.max(end.saturating_sub(DAY)), end);
+    while early + SECOND < late {
+        let time = early.midpoint(late);
+        *if spans_before(time) < few {
+            &mut early
+        } else {
+            &mut late
+        } = time;
+    }
+    // A steady sender's first fiftieth takes a fiftieth of its time; twice that allows for unsteady ones.
+    let steady = early.saturating_sub(2 * end.saturating_sub(early) / STRAGGLERS);
+    Some(first.max(steady))
+}
+
+/// Bytes per second in the day up to `end`, or since `blocks` began to fill; and the seconds of that time.
 fn rate<'a>(blocks: impl Iterator<Item = &'a SizedBlock> + Clone, end: u64) -> (f64, f64) {
-    let Some(first) = blocks.clone().map(SizedBlock::start).min() else {
+    let Some(first) = sending_since(blocks.clone(), end) else {
         return (0.0, 0.0);
     };
     let start = first.max(end.saturating_sub(DAY));

@@ -133,6 +133,21 @@ async fn growth_levels_off_by_retention_thinning_and_budgets() {
 }
 
 #[tokio::test]
+async fn one_old_span_does_not_lower_the_growth() {
+    let fixture = Fixture::new();
+    let mut steady = records(&fixture, "shop", (START - HOUR, START), 1_000_000);
+    let mut old = records(&fixture, "shop", (START - 30 * HOUR, START - 30 * HOUR), 2_000);
+    (steady.1[0].spans, old.1[0].spans, old.1[0].traces) = (3_000, 1, 1);
+    fixture.commit(steady).await.unwrap();
+    fixture.commit(old).await.unwrap();
+    assert_near(
+        report_of(&fixture, "{}").tenants["shop"].totals.growth_bytes_per_day,
+        24_000_000,
+        5,
+    );
+}
+
+#[tokio::test]
 async fn a_history_holds_every_byte_even_of_spans_with_wrong_clocks() {
     let fixture = Fixture::new();
     add_hours(&fixture, "a", 0..48, 1_000, false).await;

@@ -8,7 +8,8 @@
 /** @import { Trace } from '../trace/spans.js' */
 import { go, href } from '../core/url_state.js';
 import { fetchJson } from '../core/api_client.js';
-import { colourOf, serviceLabel } from '../components/colour.js';
+import { serviceLabel, spanColour } from '../components/colour.js';
+import { STATEMENT } from '../core/conventions.js';
 import { el, replace } from '../core/dom.js';
 import { counted, duration, idOf, moment, msOf, shortId } from '../core/format.js';
 import { pairs } from './span_pairs.js';
@@ -25,7 +26,7 @@ const CHANGE_PART = 0.2;
 /** @typedef {{ target: { name?: string, key?: string }, before: unknown, after: unknown }} Change */
 
 /** @type {import('../start.js').Module['open']} */
-export function open(root, { trace = '', with: other = '' }, context) {
+export function open(root, { trace = '', with: other = '', by = '' }, context) {
   /** @type {(() => void) | undefined} */
   let close;
   attempt(root, async () => {
@@ -37,7 +38,7 @@ export function open(root, { trace = '', with: other = '' }, context) {
     const [a, b] = await Promise.all(
       [other, trace].map(async (id) => toTrace((await fetchJson(`/api/v2/traces/${encodeURIComponent(id)}`)).trace ?? {})),
     );
-    if (a.spans.length > 0 && b.spans.length > 0) close = shown(root, a, b, await patch, context);
+    if (a.spans.length > 0 && b.spans.length > 0) close = shown(root, a, b, await patch, by.split(',').filter(Boolean), context);
     else replace(root, el('p.absent', `No span of trace ${a.spans.length > 0 ? trace : other} is here.`));
   });
   return { close: () => close?.() };
@@ -46,8 +47,11 @@ export function open(root, { trace = '', with: other = '' }, context) {
 /** Formats a difference of durations with its sign. @param {number} ns */
 const signed = (ns) => (ns === 0 ? '0' : `${ns > 0 ? '+' : '−'}${duration(Math.abs(ns))}`);
 
-/** @param {Change} change */
-const isMeaningful = ({ target, before, after }) => !isVolatile(target.key ?? '', [before, after]);
+/** The statement of a call to a database, or the message of an error. @param {import('../trace/spans.js').Span} span */
+function gist({ sent }) {
+  const statement = sent.attributes?.find(({ key }) => STATEMENT.includes(key))?.value?.stringValue;
+  return [statement, sent.status?.message].filter(Boolean).join(': ');
+}
 
 /** @param {unknown} value */
 const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ? value : JSON.stringify(value));
@@ -57,9 +61,14 @@ const textOf = (value) => (value === null ? 'none' : typeof value === 'string' ?
  * @param {Trace} a
  * @param {Trace} b
  * @param {any} patch The node's diff, or an error if it could not compare the traces.
+ * @param {string[]} inputs Attributes and query parameters whose changes always count
  * @param {import('../start.js').Context} context
  */
-function shown(root, a, b, patch, { announce }) {
+function shown(root, a, b, patch, inputs, { announce }) {
+  /** @param {Change} change */
+  const isInput = ({ target, after }) => inputs.some((input) => target.key === input || textOf(after).includes(`${input}=`));
+  /** @param {Change} change */
+  const isMeaningful = (change) => !isVolatile(change.target.key ?? '', [change.before, change.after]) || isInput(change);
   const [ofA, ofB] = [a, b].map(({ spans }) => toRows(spans, { isPlain: true }));
   /** @type {{ span: { path: number[] }, changes: Change[] }[]} */
   const modified = patch.modified ?? [];
@@ -120,16 +129,17 @@ function shown(root, a, b, patch, { announce }) {
       own,
       span: { service, name },
     } = pair;
-    const others = (changes.get(b) ?? [])
+    const differences = (changes.get(b) ?? [])
       .filter((change) => !only.checked || isMeaningful(change))
-      .map((change) => `${change.target.key || change.target.name} ${textOf(change.before)} → ${textOf(change.after)}`.slice(0, 1000))
-      .join(', ');
+      .sort((one, other) => Number(isInput(other)) - Number(isInput(one)))
+      .map((change) => `${change.target.key || change.target.name} ${textOf(change.before)} → ${textOf(change.after)}`.slice(0, 1000));
+    const others = differences.join(', ') || (isChanged(pair) ? gist(pair.span).slice(0, 1000) : '');
     const where = !a ? 'added' : !b ? 'removed' : '';
     const [tookA, tookB] = [a, b].map((row) => duration(row?.span.duration ?? NaN) || '–');
     return [
       {
         class: `${where} ${isChanged(pair) ? '' : 'soft'}`,
-        style: { '--service': colourOf(service) },
+        style: { '--service': spanColour(pair.span) },
         'aria-level': depth + 1,
         'aria-label': [service, name, where, `A ${tookA}`, `B ${tookB}`, signed(more), others].filter(Boolean).join(', ').slice(0, 1000),
       },

@@ -4,7 +4,7 @@
 /** @import { Window } from '../core/url_state.js' */
 import { fetchJson } from '../core/api_client.js';
 import { el } from '../core/dom.js';
-import { moment } from '../core/format.js';
+import { counted, moment } from '../core/format.js';
 import { allowed } from '../core/time_range.js';
 import { href } from '../core/url_state.js';
 
@@ -19,9 +19,16 @@ import { href } from '../core/url_state.js';
  * @property {string} filter
  * @property {Sides<string>} traces
  * @property {{ message: string }[]} effects
+ * @property {Record<string, string>} inputs Attributes and parameters that go with the change
  */
 
-/** @typedef {{ result: { verdict: string, message: string }, traces: Sides<number>, causes: Cause[] }} Changes */
+/**
+ * @typedef {object} Changes
+ * @property {{ verdict: string, message: string }} result
+ * @property {Sides<number>} traces
+ * @property {Cause[]} causes
+ * @property {{ message: string, since: number }[]} notes Changes from which nobody suffers
+ */
 
 const CAUSES_MAX = 3;
 
@@ -50,21 +57,34 @@ const minute = (seconds) => moment(seconds * 1000, 16);
 /** @param {Cause} cause */
 const when = ({ since, until }) => (until ? `From ${minute(since)} to ${minute(until)}` : `Since ${minute(since)}`);
 
-/** @param {Changes} changes @param {boolean} [isBrief] Only the first cause, without its effects */
-export function changesView({ result, causes }, isBrief = false) {
+/** @param {Changes} changes @param {boolean} [isBrief] Only the first cause, without its effects and without notes */
+export const changesView = (changes, isBrief = false) => [causesView(changes, isBrief), isBrief ? [] : notesView(changes)].flat();
+
+/** @param {Changes} changes */
+function notesView({ notes }) {
+  if (notes.length === 0) return [];
+  const items = notes.map(({ since, message }) => el('li', `Since ${minute(since)} ${message}`));
+  return el('details.soft', el('summary', `${counted(notes.length, 'other change')}: ${notes[0].message}`), el('ul', items));
+}
+
+/** @param {Changes} changes @param {boolean} isBrief */
+function causesView({ result, causes }, isBrief) {
   if (causes.length === 0) {
     const text = result.verdict === 'same' ? result.message.replace(/^n/, 'N') : `What changed is unknown: ${result.message}`;
     return el('p.soft', `${text}.`);
   }
   return causes.slice(0, isBrief ? 1 : CAUSES_MAX).map((cause) => {
-    const { service, message, confinedTo, path, filter, traces, effects } = cause;
+    const { service, message, confinedTo, path, filter, traces, effects, inputs } = cause;
+    const both = { trace: traces.new, with: traces.old || null, by: Object.keys(inputs).join() || null };
     const places = Object.entries(confinedTo).map((place) => place.join(' '));
     return el(
       'div.cause',
       el('p', el('strong', `${when(cause)} ${message}`)),
       el(
         'p.links',
-        el('a', { href: href({ trace: traces.new, with: traces.old || null }) }, 'An affected trace beside a usual one'),
+        traces.new
+          ? el('a', { href: href(both) }, 'An affected trace beside a usual one')
+          : traces.old && el('a', { href: href({ trace: traces.old }) }, 'One of the last traces'),
         el('a', { href: href({ q: `{ ${filter} }` }) }, 'Its spans'),
         !isBrief && el('a', { href: href({ map: '' }) }, 'On the map'),
         el('span.soft', [path.length > 1 ? path.join(' → ') : service, ...places.filter((place) => !message.includes(place))].join(', ')),
@@ -86,7 +106,7 @@ export function changesView({ result, causes }, isBrief = false) {
 export function changesLine(loading) {
   const place = el('section.changes', el('p.soft', 'Looking for changes…'));
   loading.then(
-    (changes) => place.replaceChildren(...[changesView(changes, true)].flat()),
+    (changes) => place.replaceChildren(...changesView(changes, true)),
     (error) => place.replaceChildren(unknown(error)),
   );
   return place;

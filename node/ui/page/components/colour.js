@@ -53,6 +53,9 @@ export function colourOf(service) {
   return colourAt(place);
 }
 
+/** The colour of a span's bar: grey outside the reader's view. @param {{ service: string, isForeign?: boolean }} span */
+export const spanColour = ({ service, isForeign }) => (isForeign ? 'var(--soft)' : colourOf(service));
+
 /**
  * One of the 20 colours.
  * @param {number} place

@@ -42,11 +42,11 @@ const labelsOf = (labels) =>
  * @returns {Measured}
  */
 export function measured({ series = [] }) {
-  /** @type {number[]} */
-  let ends = [];
+  const times = new Set(series.flatMap(({ samples = [] }) => samples.map(({ timestampMs }) => Number(timestampMs))));
+  const ends = [...times].sort((a, b) => a - b);
   const all = series.map(({ labels = [], samples = [], value }) => {
-    if (samples.length > ends.length) ends = samples.map(({ timestampMs }) => Number(timestampMs));
-    return { labels: labelsOf(labels), value, points: samples.map(({ value }) => value) };
+    const byTime = new Map(samples.map(({ timestampMs, value }) => [Number(timestampMs), value]));
+    return { labels: labelsOf(labels), value, points: ends.map((end) => byTime.get(end)) };
   });
   return { series: all, ends };
 }
@@ -105,22 +105,39 @@ export function sum(series, length) {
  */
 export const totalOf = ({ points }) => points.reduce((/** @type {number} */ total, point) => total + (point ?? 0), 0);
 
+/** @param {Measured} measured @param {number} first @param {number} [end] @returns {Measured} */
+const sliced = ({ series, ends }, first, end) => ({
+  series: series.map((one) => ({ ...one, points: one.points.slice(first, end) })),
+  ends: ends.slice(first, end),
+});
+
 /**
- * Rates without the false slopes at the edges of a window: its first and last intervals are only partly covered, but are
- * divided by the full step. The last one is extrapolated once a third or a minute of it is over; the others are left out.
+ * The steps that lie wholly after `fromMs`, where a window that fits the data begins: earlier ones are a false slope.
  * @param {Measured} measured
- * @param {number} fromMs where the window begins
- * @param {number} toMs where it ends, or now
- * @param {boolean} [areRates] False for percentiles, which need no extrapolation
- * @returns {Measured}
+ * @param {number} fromMs
  */
-export function trimmed({ series, ends }, fromMs, toMs, areRates = true) {
+export function trimmed(measured, fromMs) {
+  const { ends } = measured;
   const step = (ends[1] ?? 0) - (ends[0] ?? 0);
   const first = ends.findIndex((end) => end - step >= fromMs - 1000);
-  const part = (toMs - ((ends.at(-1) ?? 0) - step)) / step;
-  const last = part < 1 / 3 && part * step < 60_000 ? ends.length - 1 : ends.length;
-  if (first < 0 || last - first < 3) return { series, ends };
-  /** @param {number | undefined} point @param {number} at */
-  const scale = (point, at) => (areRates && point && part < 1 && at === ends.length - 1 ? point / part : point);
-  return { series: series.map((one) => ({ ...one, points: one.points.map(scale).slice(first, last) })), ends: ends.slice(first, last) };
+  return first < 0 || ends.length - first < 3 ? measured : sliced(measured, first);
+}
+
+/**
+ * Leaves out the steps that end after `nowMs`, whose counts and sums are not yet complete.
+ * @param {Measured} measured
+ * @param {number} nowMs
+ */
+export const finished = (measured, nowMs) => sliced(measured, 0, measured.ends.findLastIndex((end) => end <= nowMs) + 1);
+
+/**
+ * The spans behind a series of rates. The rate of the step under way includes the end of the step before, which counts once.
+ * @param {Pick<Series, 'points'>} series
+ * @param {number[]} ends
+ * @param {number} step seconds
+ */
+export function countOf({ points }, ends, step) {
+  const passed = ((ends.at(-1) ?? 0) % (step * 1000)) / (step * 1000) || 1;
+  const repeated = (points.at(points.length > 1 ? -2 : -1) ?? 0) * (1 - passed);
+  return (totalOf({ points }) - repeated) * step;
 }

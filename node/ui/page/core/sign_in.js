@@ -6,7 +6,7 @@
  */
 
 import { fetchJson } from './api_client.js';
-import { claimsOf, dropToken, keepToken, sessionToken } from './token.js';
+import { claimsOf, dropToken, hasSignedOut, keepToken, sessionToken } from './token.js';
 
 /** @typedef {{ name: string, issuer: string }} Issuer Its name in the node's settings, and its claim `iss`. */
 
@@ -41,6 +41,8 @@ export async function beginSignIn({ name, issuer }) {
   const [state, nonce, verifier] = [random(), random(), random()];
   const added = { redirect_uri: redirectUri(), state, nonce, code_challenge: await challengeOf(verifier), code_challenge_method: 'S256' };
   for (const [key, value] of Object.entries(added)) url.searchParams.set(key, value);
+  // The provider's own session would answer with the same account. Google knows no `login`, and Keycloak no `select_account`.
+  if (hasSignedOut()) url.searchParams.set('prompt', new URL(issuer).hostname === 'accounts.google.com' ? 'select_account' : 'login');
   sessionStorage.setItem(KEY, JSON.stringify({ name, issuer, state, nonce, verifier, view: location.search }));
   // With the expired token, "back" would lead to the provider again.
   dropToken();

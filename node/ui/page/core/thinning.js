@@ -9,8 +9,8 @@ export let thinnedBeforeMs = 0;
 
 /** A failure is ignored: the screen's own requests report its cause. */
 export async function loadThinning() {
-  const status = await fetchJson('/api/status/ingest').catch(() => undefined);
-  thinnedBeforeMs = status?.thinnedBeforeMs ?? 0;
+  const status = await fetchJson('/api/status/ui').catch(() => undefined);
+  thinnedBeforeMs = status?.thinned_before_ms ?? 0;
 }
 
 /** Empty unless the window reaches into thinned time. @param {import('./url_state.js').Window} window */

@@ -4,6 +4,7 @@
  */
 
 const KEY = 'vivace.token';
+const SIGNED_OUT_KEY = 'vivace.signed-out';
 const SIGN_OUT = 0;
 
 /** @type {BroadcastChannel | undefined} */
@@ -22,6 +23,7 @@ export function sessionToken() {
 /** Ignores text that no header can carry, with which every request would fail. @param {string} token */
 export function keepToken(token) {
   if (/^[ -~]+$/.test(token)) sessionStorage.setItem(KEY, token);
+  sessionStorage.removeItem(SIGNED_OUT_KEY);
   dispatchEvent(new Event('token'));
 }
 
@@ -30,9 +32,17 @@ export const dropToken = () => sessionStorage.removeItem(KEY);
 /** Drops the token in all tabs, or they would hand it back. The session at a provider stays. */
 export function signOut() {
   channel?.postMessage(SIGN_OUT);
+  endSession();
+}
+
+function endSession() {
   dropToken();
+  sessionStorage.setItem(SIGNED_OUT_KEY, 'yes');
   location.reload();
 }
+
+/** Whether the user has signed out of this tab, and has had no token since. */
+export const hasSignedOut = () => sessionStorage.getItem(SIGNED_OUT_KEY) !== null;
 
 /** The unverified claims of a JWT; none for any other token. @param {string | null} token @returns {Record<string, any>} */
 export function claimsOf(token) {
@@ -49,10 +59,8 @@ export function shareToken() {
   channel = new BroadcastChannel(KEY + location.pathname);
   channel.addEventListener('message', ({ data }) => {
     const token = sessionToken();
-    if (data === SIGN_OUT) {
-      dropToken();
-      location.reload();
-    } else if (token && !data) channel?.postMessage(token);
+    if (data === SIGN_OUT) endSession();
+    else if (token && !data) channel?.postMessage(token);
     else if (data && !token && onReceived) {
       keepToken(data);
       onReceived();

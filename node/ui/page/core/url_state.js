@@ -7,8 +7,8 @@
  * One optional field per URL parameter; `map`, `status` and `usage` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
- * @property {string} [start] Window from, in Unix seconds; with `end`
- * @property {string} [end]
+ * @property {string} [start] Window from, in Unix seconds
+ * @property {string} [end] Without it, a window from `start` ends now
  * @property {string} [tenant]
  * @property {string} [service] Home: only this service
  * @property {string} [q] Search; in a trace, the filter that marks spans
@@ -29,7 +29,7 @@
  * @property {string} [new]
  * @property {string} [sort] Column of the search, descending; ascending with the suffix `.asc`
  * @property {string} [panel] Side panel of the search: `differences` or `breakdown`
- * @property {string} [by] Attribute of the breakdown
+ * @property {string} [by] Attribute of the breakdown; in a comparison, the attributes and parameters to show even if they are ids
  */
 
 /** @typedef {{ [K in keyof State]?: string | number | null }} Changes */
@@ -144,7 +144,7 @@ const SECONDS = { s: 1, m: 60, h: 3600, d: 86400 };
  * @returns {Window}
  */
 export function windowOf(state, otherwise = '1h') {
-  const [start, end] = [Math.floor(Number(state.start)), Math.ceil(Number(state.end))];
+  const [start, end] = [Math.floor(Number(state.start)), Math.ceil(Number(state.end ?? Date.now() / 1000))];
   if (start && end > start) return { params: { start, end }, seconds: end - start, isLive: false };
   const since = /^[1-9]\d{0,5}[smhd]$/.exec(state.since ?? '')?.[0] ?? otherwise;
   return { params: { since }, seconds: parseInt(since) * SECONDS[since.slice(-1)], isLive: true };

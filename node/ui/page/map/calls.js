@@ -9,13 +9,13 @@
 /** @import { Call } from './layout.js' */
 import { serviceLabel } from '../components/colour.js';
 import { partialNotice } from '../components/error_view.js';
-import { ApiError } from '../core/api_client.js';
-import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE } from '../core/conventions.js';
+import { ApiError, fetchJson } from '../core/api_client.js';
+import { DATABASE, ofSpan, PEER, peerName, QUEUE, RPC_SERVICE, URL } from '../core/conventions.js';
 import { el, table } from '../core/dom.js';
 import { count, duration, percent } from '../core/format.js';
 import { failedOf, keyOf, queryMetrics, SERVICE, total, valuesBy } from '../core/metrics.js';
-import { equals, FAILED, serviceIs, withFilter } from '../core/traceql.js';
-import { href } from '../core/url_state.js';
+import { equals, escapeRegex, FAILED, literal, serviceIs, withFilter } from '../core/traceql.js';
+import { edges, href } from '../core/url_state.js';
 
 /** Calls with this share of errors or more are red. */
 export const ERRORS_BAD = 0.05;
@@ -26,9 +26,14 @@ const [QUEUES, DATABASES] = [QUEUE, DATABASE].map(ofSpan);
 /** In groups that fit into one `by`. */
 const PEERS = [PEER.slice(0, 3), PEER.slice(3), RPC_SERVICE].map(ofSpan);
 const CALL_STATUS = 'parent.span:status';
-const WAIT = 'quantile_over_time(link:wait, .95)';
+const WAIT = 'quantile_over_time(link:wait, 0.95)';
 /** Each consumer that names no queue costs a query, and each of its sources three. */
 const LINKED_MAX = 10;
+/** Each host that only URLs name costs three queries. */
+const HOSTS_MAX = 10;
+const URLS = ofSpan(URL);
+/** The service at an address whose calls fail is looked for in this many seconds before the window too. */
+const ANSWERED_BEFORE = 3600;
 
 /** @param {string[]} fields */
 const noneOf = (fields) => fields.map((field) => ` && ${field} = nil`).join('');
@@ -41,6 +46,8 @@ const BETWEEN_SERVICES = `${CALLER} != ${SERVICE} && (kind != consumer || (${non
  * @property {string[]} by The labels that identify it besides the service
  * @property {(service: string, ...values: string[]) => string[]} ends Both vertices, from the values of those labels
  * @property {boolean} [hasClient] The parent is the client span. Its time and status count, because they include the network.
+ * @property {string} [lead] A structural operator with its left side, which goes before the filter
+ * @property {string} [answers] For calls to one host: the condition on the server spans that answer them
  * @property {boolean} [mayWait] Consumers among its spans may link to their producers.
  */
 
@@ -76,6 +83,21 @@ const TO_PEERS = PEERS.map((by, at) => ({
   ends: (service, ...names) => [service, `${names.map(peerName).find(Boolean) ?? names.find(Boolean)}\toutside`],
 }));
 
+const UNNAMED = `kind = client${noneOf([...DATABASES, 'span.messaging.system', ...PEERS.flat()])}`;
+const BY_URL = `${UNNAMED} && (${URLS.map((key) => `${key} != nil`).join(' || ')})`;
+/** A gRPC call that got no connection has no address. @type {Kind} */
+const BY_METHOD = {
+  spans: `${UNNAMED}${noneOf(URLS)} && span.rpc.method != nil && ${FAILED}`,
+  by: ['span.rpc.method'],
+  ends: (service, method) => [service, `${method}\toutside`],
+};
+
+/** The condition that a URL is of this host. @param {string} host @param {string} [of] */
+function isAt(host, of = '') {
+  const pattern = literal(`[^/]*//([^/?#]*@)?${escapeRegex(host)}([:/?#].*)?`);
+  return `(${URLS.map((key) => `${of}${key} =~ ${pattern}`).join(' || ')})`;
+}
+
 /** @param {import('../core/metrics.js').Series['labels']} labels @param {string[]} names */
 const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ? '' : String(labels[name] ?? '')));
 
@@ -85,12 +107,13 @@ const textsOf = (labels, names) => names.map((name) => (labels[name] === 'nil' ?
  * @param {Window} window
  * @returns {Promise<{ calls: Call[], lacks: string[] }>}
  */
-export async function loadCalls(filter, { params }) {
+export async function loadCalls(filter, window) {
+  const { params } = window;
   /** @type {string[]} */
   const lacks = [];
   /** @param {string} q */
-  async function seriesOf(q) {
-    const { series, lack } = await queryMetrics(q, params);
+  async function seriesOf(q, range = params) {
+    const { series, lack } = await queryMetrics(q, range);
     lacks.push(lack);
     return series;
   }
@@ -101,13 +124,13 @@ export async function loadCalls(filter, { params }) {
     return [];
   }
   /** @param {Kind} kind @returns {Promise<Call[]>} */
-  async function callsOf({ spans, by, ends, hasClient, mayWait }) {
+  async function callsOf({ spans, by, ends, hasClient, mayWait, lead = '' }) {
     const [selected, names] = [withFilter(filter, spans), [SERVICE, ...by]];
     const key = keyOf(...names);
-    const counts = await seriesOf(`${selected} | count_over_time() by (${names}, status${hasClient ? `, ${CALL_STATUS}` : ''})`);
+    const counts = await seriesOf(`${lead}${selected} | count_over_time() by (${names}, status${hasClient ? `, ${CALL_STATUS}` : ''})`);
     if (counts.length === 0) return [];
     const time = hasClient ? 'parent.span:duration' : 'duration';
-    const p95 = valuesBy(await seriesOf(`${selected} | quantile_over_time(${time}, .95) by (${names})`), key);
+    const p95 = valuesBy(await seriesOf(`${lead}${selected} | quantile_over_time(${time}, 0.95) by (${names})`), key);
     const waited = `${withFilter(selected, 'kind = consumer')} | ${WAIT} by (${names})`;
     const waits = valuesBy(mayWait ? await seriesOf(waited).catch(withoutLinks) : [], key);
     return Array.from(Map.groupBy(counts, key), ([id, group]) => {
@@ -117,7 +140,7 @@ export async function loadCalls(filter, { params }) {
       const failed = withFilter(q, hasClient ? `(${FAILED} || ${CALL_STATUS} = error)` : FAILED);
       const errors = total(group.filter((one) => [one.labels.status, one.labels[CALL_STATUS]].includes('error')));
       const [took, wait] = [p95, waits].map((seconds) => (seconds.get(id) ?? NaN) * 1e9);
-      return { from, to, q, failed, calls: total(group), errors: errors / total(group), p95: took, wait };
+      return { from, to, q: lead + q, failed: lead + failed, calls: total(group), errors: errors / total(group), p95: took, wait };
     });
   }
   /** A peer that answers with spans is a service, whose calls are counted above, but for those that never reached it. @param {Kind} kind */
@@ -125,16 +148,54 @@ export async function loadCalls(filter, { params }) {
     const calls = await callsOf(kind);
     if (calls.length === 0) return [];
     const by = kind.by.map((key) => `parent.${key}`);
-    const answered = await seriesOf(`{ kind = server && parent.span:kind = client } | count_over_time() by (${SERVICE}, ${by})`);
-    const services = new Map(answered.map(({ labels }) => [`${labels[SERVICE]}\toutside`, labels[SERVICE]]));
-    for (const { labels } of answered.toSorted((a, b) => (a.value ?? 0) - (b.value ?? 0)))
-      services.set(kind.ends('', ...textsOf(labels, by))[1], labels[SERVICE]);
+    const answers = withFilter('{ kind = server && parent.span:kind = client }', kind.answers ?? '');
+    /** @type {Map<string, string>} */
+    const services = new Map();
+    /** @param {Window['params']} range */
+    async function findServices(range) {
+      const answered = await seriesOf(`${answers} | count_over_time() by (${[SERVICE, ...by]})`, range);
+      for (const { labels } of answered) services.set(`${labels[SERVICE]}\toutside`, labels[SERVICE]);
+      for (const { labels } of answered.toSorted((a, b) => (a.value ?? 0) - (b.value ?? 0)))
+        services.set(kind.ends('', ...textsOf(labels, by))[1], labels[SERVICE]);
+    }
+    await findServices(params);
+    // A service that has been down for the whole window has answered nobody in it.
+    if (calls.some(({ to, errors }) => errors > 0.9 && !services.has(to))) {
+      const end = Math.floor(edges(window)[0] / 1000);
+      await findServices({ start: end - ANSWERED_BEFORE, end }).catch(() => {});
+    }
     const hasFailures = calls.some(({ to, errors }) => errors > 0 && services.has(to));
-    const unanswered = hasFailures ? await callsOf({ ...kind, spans: `${kind.spans} && ${FAILED} && span:childCount = 0` }) : [];
+    // The call may have children of its own, such as the span of its connection.
+    const unanswered = hasFailures ? await callsOf({ ...kind, spans: `${kind.spans} && ${FAILED}`, lead: '{ kind = server } !< ' }) : [];
     return [
       ...calls.filter(({ to }) => !services.has(to)),
-      ...unanswered.filter(({ to }) => services.has(to)).map((call) => ({ ...call, to: services.get(call.to) })),
+      ...unanswered.filter(({ to }) => services.has(to)).map((call) => ({ ...call, to: services.get(call.to) ?? call.to })),
     ];
+  }
+  /** The calls to peers that only a URL names. TraceQL cannot group by a part of a value, so searches find their hosts. */
+  async function callsByUrls() {
+    /** @type {string[]} */
+    const hosts = [];
+    for (let known = -1; known < hosts.length && hosts.length < HOSTS_MAX; ) {
+      known = hosts.length;
+      const others = hosts.map((host) => ` && !${isAt(host)}`).join('');
+      /** @type {{ traces?: { spanSets?: { spans: { attributes?: import('../trace/spans.js').KeyValue[] }[] }[] }[] }} */
+      const { traces = [] } = await fetchJson('/api/search', { q: `${withFilter(filter, BY_URL + others)} | select(${URLS})`, ...params });
+      const attributes = traces.flatMap(({ spanSets = [] }) => spanSets.flatMap(({ spans }) => spans.flatMap((span) => span.attributes ?? [])));
+      for (const { value } of attributes.filter(({ key }) => URL.includes(key))) {
+        const host = /^[^/]*\/\/(?:[^/?#]*@)?(\[[^\]]*\]|[^:/?#]+)/.exec(value?.stringValue ?? '')?.[1];
+        if (host && !hosts.includes(host)) hosts.push(host);
+      }
+    }
+    if (hosts.length >= HOSTS_MAX) lacks.push(`peers that only URLs name are shown for ${HOSTS_MAX} hosts`);
+    /** @param {string} host @returns {Kind} */
+    const kindOf = (host) => ({
+      spans: `${BY_URL} && ${isAt(host)}`,
+      by: [],
+      ends: (service) => [service, `${host}\toutside`],
+      answers: isAt(host, 'parent.'),
+    });
+    return (await Promise.all(hosts.slice(0, HOSTS_MAX).map(kindOf).map(callsToPeers))).flat();
   }
   /** The calls of consumers that name no queue, from the queue that their linked span names, or else from its service. */
   async function callsByLinks() {
@@ -153,7 +214,7 @@ export async function loadCalls(filter, { params }) {
         const [service, kind, ...queues] = textsOf(labels, by);
         const source = `{ ${by.map((name) => equals(name, labels[name])).join(' && ')} }`;
         const [q, failed] = [own, withFilter(own, FAILED)].map((spans) => `${source} <<- ${spans}`);
-        const stages = ['count_over_time() by (status)', 'quantile_over_time(duration, .95)', WAIT];
+        const stages = ['count_over_time() by (status)', 'quantile_over_time(duration, 0.95)', WAIT];
         const [counts, ...quantiles] = await Promise.all(stages.map((stage) => seriesOf(`${q} | ${stage}`)));
         const [p95, wait] = quantiles.map((series) => (series[0]?.value ?? NaN) * 1e9);
         // A linked consumer names the queue that it read, not one that it wrote to.
@@ -164,7 +225,7 @@ export async function loadCalls(filter, { params }) {
     }
     return calls;
   }
-  const calls = await Promise.all([...KINDS.map(callsOf), ...TO_PEERS.map(callsToPeers), callsByLinks().catch(withoutLinks)]);
+  const calls = await Promise.all([...KINDS.map(callsOf), ...[...TO_PEERS, BY_METHOD].map(callsToPeers), callsByUrls(), callsByLinks().catch(withoutLinks)]);
   return { calls: merged(calls.flat()), lacks };
 }
 

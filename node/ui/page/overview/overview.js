@@ -17,7 +17,8 @@ import { lineChart, sparkline } from '../components/line_chart.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { button, el, replace, table } from '../core/dom.js';
 import { clock, inSeconds, percent, perSecond } from '../core/format.js';
-import { failedOf, keyOf, queryMetrics, SERVICE, stepOf, sum, total, totalOf, trimmed, valuesBy } from '../core/metrics.js';
+import { countOf, failedOf, keyOf, queryMetrics, SERVICE, stepOf, sum, total, trimmed, valuesBy } from '../core/metrics.js';
+import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { atLeast, equals, FAILED, serviceIs, slowestFirst, withFilter } from '../core/traceql.js';
@@ -135,8 +136,8 @@ export function open(root, state, context) {
     // The node rounds the step up when it answers from summaries.
     const step = (whole.ends[1] - whole.ends[0]) / 1000 || SUMMARY_STEP;
     // Numbers cover the whole range, including the intervals that the curves omit at its edges.
-    for (const one of whole.series) one.value = (totalOf(one) * step) / range.seconds;
-    return trimmed(whole, ...edges(range));
+    for (const one of whole.series) one.value = countOf(one, whole.ends, step) / range.seconds;
+    return trimmed(whole, edges(range)[0]);
   }
 
   /** The rates of the roots; none if the charts count every hop, as they must where no root is sent. @param {Window} range */
@@ -154,7 +155,7 @@ export function open(root, state, context) {
       ofRoots,
       ratesBy(spans, SERVICE, range),
       !isAll && ratesBy(requests, by, tableRange),
-      noted(queryMetrics(`${requests} | quantile_over_time(duration, .95) by (${by})`, tableRange.params)),
+      noted(queryMetrics(`${requests} | quantile_over_time(duration, 0.95) by (${by})`, tableRange.params)),
     ]);
     const incoming = roots?.series ?? ofKinds(rates.series, INCOMING);
     failing = total(failedOf(incoming)) > 0 ? charted : requests;
@@ -188,12 +189,12 @@ export function open(root, state, context) {
 
   /** @param {Window} range */
   async function drawDurations(range) {
-    const q = `${charted} | quantile_over_time(duration, .5, .95, .99`;
+    const q = `${charted} | quantile_over_time(duration, 0.5, 0.95, 0.99`;
     const [curves, overall] = await Promise.all([
       noted(queryMetrics(`${q})`, range.params, stepIn(range))),
-      noted(queryMetrics(`${q}, .9999)`, range.params)),
+      noted(queryMetrics(`${q}, 0.9999)`, range.params)),
     ]);
-    const { series, ends } = trimmed(curves, ...edges(range), false);
+    const { series, ends } = trimmed(curves, edges(range)[0]);
     const [lines, totals] = [series, overall.series].map((some) => some.toSorted((a, b) => Number(a.labels.p) - Number(b.labels.p)));
     const values = totals.map(({ value = 0 }) => value);
     const names = ['p50', 'p95', 'p99'];
@@ -265,8 +266,9 @@ export function open(root, state, context) {
 
   async function drawNothing() {
     replace(note);
-    const link = await nearest(spans);
+    const [link] = await Promise.all([nearest(spans), loadSettings()]);
     if (link) replace(nothing, nothingIn(window), el('p', 'The newest span is from ', link));
+    else if (settings.view.length > 0) replace(nothing, el('h1', 'Your view has no spans yet.'));
     // The commands are not redrawn, so that a selection in them survives.
     else if (!nothing.querySelector('code')) {
       const { receivers } = await fetchJson('/api/status/ingest');

@@ -6,6 +6,7 @@ import { fetchJson, hasRoot } from '../core/api_client.js';
 import { el } from '../core/dom.js';
 import { clock, count, inSeconds, msOf } from '../core/format.js';
 import { hasTooManySeries, queryMetrics, SERVICE } from '../core/metrics.js';
+import { noRoot } from '../core/settings.js';
 import { durationLiteral, withFilter } from '../core/traceql.js';
 import { href } from '../core/url_state.js';
 
@@ -62,7 +63,7 @@ export function listItems(entries) {
         'a',
         { href: href({ trace, span }) },
         !!startMs && el('time', clock(startMs)),
-        el('span.cut', hasRoot(service) ? serviceLabel(service, name) : 'root span not yet received'),
+        el('span.cut', hasRoot(service) ? serviceLabel(service, name) : noRoot()),
         el('span.soft', `${count(group.length)} of ${count(entries.length)}`),
         el('span.number', seconds > 0 ? inSeconds(seconds) : '< 1 ms'),
       ),

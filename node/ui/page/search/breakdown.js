@@ -59,7 +59,7 @@ export async function showBreakdown(place, query, window) {
   const { population, symptom } = splitSymptom(query);
   /** @param {string} stage */
   const seriesOf = async (stage) => (await queryMetrics(`${population} | ${stage}`, window.params)).series;
-  const affected = symptom || `${FAILED} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, .95)')))}`;
+  const affected = symptom || `${FAILED} || ${atLeast('duration', total(await seriesOf('quantile_over_time(duration, 0.95)')))}`;
   const [counts, known] = await Promise.all([
     seriesOf(`compare({ ${affected} }, ${VALUES_MAX})`),
     attributeNames(window.params),
@@ -122,7 +122,7 @@ async function breakdownTable(query, by, window, ofAncestors = false) {
   const answers = await run(
     `${selected} ${listed} | count_over_time() by (${by})`,
     `${all} ${listed} | count_over_time() by (${[...new Set([by, 'status'])]})`,
-    `${all} ${listed} | quantile_over_time(duration, .5, .95) by (${by})`,
+    `${all} ${listed} | quantile_over_time(duration, 0.5, 0.95) by (${by})`,
   );
   const groups = values.map((value) => {
     const [affected, spans, durations] = answers.map(({ series }) => series.filter((one) => valueOf(one) === value));

@@ -6,6 +6,7 @@
 import { between, edges, go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, hasRoot, pause } from '../core/api_client.js';
 import { serviceLabel } from '../components/colour.js';
+import { noRoot } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
 import { allowed, fitted, rangeNote } from '../core/time_range.js';
 import { showBreakdown } from './breakdown.js';
@@ -219,7 +220,7 @@ export function open(root, state, context) {
     button('Slower than p95', () =>
       attempt(problems, async () => {
         const { spans, field } = durationsOf(query);
-        const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, .95)`, allowed(window).params);
+        const { series } = await queryMetrics(`${spans} | quantile_over_time(${field}, 0.95)`, allowed(window).params);
         const slow = atLeast(field, series[0]?.value ?? 0);
         if (series[0]?.value) go({ ...read(), q: conditions ? withFilter(query, slow) : `${query} | { ${slow} }` });
         else replace(problems, el('p.partial', { role: 'status' }, 'There is no percentile: no match in this window has a root span.'));
@@ -301,7 +302,7 @@ export function open(root, state, context) {
     el(
       'a',
       { tabindex: -1, href: href(addressOf(trace)) },
-      hasRoot(trace.service) ? serviceLabel(trace.service, trace.name) : 'root span not yet received',
+      hasRoot(trace.service) ? serviceLabel(trace.service, trace.name) : noRoot(),
     ),
     [el('span', inSeconds(trace.seconds)), el('span.bar', { style: { width: `${(50 * trace.seconds) / longest}%` } })],
     count(trace.spans),

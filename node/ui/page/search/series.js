@@ -6,7 +6,7 @@ import { colourAt, colourOf, tone } from '../components/colour.js';
 import { lineChart } from '../components/line_chart.js';
 import { el, replace, table } from '../core/dom.js';
 import { short } from '../core/format.js';
-import { queryMetrics, stepOf, totalOf } from '../core/metrics.js';
+import { finished, queryMetrics, stepOf, totalOf } from '../core/metrics.js';
 import { partialNotice } from '../components/error_view.js';
 import { allowed, rangeNote } from '../core/time_range.js';
 import { tokens } from '../core/traceql.js';
@@ -20,7 +20,12 @@ export const isMetrics = (query) => tokens(query).some(({ text }) => /^(rate|com
 export async function showSeries(root, q) {
   const window = windowOf(read());
   /** @param {typeof window} range */
-  const load = ({ params, seconds }) => queryMetrics(q, params, stepOf(seconds, 120));
+  const load = async ({ params, seconds }) => {
+    const asked = Date.now();
+    const answer = await queryMetrics(q, params, stepOf(seconds, 120));
+    const isTotal = tokens(q).some(({ text }) => /^(count|sum|histogram)_over_time$/.test(text));
+    return isTotal ? { ...answer, ...finished(answer, asked) } : answer;
+  };
   let note = '';
   // Only the node knows whether it can answer this query over a long range.
   const { series, ends, lack } = await load(window).catch((error) => {

@@ -35,7 +35,7 @@ function around({ base, end }) {
 }
 
 /**
- * Reads `quantile_over_time(duration, .5, .95) by (resource.service.name, name)`.
+ * Reads `quantile_over_time(duration, 0.5, 0.95) by (resource.service.name, name)`.
  * @param {Series[]} series
  * @returns {Map<string, Usual>}
  */
@@ -57,7 +57,7 @@ export function usualDurations(series) {
  */
 export async function usualOf(trace, root) {
   const { before, start } = around(trace);
-  const { series } = await queryMetrics(`{ ${rootIs(root)} } | quantile_over_time(duration, .5, .95) ${BY_OPERATION}`, {
+  const { series } = await queryMetrics(`{ ${rootIs(root)} } | quantile_over_time(duration, 0.5, 0.95) ${BY_OPERATION}`, {
     start: before,
     end: start,
   });

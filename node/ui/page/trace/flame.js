@@ -5,7 +5,7 @@
 /** @import { Row } from './tree.js' */
 /** @import { View, ViewEvents } from './view_state.js' */
 import { canvasFor } from '../components/canvas.js';
-import { colourOf } from '../components/colour.js';
+import { spanColour } from '../components/colour.js';
 import { el, hasModifier, replace } from '../core/dom.js';
 import { duration } from '../core/format.js';
 import { runningText } from '../core/running.js';
@@ -140,7 +140,7 @@ export function flame(view, on) {
       drawnTo[lane[at]] = Math.ceil(right);
       const box = /** @type {const} */ ([left, top, right - left, LANE - 2]);
       const isDim = found.size > 0 && !found.has(span);
-      context.fillStyle = colour(span.isFailed ? 'var(--error)' : colourOf(span.service));
+      context.fillStyle = colour(span.isFailed ? 'var(--error)' : spanColour(span));
       context.globalAlpha = isDim ? 0.12 : right - left < NARROW ? 1 : 0.3;
       context.fillRect(...box);
       context.globalAlpha = isDim ? 0.5 : 1;

@@ -3,7 +3,7 @@
 /** @import { Hop, LinkedRow, Store } from './linked_traces.js' */
 /** @import { Trace } from './spans.js' */
 /** @import { View } from './view_state.js' */
-import { colourOf } from '../components/colour.js';
+import { spanColour } from '../components/colour.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { indented, virtualList } from '../components/virtual_list.js';
 import { fetchJson } from '../core/api_client.js';
@@ -127,7 +127,7 @@ export function linked({ trace }) {
     return [
       {
         class: [spans.some(({ one }) => one.isFailed) && 'failed', !span && 'missing', depth === 0 && 'own'].filter(Boolean).join(' '),
-        style: { '--service': span ? colourOf(span.service) : 'var(--soft)' },
+        style: { '--service': span ? spanColour(span) : 'var(--soft)' },
         'aria-expanded': isBatch ? !!isOpen : null,
       },
       indented(

@@ -4,7 +4,7 @@
 
 /** @import { View } from './view_state.js' */
 import { canvasFor } from '../components/canvas.js';
-import { colourOf } from '../components/colour.js';
+import { spanColour } from '../components/colour.js';
 import { el, set } from '../core/dom.js';
 import { trackPointer } from '../components/plot.js';
 import { SPAN } from './tree.js';
@@ -17,7 +17,7 @@ export function minimap(view, zoom) {
     // Failed spans come last, so that none is hidden.
     for (const { at, kind, span } of [...view.rows, ...view.failed]) {
       if (kind !== SPAN) continue;
-      context.fillStyle = colour(span.isFailed ? 'var(--error)' : colourOf(span.service));
+      context.fillStyle = colour(span.isFailed ? 'var(--error)' : spanColour(span));
       context.fillRect(
         (span.start / length) * width,
         2 + at * step,

@@ -47,6 +47,7 @@
  * @property {string} service "" stands for a resource without `service.name`.
  * @property {string} name
  * @property {boolean} isFailed
+ * @property {boolean} [isForeign] Outside the reader's view: it has only ids, times, kind, service and `isFailed`.
  * @property {number} start Nanoseconds since `base`; -1 if the span has no start.
  * @property {number} duration Nanoseconds; NaN if the span ends before it starts or lacks a time.
  * @property {number} end Equal to the start if there is no duration; the end of the trace if the span is running.
@@ -66,7 +67,8 @@ export function toTrace({ resourceSpans = [] }) {
     return scopeSpans.flatMap(({ scope = {}, spans = [] }) =>
       spans.map((sent) => {
         const isFailed = sent.status?.code === 'STATUS_CODE_ERROR';
-        return { sent, resource, scope, service, name: sent.name ?? '', isFailed, start: -1, duration: NaN, end: -1 };
+        const isForeign = scope.name === 'vivace.foreign';
+        return { sent, resource, scope, service, name: sent.name ?? '', isFailed, isForeign, start: -1, duration: NaN, end: -1 };
       }),
     );
   });

@@ -7,7 +7,7 @@
 
 /** @import { Row } from './tree.js' */
 /** @import { View, ViewEvents } from './view_state.js' */
-import { colourOf } from '../components/colour.js';
+import { spanColour } from '../components/colour.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, duration, times } from '../core/format.js';
 import { indented, virtualList } from '../components/virtual_list.js';
@@ -122,7 +122,7 @@ export function timeline(view, on) {
         ]
           .filter(Boolean)
           .join(' '),
-        style: { '--service': isMissing ? 'var(--soft)' : colourOf(service) },
+        style: { '--service': isMissing ? 'var(--soft)' : spanColour(span) },
         'aria-level': depth + 1,
         'aria-expanded': size > 1 ? !isClosed(view, row) : null,
         'aria-label': isMissing ? MISSING_TEXT : spoken.filter(Boolean).join(', ').slice(0, 1000),

@@ -20,7 +20,7 @@ use model::parts::{Completion, Member};
 use model::proto::Malformed;
 use model::table::read_owner;
 use model::tree::substitute_id;
-use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId};
+use model::{BlockId, SpanTable, TenantId, TimeCoverage, TraceId, otlp};
 use shard::blocks::Blocks;
 use shard::blocks::shared_traces::{FoundShared, neighbours};
 use shard::spool::SectionTraces;
@@ -96,6 +96,40 @@ impl Overlap {
             .new
             .extract_if(.., |row| traces.binary_search(&trace_at(&self.table, *row)).is_ok());
         self.erased += erased.count() as u64;
+    }
+
+    /// The traces with a new span under a substitute id. Stored beside its original, no reader would take it for a copy.
+    pub(super) fn with_substitute_ids(&self, since_unix_nanos: u64) -> BTreeSet<TraceId> {
+        let table = &self.table;
+        let is_substitute = |row: &usize| {
+            let (client, start) = (table.parent_span_id()[*row], table.start_unix_nanos()[*row]);
+            let substitute = || substitute_id(trace_at(table, *row), u64::from_be_bytes(client), start);
+            table.kind()[*row] == SERVER
+                && start >= since_unix_nanos
+                && table.span_id()[*row] == substitute().to_be_bytes()
+        };
+        self.new
+            .iter()
+            .copied()
+            .filter(is_substitute)
+            .map(|row| trace_at(table, row))
+            .collect()
+    }
+
+    /// Takes the finished spans that a lookup of `trace` has shown, as OTLP, for stored.
+    pub(super) fn check_shown(&mut self, trace: TraceId, shown: &[u8]) -> Result<(), Malformed> {
+        for span in otlp::spans(shown) {
+            let span = otlp::read_span(span?, |_| Ok::<_, Malformed>(()))?;
+            let id = span.span_id.try_into().unwrap_or_default();
+            for row in self.by_id.get(&(trace.to_u128(), id)).into_iter().flatten() {
+                let (start, duration) = (self.table.start_unix_nanos()[*row], self.table.duration_nanos()[*row]);
+                let end = start.wrapping_add_signed(duration);
+                if end > 0 && (start, end) == (span.start_unix_nanos, span.end_unix_nanos) {
+                    self.new.remove(row);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Compares the request with the blocks of `view` that no earlier call has seen.

@@ -222,7 +222,7 @@ impl Executor<'_> {
             ("exemplars", "false".to_owned()),
         ]);
         let shape = step_nanos.map_or(Shape::Instant, |_| Shape::Range);
-        let params = params::parse_metrics(&pairs, shape, &api.rules(&caller.limits))?;
+        let params = params::parse_metrics(&pairs, shape, &api.rules(caller))?;
         let plan = Arc::unwrap_or_clone(params.plan()?).with_sliding_window(sliding_nanos);
         let answer = api.run_metrics(caller, Arc::new(plan), params.series_max, None).await?;
         let cut = answer.is_cut.then_some("the answer exceeds metrics_series_max");
@@ -244,7 +244,7 @@ impl Executor<'_> {
             ("limit", search.limit.to_string()),
             ("spss", "1".to_owned()),
         ];
-        let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(&caller.limits))?;
+        let mut params = params::parse_search(&Params::from_pairs(pairs), &api.rules(caller))?;
         params.window = search.window;
         let answer = api.run_search(caller, params.plan()?, None).await?;
         self.record_missing(answer.stats.missing, None);

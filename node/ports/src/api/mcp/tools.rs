@@ -240,7 +240,7 @@ impl Api {
             ));
         }
         let caller = self.caller(headers)?;
-        let rules = self.rules(&caller.limits);
+        let rules = self.rules(&caller);
         let (start, end) = (arguments.get("start"), arguments.get("end"));
         let (start, end) = params::window_of(start.as_deref(), end.as_deref(), &rules)?;
         let pairs = Params::from_pairs(vec![("q", query), ("start", start), ("end", end)]);
@@ -260,7 +260,7 @@ impl Api {
         pairs.extend(arguments.get("start").map(|start| ("start", start)));
         pairs.extend(arguments.get("end").map(|end| ("end", end)));
         let caller = self.caller(headers)?;
-        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller.limits))?;
+        let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.rules(&caller))?;
         let plan = params.plan()?;
         let series_max = params.series_max;
         let found = self.run_metrics(&caller, plan, series_max, None).await?;
@@ -319,7 +319,7 @@ impl Api {
     async fn tool_names(&self, headers: &HeaderMap, arguments: &Arguments<'_>) -> Result<String, ApiError> {
         let caller = self.caller(headers)?;
         let scope = arguments.get("scope").unwrap_or_default();
-        let params = params::parse_tags(&Params::from_pairs(vec![("scope", scope)]), &self.rules(&caller.limits))?;
+        let params = params::parse_tags(&Params::from_pairs(vec![("scope", scope)]), &self.rules(&caller))?;
         let with_intrinsics = !matches!(params.scope, params::TagScope::Only(_));
         let found = self.run_tags(&caller, params, None).await?;
         text(llm::names(&found, with_intrinsics), &found.stats.missing)
@@ -329,7 +329,7 @@ impl Api {
         let field = field_v2(&arguments.required("name")?)?;
         let caller = self.caller(headers)?;
         let filter = arguments.get("filter-query").unwrap_or_default();
-        let params = params::parse_values(&Params::from_pairs(vec![("q", filter)]), &self.rules(&caller.limits))?;
+        let params = params::parse_values(&Params::from_pairs(vec![("q", filter)]), &self.rules(&caller))?;
         let found = self.run_values(&caller, field, params, None).await?;
         let encoded = answer::values_v2(&found, ResponseFormat::Llm)?;
         text(encoded.body, &found.stats.missing)

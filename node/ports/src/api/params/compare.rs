@@ -13,7 +13,7 @@ use query::{SearchPlan, SearchRequest};
 use serde::Deserialize;
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, excerpt, nanos, refuse};
+use super::{NANOS, Params, Rules, excerpt, for_stored_values, nanos, refuse};
 use backend::api_error::ApiError;
 use backend::querier::Compared;
 
@@ -156,7 +156,7 @@ fn window(params: &Params, rules: &Rules<'_>) -> Result<TimeRange, ApiError> {
 }
 
 fn search(name: &str, text: &str, rules: &Rules<'_>) -> Result<Arc<SearchPlan>, ApiError> {
-    check_length(text, rules)?;
+    let text = &for_stored_values(text, rules)?;
     let request = SearchRequest {
         window: TimeRange::ALWAYS,
         limit: 1,

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use model::cells::INTERVAL_NANOS;
+use query::ast::{Body, Function, MetricsExpr};
 use query::metrics::{Intervals, MetricsPlan, MetricsRequest};
 use settings::Limits;
 
 use super::time::instant;
-use super::{NANOS, Params, Rules, check_length, duration_text, excerpt, invalid_query, nanos, refuse};
+use super::{NANOS, Params, Rules, duration_text, excerpt, for_stored_values, invalid_query, nanos, refuse};
 use backend::api_error::ApiError;
 
 /// The default range of a metrics query, as in Tempo.
@@ -25,6 +26,7 @@ pub(crate) struct MetricsParams {
     pub(crate) series_max: u32,
     /// Longer than `metrics_range_max`, so that summaries or a sample answer it if they can.
     is_long_range: bool,
+    now_unix_nanos: u64,
 }
 
 /// Whether a metrics query is a range query or an instant query.
@@ -40,7 +42,7 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     if query.is_empty() {
         return Err(refuse("invalid q: a metrics query is expected"));
     }
-    check_length(&query, rules)?;
+    let query = for_stored_values(&query, rules)?;
     let (start, end) = bounds(params, rules)?;
     if end <= start {
         return Err(refuse("http parameter start must be before end"));
@@ -48,7 +50,9 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     let is_long_range = end - start > nanos(rules.limits.metrics_range_max);
     let is_instant = flag(params, "instant")?.unwrap_or(false) || shape == Shape::Instant;
     let step = step(params)?;
-    let intervals = if is_instant {
+    // Drilldown asks for one step as long as its range. Aligned steps would count spans on both sides of it.
+    let is_one_step = step.is_some_and(|step| step.saturating_add(NANOS) >= end - start);
+    let intervals = if is_instant || (is_one_step && is_comparison(&query)) {
         Intervals::instant(start, end)
     } else {
         let mut step = match step {
@@ -87,6 +91,7 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
         },
         series_max,
         is_long_range,
+        now_unix_nanos: rules.now_unix_nanos,
     };
     if is_long_range {
         check_long_range(&*params.plan()?, end - start, rules)?;
@@ -94,10 +99,15 @@ pub(crate) fn parse_metrics(params: &Params, shape: Shape, rules: &Rules<'_>) ->
     Ok(params)
 }
 
+fn is_comparison(text: &str) -> bool {
+    matches!(query::parse(text).map(|query| query.body), Ok(Body::Metrics(MetricsExpr::Pipeline { first, .. }))
+        if matches!(first.function, Function::Compare { .. }))
+}
+
 impl MetricsParams {
     pub(crate) fn plan(&self) -> Result<Arc<MetricsPlan>, ApiError> {
         let plan = query::parse(&self.query).and_then(|query| MetricsPlan::new(&query, self.request));
-        let plan = plan.map_err(invalid_query)?;
+        let plan = plan.map_err(invalid_query)?.at(self.now_unix_nanos);
         let plan = if self.is_long_range {
             plan.into_long_range()
         } else {
@@ -150,7 +160,7 @@ pub(crate) fn parse_scrape(params: &Params, rules: &Rules<'_>) -> Result<(String
 }
 
 /// `start` and `end`, each with a default: the end is now, the start `since` before the end.
-fn bounds(params: &Params, rules: &Rules<'_>) -> Result<(u64, u64), ApiError> {
+pub(crate) fn bounds(params: &Params, rules: &Rules<'_>) -> Result<(u64, u64), ApiError> {
     let now = rules.now_unix_nanos;
     let since = params.duration_nanos("since")?.unwrap_or(DEFAULT_SINCE_NANOS);
     let end = instant(params, "end")?.unwrap_or(now);

@@ -3,7 +3,7 @@
 use query::{Levels, SpanPick};
 
 use super::metrics::flag;
-use super::{Params, Rules, check_length, invalid_query, refuse};
+use super::{Params, Rules, for_stored_values, invalid_query, refuse};
 use crate::api::pruning::Pruning;
 use backend::api_error::ApiError;
 
@@ -17,8 +17,7 @@ pub(crate) fn parse_pick(params: &Params, rules: &Rules<'_>) -> Result<Option<Sp
     if query.is_empty() {
         return Ok(None);
     }
-    check_length(query, rules)?;
-    let query = query::parse(query).map_err(invalid_query)?;
+    let query = query::parse(&for_stored_values(query, rules)?).map_err(invalid_query)?;
     let pick = SpanPick::new(&query, above, below).map_err(|error| refuse(error.to_string()))?;
     Ok(Some(pick))
 }

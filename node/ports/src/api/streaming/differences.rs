@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use http::HeaderMap;
-use model::Scope;
+use model::{Scope, TraceId};
 use prost::Message;
 use query::metrics::Intervals;
 use wire::tempopb;
@@ -46,29 +46,31 @@ fn pieces<T: Message>(items: Vec<T>) -> Vec<Vec<T>> {
     pieces
 }
 
-/// Traces of a search, with the number already sent.
+/// Traces of a search, with those already sent. A running trace that is found last may rank before them.
 pub(super) struct Traces {
     ids: Ids,
-    sent: usize,
+    sent: HashSet<TraceId>,
 }
 
 impl Traces {
     pub(super) fn new(ids: Ids) -> Self {
-        Self { ids, sent: 0 }
+        Self {
+            ids,
+            sent: HashSet::new(),
+        }
     }
 }
 
 impl Difference<SearchAnswer> for Traces {
     type Message = tempopb::SearchResponse;
 
-    fn next(&mut self, so_far: SearchAnswer) -> Vec<Self::Message> {
-        let unsent = so_far.traces.get(self.sent..).unwrap_or_default();
-        self.sent += unsent.len();
+    fn next(&mut self, mut so_far: SearchAnswer) -> Vec<Self::Message> {
+        so_far.traces.retain(|trace| self.sent.insert(trace.trace_id));
         let message = |traces| tempopb::SearchResponse {
             traces,
             metrics: Some(answer::search_metrics(&so_far.stats)),
         };
-        let mut traces = answer::trace_messages(unsent, self.ids);
+        let mut traces = answer::trace_messages(&so_far.traces, self.ids);
         answer::columns::unify_types(&mut traces);
         pieces(traces).into_iter().map(message).collect()
     }

@@ -249,6 +249,7 @@ async fn a_header_selects_the_consistency_level() {
 async fn queries_are_also_served_over_grpc() {
     let server = open("{tenancy: {multitenancy_enabled: true}}").await;
     *server.script.search.lock() = found();
+    server.script.search.lock().traces[1].trace_id = model::TraceId([2; 16]);
     let tenant = ("x-scope-orgid", "t");
     let search = tempopb::SearchRequest {
         query: "{ .a = 1 }".into(),

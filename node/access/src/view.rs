@@ -1,0 +1,99 @@
+//! The limits of a grant within a tenant: the view of its reader, and the resource attributes of its sender. Pure.
+//!
+//! A reader's view travels from authorization to the query in a header that [`crate::Access::authorize_request`] always
+//! overwrites, as the tenant does.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderValue};
+use query::view::{split_at_claim, with_claims};
+use serde::{Deserialize, Serialize};
+
+use backend::api_error::{ApiError, Kind};
+
+pub(crate) const VIEW_HEADER: &str = "x-vivace-view";
+
+/// The resource attributes that a grant fixes.
+pub type FixedResource = Arc<BTreeMap<String, String>>;
+
+/// One grant's part of a reader's view.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantView {
+    pub grant: String,
+    pub spans: String,
+    pub hide: Vec<String>,
+}
+
+/// The fields `spans`, `hide` and `resource` of a grant.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Restriction {
+    pub(crate) view: Option<GrantView>,
+    pub(crate) resource: Option<FixedResource>,
+}
+
+impl Restriction {
+    pub(crate) fn of(grant: &settings::Grant) -> Self {
+        let view = (grant.spans.is_some() || !grant.hide.is_empty()).then(|| GrantView {
+            grant: grant.name.clone(),
+            spans: grant.spans.clone().unwrap_or_else(|| "{ }".to_owned()),
+            hide: grant.hide.clone(),
+        });
+        let resource = (!grant.resource.is_empty()).then(|| Arc::new(grant.resource.clone()));
+        Self { view, resource }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.view.is_none() && self.resource.is_none()
+    }
+
+    /// The restriction with the values of a JWT's claims. `None` if a claim has no value, or several for a resource attribute.
+    pub(crate) fn with_claims(&self, values_of: impl Fn(&str) -> Vec<String>) -> Option<Self> {
+        let mut filled = self.clone();
+        if let Some(view) = &mut filled.view {
+            view.spans = with_claims(&view.spans, &values_of).ok()??;
+        }
+        for value in filled
+            .resource
+            .iter_mut()
+            .flat_map(|resource| Arc::make_mut(resource).values_mut())
+        {
+            if let Some((before, name, after)) = split_at_claim(value) {
+                let [only] = <[String; 1]>::try_from(values_of(name)).ok()?;
+                *value = format!("{before}{only}{after}");
+            }
+        }
+        Some(filled)
+    }
+}
+
+/// The grants of an authorized request's view; none if it sees all spans.
+///
+/// Errors: the header is damaged, so that the view is unknown.
+pub fn of(headers: &HeaderMap) -> Result<Vec<GrantView>, ApiError> {
+    let noted = headers
+        .get(VIEW_HEADER)
+        .map(|json| serde_json::from_slice(json.as_bytes()));
+    noted.unwrap_or(Ok(Vec::new())).map_err(|_| unknown())
+}
+
+/// Whether an authorized request has a view.
+pub fn is_noted(headers: &HeaderMap) -> bool {
+    headers.contains_key(VIEW_HEADER)
+}
+
+pub(crate) fn note(view: &[GrantView], headers: &mut HeaderMap) -> Result<(), ApiError> {
+    // DEL is the one character that JSON leaves as it is and a header may not hold.
+    let json = serde_json::to_string(view)
+        .map_err(|_| unknown())?
+        .replace('\x7f', "\\u007f");
+    headers.insert(
+        VIEW_HEADER,
+        HeaderValue::from_bytes(json.as_bytes()).map_err(|_| unknown())?,
+    );
+    Ok(())
+}
+
+fn unknown() -> ApiError {
+    ApiError::new(Kind::Internal, "the credential's view is unknown")
+}

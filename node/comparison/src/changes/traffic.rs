@@ -1,0 +1,243 @@
+//! The number of requests to each operation over time, and the moment at which it falls.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use query::metrics::{Intervals, MetricsPlan, MetricsRequest, Series};
+use query::source::TimeRange;
+
+use super::{BASELINE, Observed};
+use crate::facts::text;
+use crate::{MINUTE, SECOND, between};
+
+const STEP: u64 = 5 * SECOND;
+/// A longer time has fewer, longer steps.
+const STEPS_MAX: u64 = 1_200;
+/// Requests have fallen far if at most this share of them is left.
+const LEFT: f64 = 0.2;
+/// Requests were steady if no part of the baseline had less than this share of the mean.
+const STEADY: f64 = 0.3;
+/// This many sampled requests have to be missing, for at least this long, after a baseline of at least that long.
+const MISSING_MIN: f64 = 25.0;
+const FALLEN_MIN: u64 = 20 * SECOND;
+const BASELINE_MIN: u64 = 30 * SECOND;
+/// A pause in the baseline counts from this length on, however long the requests have been missing now.
+const PAUSE: u64 = 5 * MINUTE;
+
+/// Service and span name.
+pub(super) type Key = (String, String);
+
+pub(super) struct Traffic {
+    step: u64,
+    /// The start of each step, ascending. A baseline of another day is followed by the window at once.
+    starts: Vec<u64>,
+    /// By step: the requests that one sampled request stands for.
+    weights: Vec<f64>,
+    counts: BTreeMap<Key, Vec<f64>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fall {
+    /// The time before it, and the time from its onset to the last moment that was judged.
+    pub(super) sides: [TimeRange; 2],
+    /// Requests per second.
+    pub(super) rates: [f64; 2],
+}
+
+impl Traffic {
+    /// No requests yet, in the whole steps of these ascending ranges.
+    pub(super) fn over(ranges: &[TimeRange]) -> Self {
+        let nanos: u64 = ranges
+            .iter()
+            .map(|range| range.end_unix_nanos - range.start_unix_nanos)
+            .sum();
+        let step = nanos.div_ceil(STEPS_MAX).max(1).next_multiple_of(STEP);
+        let mut joined: Vec<TimeRange> = Vec::new();
+        for range in ranges {
+            match joined
+                .last_mut()
+                .filter(|last| last.end_unix_nanos + 1 >= range.start_unix_nanos)
+            {
+                Some(last) => last.end_unix_nanos = range.end_unix_nanos,
+                None => joined.push(*range),
+            }
+        }
+        let steps = |range: &TimeRange| range.start_unix_nanos.div_ceil(step)..range.end_unix_nanos / step;
+        let starts = Vec::from_iter(joined.iter().flat_map(steps).map(|at| at * step));
+        Self {
+            step,
+            weights: vec![1.0; starts.len()],
+            starts,
+            counts: BTreeMap::new(),
+        }
+    }
+
+    fn step_of(&self, unix_nanos: u64) -> Option<usize> {
+        self.starts.binary_search(&(unix_nanos - unix_nanos % self.step)).ok()
+    }
+
+    /// Counts a sample that has skipped no chunk.
+    pub(super) fn add_sample(&mut self, observed: &Observed) {
+        let all = &observed.requests;
+        let mut counts = vec![Vec::new(); all.operations.entries.len()];
+        for row in &all.rows {
+            if let Some(at) = self.step_of(row.start_unix_nanos) {
+                let (counts, weight) = (
+                    &mut counts[row.operation as usize],
+                    observed.weights[usize::from(row.stratum)],
+                );
+                counts.resize(self.starts.len(), 0.0);
+                counts[at] += weight;
+                // Steps without a request take the weight of the one before.
+                self.weights[at] = -weight;
+            }
+        }
+        let mut last = 1.0;
+        for weight in &mut self.weights {
+            last = if *weight < 0.0 { -*weight } else { last };
+            *weight = last;
+        }
+        for (operation, counts) in all.operations.entries.iter().zip(counts) {
+            let total = self
+                .counts
+                .entry((operation.service.clone(), operation.name.clone()))
+                .or_default();
+            total.resize(self.starts.len(), 0.0);
+            total.iter_mut().zip(counts).for_each(|(total, count)| *total += count);
+        }
+    }
+
+    /// The queries for [`Traffic::add_series`]. A store estimates them from a bounded number of spans.
+    pub(super) fn plans(&self) -> query::Result<Vec<Arc<MetricsPlan>>> {
+        let text = "{ kind = server || kind = consumer } | count_over_time() by (resource.service.name, name) with (sample=true)";
+        let plan = |starts: &[u64]| {
+            let (first, last) = (starts[0], starts[starts.len() - 1]);
+            let intervals = Intervals::range(first + self.step, last.max(first + 1) + self.step, self.step)?;
+            let plan = MetricsPlan::new(
+                &query::parse(text)?,
+                MetricsRequest {
+                    intervals,
+                    exemplars: 0,
+                },
+            )?;
+            Ok(Arc::new(plan.into_long_range()))
+        };
+        self.starts
+            .chunk_by(|one, next| one + self.step == *next)
+            .map(plan)
+            .collect()
+    }
+
+    pub(super) fn add_series(&mut self, all: &[Series]) {
+        for series in all {
+            let label = |name: &str| {
+                series
+                    .labels
+                    .iter()
+                    .find(|(known, _)| known == name)
+                    .map(|(_, value)| text(value))
+            };
+            let key = (
+                label("resource.service.name").unwrap_or_default(),
+                label("name").unwrap_or_default(),
+            );
+            let samples = series
+                .samples
+                .iter()
+                .filter_map(|(end, count)| Some((self.step_of(end.checked_sub(self.step)?)?, *count)));
+            let (samples, counts) = (Vec::from_iter(samples), self.counts.entry(key).or_default());
+            counts.resize(self.starts.len(), 0.0);
+            samples.into_iter().for_each(|(at, count)| counts[at] += count);
+        }
+    }
+
+    /// By position: the requests to these operations in all earlier steps.
+    fn sums(&self, keys: &[&Key]) -> Vec<f64> {
+        let counts = Vec::from_iter(keys.iter().filter_map(|key| self.counts.get(*key)));
+        let mut sums = vec![0.0; self.starts.len() + 1];
+        (0..self.starts.len())
+            .for_each(|at| sums[at + 1] = sums[at] + counts.iter().map(|counts| counts[at]).sum::<f64>());
+        sums
+    }
+
+    /// The requests per second to the chosen operations.
+    pub(super) fn rate(&self, during: TimeRange, is_chosen: impl Fn(&Key) -> bool) -> f64 {
+        let [from, to] = [during.start_unix_nanos, during.end_unix_nanos]
+            .map(|time| self.starts.partition_point(|start| *start < time));
+        let chosen = self.counts.iter().filter(|(key, _)| is_chosen(key));
+        chosen.flat_map(|(_, counts)| &counts[from..to]).sum::<f64>() / self.seconds((to - from).max(1))
+    }
+
+    fn seconds(&self, steps: usize) -> f64 {
+        (steps as u64 * self.step) as f64 / SECOND as f64
+    }
+
+    fn steps(&self, nanos: u64) -> usize {
+        nanos.div_ceil(self.step) as usize
+    }
+
+    /// The first step with any request.
+    pub(super) fn first_step(&self) -> usize {
+        let firsts = self
+            .counts
+            .values()
+            .filter_map(|counts| counts.iter().position(|count| *count > 0.0));
+        firsts.min().unwrap_or(self.starts.len())
+    }
+
+    /// The likeliest moment within `judged` at which the requests to these operations fell far, after they had been steady, and
+    /// stayed down. `first` is [`Traffic::first_step`].
+    pub(super) fn fall(&self, keys: &[&Key], first: usize, judged: TimeRange) -> Option<Fall> {
+        let sums = self.sums(keys);
+        let mean = |from: usize, to: usize| (sums[to] - sums[from]) / (to - from) as f64;
+        let end = self
+            .starts
+            .partition_point(|start| start + self.step <= judged.end_unix_nanos);
+        let earliest = self
+            .starts
+            .partition_point(|start| start + self.step <= judged.start_unix_nanos);
+        let baseline = |onset: usize| first.max(onset.saturating_sub(self.steps(BASELINE)));
+        // The logarithm of the likelihood ratio for Poisson arrivals.
+        let score = |onset: usize| {
+            let (before, after) = (mean(baseline(onset), onset), mean(onset, end));
+            let ratio = before - after
+                + if after > 0.0 {
+                    after * (after / before).ln()
+                } else {
+                    0.0
+                };
+            (before > 0.0 && after <= before * LEFT).then_some((onset, ratio * (end - onset) as f64))
+        };
+        let onsets = earliest.max(first + self.steps(BASELINE_MIN))..(end + 1).checked_sub(self.steps(FALLEN_MIN))?;
+        let (onset, _) = onsets.filter_map(score).max_by(|a, b| a.1.total_cmp(&b.1))?;
+        let (from, before) = (baseline(onset), mean(baseline(onset), onset));
+        let weight = self.weights[onset - 1].max(self.weights[end - 1]);
+        let enough = (MISSING_MIN * weight / before).ceil() as usize;
+        let slice = enough.max(((end - onset) / 3).min(self.steps(PAUSE)));
+        let was_steady =
+            (from..=onset.checked_sub(slice)?.max(from)).all(|at| mean(at, onset.min(at + slice)) >= before * STEADY);
+        let lately = end
+            .checked_sub(enough.max(self.steps(FALLEN_MIN)))
+            .filter(|lately| *lately >= onset)?;
+        (was_steady && onset - from >= enough && mean(lately, end) <= before * STEADY).then(|| Fall {
+            sides: [(from, onset), (onset, end)]
+                .map(|(from, to)| between(self.starts[from], self.starts[to - 1] + self.step - 1)),
+            rates: [before, mean(onset, end)].map(|mean| mean / self.seconds(1)),
+        })
+    }
+
+    /// Whether these operations have a lull of `nanos`, with far fewer requests than in an earlier time of that length.
+    pub(super) fn has_lull(&self, keys: &[&Key], nanos: u64) -> bool {
+        let sums = self.sums(keys);
+        let mean = sums[self.starts.len()] / self.starts.len() as f64;
+        let length = self
+            .steps(nanos)
+            .max((MISSING_MIN / mean).ceil() as usize)
+            .min(self.starts.len() / 2);
+        let mut busiest = 0.0;
+        sums.iter().zip(&sums[length..]).any(|(from, to)| {
+            busiest = f64::max(busiest, to - from);
+            busiest > 0.0 && to - from <= busiest * STEADY
+        })
+    }
+}

@@ -1,0 +1,98 @@
+//! The open incidents of `/metrics/changes`. The ring's leader asks what has changed when it is scraped; no other node does, and
+//! nothing runs between scrapes.
+//!
+//! A tenant's [`Watch`] is in the bucket while it has anything to remember, so that an alert keeps its labels and its baseline
+//! when the leader changes or restarts.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use backend::api_error::{ApiError, Kind};
+use backend::querier::{ChangesQuery, Querier as _};
+use comparison::changes::{Incident, Watch};
+use model::TenantId;
+use parking_lot::Mutex;
+use shard::store::Store;
+
+use super::reader::Reader;
+
+/// Scrapes within this time get the same answer, so that a pair of Prometheus servers costs as much as one.
+const REUSED_NANOS: u64 = 20_000_000_000;
+
+/// The latest incidents of a tenant, with their time in unix nanoseconds. The lock is held while they are computed.
+type Latest = Arc<tokio::sync::Mutex<Option<(u64, Vec<Incident>)>>>;
+
+pub(super) struct Incidents {
+    store: Store,
+    latest: Mutex<HashMap<TenantId, Latest>>,
+}
+
+impl Incidents {
+    pub(super) fn new(store: Store) -> Self {
+        Self {
+            store,
+            latest: Mutex::default(),
+        }
+    }
+
+    fn latest(&self, tenant: &TenantId, is_fresh: impl Fn(&(u64, Vec<Incident>)) -> bool) -> Latest {
+        let mut all = self.latest.lock();
+        all.retain(|_, latest| {
+            Arc::strong_count(latest) > 1
+                || latest
+                    .try_lock()
+                    .is_ok_and(|known| known.as_ref().is_some_and(&is_fresh))
+        });
+        Arc::clone(all.entry(tenant.clone()).or_default())
+    }
+
+    async fn load(&self, key: &str) -> shard::Result<Watch> {
+        match self.store.get(key).await {
+            // A damaged file costs an incident its early baseline, and must not stop all alerts.
+            Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_default()),
+            Err(shard::Error::Store {
+                source: object_store::Error::NotFound { .. },
+                ..
+            }) => Ok(Watch::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn save(&self, key: &str, watch: &Watch) -> shard::Result<()> {
+        if *watch == Watch::default() {
+            return self.store.delete(key).await;
+        }
+        let json = serde_json::to_vec(watch).expect("a watch has no maps");
+        self.store.upload(key, json.into()).await.map(drop)
+    }
+}
+
+impl Reader {
+    /// Errors: spans or the bucket could not be read. The incidents then stay as they are.
+    pub(super) async fn open_incidents(&self, query: ChangesQuery) -> Result<Vec<Incident>, ApiError> {
+        let (Some(tenant), true) = (query.tenants.first(), self.ring.group().is_leader()) else {
+            return Ok(Vec::new());
+        };
+        let now = query.compared.end_unix_nanos;
+        let is_fresh = |(at, _): &(u64, Vec<Incident>)| at.abs_diff(now) < REUSED_NANOS;
+        let latest = self.incidents.latest(tenant, is_fresh);
+        let mut latest = latest.lock().await;
+        if let Some((_, incidents)) = latest.as_ref().filter(|known| is_fresh(known)) {
+            return Ok(incidents.clone());
+        }
+        let unavailable = |error: shard::Error| ApiError::new(Kind::Unavailable, error.to_string());
+        let key = format!("incidents/{}.json", tenant.path_segment());
+        let before = self.incidents.load(&key).await.map_err(unavailable)?;
+        let mut watch = before.clone();
+        let compared = watch.question(now);
+        let answer = self.changes(ChangesQuery { compared, ..query }).await?;
+        if !answer.missing.is_empty() {
+            return Err(ApiError::new(Kind::Unavailable, answer.result.message));
+        }
+        watch.update(&answer, now);
+        if watch != before {
+            self.incidents.save(&key, &watch).await.map_err(unavailable)?;
+        }
+        Ok(latest.insert((now, watch.open_incidents())).1.clone())
+    }
+}

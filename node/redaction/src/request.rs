@@ -1,0 +1,228 @@
+//! Edits an OTLP request: applies the rules, and sets the resource attributes that a grant fixes.
+//!
+//! Most attributes of a request repeat. Those that no rule has changed are remembered, so each costs one hash and one comparison.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, Hasher as _};
+
+use hashbrown::DefaultHashBuilder;
+use model::Value;
+use model::otlp::edit::{self, Edit, Editor, Message, Place, edit_fields, string_value};
+use model::otlp::read_key_value;
+use model::proto::{Malformed, write_bytes};
+
+use crate::Redactor;
+use crate::hash::hash;
+use crate::rule::{Action, redact_text};
+
+/// One application of a rule.
+#[derive(Debug, Clone, Copy)]
+pub struct Hit<'p> {
+    /// The rule's position.
+    pub rule: usize,
+    pub place: &'p Place,
+    /// The text with its matches redacted; `None` for a rule that takes a whole attribute.
+    pub result: Option<&'p [u8]>,
+}
+
+/// A direct-mapped cache whose keys are slices of the request.
+struct Memo<'a, T> {
+    slots: Vec<Option<(&'a [u8], T)>>,
+    hasher: DefaultHashBuilder,
+}
+
+impl<'a, T: Clone> Memo<'a, T> {
+    /// Small requests get a small table, because clearing it is a part of their cost.
+    fn new(request: &[u8], slots_max: usize) -> Self {
+        Self {
+            slots: vec![None; (request.len() / 64).clamp(1, slots_max).next_power_of_two()],
+            hasher: DefaultHashBuilder::default(),
+        }
+    }
+
+    fn slot(&mut self, key: &[u8]) -> &mut Option<(&'a [u8], T)> {
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        let at = hasher.finish() as usize & (self.slots.len() - 1);
+        &mut self.slots[at]
+    }
+
+    fn get(&mut self, key: &[u8]) -> Option<&T> {
+        self.slot(key)
+            .as_ref()
+            .filter(|(known, _)| *known == key)
+            .map(|(_, value)| value)
+    }
+
+    fn insert(&mut self, key: &'a [u8], value: T) {
+        *self.slot(key) = Some((key, value));
+    }
+}
+
+struct RequestEditor<'a, 'r, F> {
+    redactor: &'r Redactor,
+    on_hit: F,
+    kept_pairs: Memo<'a, ()>,
+    /// Keys and names. Values that repeat are in `kept_pairs`.
+    kept_texts: Memo<'a, ()>,
+    /// The rule for each key outside a map.
+    rules_by_key: Memo<'a, Option<usize>>,
+}
+
+impl Redactor {
+    /// The redacted request; `None` if no rule has changed it.
+    ///
+    /// Errors: the bytes are not OTLP. They must not be stored then, because they may hold anything.
+    pub fn request(&self, request: &[u8], on_hit: impl FnMut(Hit<'_>)) -> Result<Option<Vec<u8>>, Malformed> {
+        let mut editor = RequestEditor {
+            redactor: self,
+            on_hit,
+            kept_pairs: Memo::new(request, 4_096),
+            kept_texts: Memo::new(request, 1_024),
+            rules_by_key: Memo::new(request, 1_024),
+        };
+        edit::edit(Message::Request, request, &mut editor)
+    }
+
+    fn may_match(&self, text: &[u8]) -> bool {
+        text.len() >= self.text_bytes_min && self.patterns.is_match(text)
+    }
+
+    /// A value with the hash of each of its scalars, so that a search finds a member of a list.
+    fn hashed(&self, value: Value) -> Value {
+        let text = match value {
+            Value::Empty => return value,
+            Value::Array(items) => return Value::Array(items.into_iter().map(|item| self.hashed(item)).collect()),
+            Value::KvList(pairs) => {
+                return Value::KvList(
+                    pairs
+                        .into_iter()
+                        .map(|(key, item)| (self.text(&key), self.hashed(item)))
+                        .collect(),
+                );
+            }
+            Value::String(text) => text.into_bytes(),
+            Value::Bytes(bytes) => bytes,
+            Value::Bool(flag) => flag.to_string().into_bytes(),
+            Value::Int(number) => number.to_string().into_bytes(),
+            Value::Double(number) => number.to_string().into_bytes(),
+        };
+        Value::String(String::from_utf8_lossy(&hash(self.keys.current(), &text)).into_owned())
+    }
+}
+
+impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
+    fn redact(&mut self, place: &Place, text: &[u8]) -> Option<Vec<u8>> {
+        let (redactor, mut rules) = (self.redactor, Vec::new());
+        if !redactor.may_match(text) {
+            return None;
+        }
+        let redacted = redact_text(&redactor.rules, redactor.keys.current(), text, |rule| rules.push(rule))?;
+        let result = Some(redacted.as_slice());
+        rules
+            .into_iter()
+            .for_each(|rule| (self.on_hit)(Hit { rule, place, result }));
+        Some(redacted)
+    }
+}
+
+impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
+    fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
+        let rules = &self.redactor.rules;
+        let known = place.top_key().and_then(|key| self.rules_by_key.get(key).copied());
+        let rule = known.unwrap_or_else(|| {
+            let rule = rules
+                .iter()
+                .position(|rule| rule.keys.iter().any(|pattern| place.matches(pattern)));
+            if place.top_key().is_some() {
+                self.rules_by_key.insert(key, rule);
+            }
+            rule
+        });
+        let Some(rule) = rule else { return Ok(Edit::Keep) };
+        let edit = match &rules[rule].action {
+            Action::Drop => Edit::Remove,
+            Action::Replace(with) => Edit::Replace(string_value(with.as_bytes())),
+            Action::Hash => {
+                let mut hashed = Vec::new();
+                // A value that is too deep to be read becomes empty.
+                let plain = Value::from_any_value(value).unwrap_or(Value::Empty);
+                self.redactor.hashed(plain).write_any_value(&mut hashed);
+                Edit::Replace(hashed)
+            }
+        };
+        if !matches!(&edit, Edit::Replace(new) if new == value) {
+            (self.on_hit)(Hit {
+                rule,
+                place,
+                result: None,
+            });
+        }
+        Ok(edit)
+    }
+
+    fn text(&mut self, place: &Place, text: &'a [u8]) -> Option<Vec<u8>> {
+        let repeats = place.path().is_empty() || place.path().len() == text.len();
+        if text.len() < self.redactor.text_bytes_min || repeats && self.kept_texts.get(text).is_some() {
+            return None;
+        }
+        let redacted = self.redact(place, text);
+        if repeats && redacted.is_none() {
+            self.kept_texts.insert(text, ());
+        }
+        redacted
+    }
+
+    fn integer(&mut self, place: &Place, integer: i64) -> Option<Vec<u8>> {
+        let digits = integer.unsigned_abs().checked_ilog10().unwrap_or(0) as usize + 1 + usize::from(integer < 0);
+        (digits >= self.redactor.text_bytes_min).then(|| self.redact(place, integer.to_string().as_bytes()))?
+    }
+
+    fn was_kept(&mut self, pair: &'a [u8]) -> bool {
+        self.kept_pairs.get(pair).is_some()
+    }
+
+    fn note_kept(&mut self, pair: &'a [u8]) {
+        self.kept_pairs.insert(pair, ());
+    }
+}
+
+/// The request with these attributes in every resource, instead of any that the sender has under their keys. They come first,
+/// so that no limit on the number of attributes removes them.
+pub fn with_resource(request: &[u8], fixed: &BTreeMap<String, String>) -> Result<Vec<u8>, Malformed> {
+    let mut first = Vec::new();
+    for (key, value) in fixed {
+        write_bytes(
+            &mut first,
+            1,
+            &model::value::key_value(key.as_bytes(), &Value::String(value.clone())),
+        );
+    }
+    let is_fixed = |pair| Ok(str::from_utf8(read_key_value(pair)?.key).is_ok_and(|key| fixed.contains_key(key)));
+    let edited = edit_fields(request, |spans| {
+        if spans.number != 1 {
+            return Ok(Edit::Keep);
+        }
+        // A resource may come in several pieces, which protobuf merges.
+        let mut resource = first.clone();
+        let others = edit_fields(spans.bytes()?, |piece| {
+            if piece.number != 1 {
+                return Ok(Edit::Keep);
+            }
+            let own = edit_fields(piece.bytes()?, |pair| {
+                Ok(if pair.number == 1 && is_fixed(pair.bytes()?)? {
+                    Edit::Remove
+                } else {
+                    Edit::Keep
+                })
+            })?;
+            resource.extend_from_slice(own.as_deref().unwrap_or(piece.bytes()?));
+            Ok(Edit::Remove)
+        })?;
+        let mut out = Vec::with_capacity(spans.raw.len() + first.len());
+        write_bytes(&mut out, 1, &resource);
+        out.extend_from_slice(others.as_deref().unwrap_or(spans.bytes()?));
+        Ok(Edit::Replace(out))
+    })?;
+    Ok(edited.unwrap_or_else(|| request.to_vec()))
+}

@@ -1,0 +1,152 @@
+//! A compiled rule, and the redaction of one text.
+
+use std::ops::Range;
+
+use aws_lc_rs::hmac;
+use model::key_pattern::KeyPattern;
+use regex::bytes::{Regex, RegexBuilder};
+use settings::RedactRule;
+use settings::redaction::{DROP, HASH, NamedRule};
+
+use crate::hash::{HASH_BYTES, begins_with_hash, hash};
+use crate::named;
+
+/// The memory of one compiled pattern.
+const PATTERN_BYTES_MAX: usize = 1 << 20;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Action {
+    Drop,
+    Hash,
+    Replace(String),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Rule {
+    pub(crate) label: String,
+    /// The attributes whose whole value is redacted.
+    pub(crate) keys: Vec<KeyPattern>,
+    pub(crate) pattern: Option<Pattern>,
+    pub(crate) action: Action,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Pattern {
+    pub(crate) regex: Regex,
+    /// The length of the shortest match; never 0.
+    pub(crate) bytes_min: usize,
+    /// The groups whose names begin with `secret`.
+    secrets: Vec<usize>,
+    is_card: bool,
+}
+
+impl Rule {
+    /// `at` is the rule's position in its list.
+    ///
+    /// Errors: the problem of the pattern, which is not quoted, because it may spell a secret.
+    pub(crate) fn new(at: usize, written: &RedactRule) -> Result<Self, String> {
+        let (label, keys, pattern) = match (written.named, &written.attribute) {
+            (Some(named), _) => {
+                let (label, keys, pattern) = named::definition(named);
+                (label.to_owned(), keys, Some(pattern))
+            }
+            (None, Some(key)) => (key.clone(), vec![key.clone()], None),
+            (None, None) => (format!("pattern-{at}"), Vec::new(), written.pattern.clone()),
+        };
+        let is_card = written.named == Some(NamedRule::CardNumbers);
+        Ok(Self {
+            label: written.name.clone().unwrap_or(label),
+            keys: keys.iter().map(|key| KeyPattern::new(key)).collect(),
+            pattern: pattern.map(|pattern| Pattern::new(&pattern, is_card)).transpose()?,
+            action: match written.with.as_str() {
+                DROP => Action::Drop,
+                HASH => Action::Hash,
+                text => Action::Replace(text.to_owned()),
+            },
+        })
+    }
+}
+
+impl Pattern {
+    fn new(written: &str, is_card: bool) -> Result<Self, String> {
+        let text = query::translate_pattern(written);
+        let parsed = regex_syntax::Parser::new().parse(&text).map_err(|error| match error {
+            regex_syntax::Error::Parse(error) => error.kind().to_string(),
+            regex_syntax::Error::Translate(error) => error.kind().to_string(),
+            _ => "is not a regular expression".to_owned(),
+        })?;
+        let bytes_min = parsed.properties().minimum_len().filter(|bytes| *bytes > 0);
+        let bytes_min = bytes_min.ok_or("must match at least one character")?;
+        let mut builder = RegexBuilder::new(&text);
+        let regex = builder.dot_matches_new_line(true).size_limit(PATTERN_BYTES_MAX).build();
+        let regex = regex.map_err(|_| "is too large: use smaller repetitions")?;
+        let names = regex.capture_names().enumerate();
+        let secrets = names.filter_map(|(group, name)| name?.starts_with("secret").then_some(group));
+        Ok(Self {
+            secrets: secrets.collect(),
+            regex,
+            bytes_min,
+            is_card,
+        })
+    }
+
+    /// The secrets in a text, ascending.
+    fn find(&self, text: &[u8], mut each: impl FnMut(Range<usize>)) {
+        let mut from = 0;
+        while let Some(found) = self.regex.find_at(text, from) {
+            from = found.end();
+            if self.is_card && !named::is_card_number(text, found.range()) {
+                // The card's number may begin at a later group of these digits.
+                from = found.start() + 1;
+            } else if self.secrets.is_empty() {
+                each(found.range());
+            } else if let Some(groups) = self.regex.captures_at(text, found.start()) {
+                self.secrets
+                    .iter()
+                    .filter_map(|group| groups.get(*group))
+                    .for_each(|secret| each(secret.range()));
+            }
+        }
+    }
+}
+
+/// The text without the matches of `rules`; `None` if that changes nothing. `on_hit` gets the position of a rule for each match.
+///
+/// All rules see the original text. Of overlapping matches, the earlier one is redacted and then the rest of the other.
+pub(crate) fn redact_text<'r>(
+    rules: impl IntoIterator<Item = &'r Rule>,
+    key: Option<&hmac::Key>,
+    text: &[u8],
+    mut on_hit: impl FnMut(usize),
+) -> Option<Vec<u8>> {
+    // A hash counts as a match of no rule, which is kept.
+    let hashes = (0..text.len()).filter(|at| text[*at] == b'h' && begins_with_hash(&text[*at..]));
+    let mut matches = Vec::from_iter(hashes.map(|at| (at..at + HASH_BYTES, None)));
+    for (at, rule) in rules.into_iter().enumerate() {
+        for pattern in rule.pattern.iter().filter(|pattern| pattern.bytes_min <= text.len()) {
+            pattern.find(text, |found| matches.push((found, Some((at, &rule.action)))));
+        }
+    }
+    matches.sort_by_key(|(found, _)| (found.start, std::cmp::Reverse(found.end)));
+    let (mut out, mut done) = (Vec::with_capacity(text.len()), 0);
+    for (found, rule) in matches {
+        let start = found.start.max(done);
+        let Some(secret) = text.get(start..found.end).filter(|secret| !secret.is_empty()) else {
+            continue;
+        };
+        out.extend_from_slice(&text[done..start]);
+        let before = out.len();
+        match rule.map(|(_, action)| action) {
+            None => out.extend_from_slice(secret),
+            Some(Action::Drop) => {}
+            Some(Action::Hash) => out.extend(hash(key, secret)),
+            Some(Action::Replace(with)) => out.extend_from_slice(with.as_bytes()),
+        }
+        rule.into_iter()
+            .filter(|_| out[before..] != *secret)
+            .for_each(|(at, _)| on_hit(at));
+        done = found.end;
+    }
+    out.extend_from_slice(&text[done..]);
+    (out != text).then_some(out)
+}
