@@ -57,3 +57,12 @@ jobs:
         run: |
           echo "$GH_TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           operator/image/release upload
+  # A job of its own, so that it can be run again once the packages are public.
+  pull:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: REGISTRY="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" operator/image/release pull

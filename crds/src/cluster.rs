@@ -13,6 +13,7 @@ pub mod observability;
 pub mod placement;
 pub mod policy;
 pub mod protocols;
+pub mod redaction;
 pub mod rollouts;
 pub mod security;
 pub mod span_metrics;
@@ -139,8 +140,8 @@ pub struct TracingClusterSpec {
     #[schemars(range(min = 1, max = 200))]
     pub replicas: Option<i32>,
 
-    /// Copies of spans that are not in the bucket yet: 1, 3 or 5. Default: by size (demo 1, else 3). Change: live, upward
-    /// only.
+    /// Copies of spans that are not in the bucket yet: 1, 3 or 5. Default: by size (demo 1, else 3). Change: rolling
+    /// restart; a lower factor takes effect for a shard when it next moves.
     #[serde(default)]
     #[schemars(range(min = 1, max = 5))]
     pub replication_factor: Option<i32>,
@@ -300,12 +301,6 @@ fn cluster_rules() -> Vec<Rule> {
             format!("size({zones}) == 0 || {factor} <= size({zones})"),
         ),
         rule(
-            FORBIDDEN,
-            ".replicationFactor",
-            "may only be raised",
-            format!("{factor} >= {}", replication_factor("oldSelf")),
-        ),
-        rule(
             INVALID,
             ".autoscaling.minReplicas",
             "must be at least replicationFactor (3 by default)",
@@ -322,9 +317,9 @@ fn cluster_rules() -> Vec<Rule> {
         rule(
             FORBIDDEN,
             ".topology.zones",
-            "zones may only be added, and only where there were some at creation: volumes cannot move between zones",
+            "must be empty if it was at creation, and only then: the nodes' names depend on it",
             format!(
-                "{old}.all(zone, zone in {zones}) && (size({old}) == 0) == (size({zones}) == 0)",
+                "(size({old}) == 0) == (size({zones}) == 0)",
                 old = value("oldSelf", "topology.zones", "[]")
             ),
         ),
@@ -352,13 +347,6 @@ fn cluster_rules() -> Vec<Rule> {
             "persistence.storageClassName",
             "''",
             "is fixed at creation: volumes cannot change their class; replace nodes one by one instead",
-        ),
-        rule(
-            FORBIDDEN,
-            ".persistence.size",
-            "may only grow: volumes cannot shrink. If no volume exists yet, remove the field first, then set the smaller size; otherwise restore into a second cluster with smaller ones",
-            "!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence) || \
-             !has(oldSelf.persistence.size) || !quantity(self.persistence.size).isLessThan(quantity(oldSelf.persistence.size))",
         ),
         immutable("persistence.accessModes", "['ReadWriteOnce']", "is fixed at creation"),
         rule(

@@ -9,6 +9,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::core::{CustomResourceExt as _, Rule};
 use serde_json::{Map, Value, json};
 
+use crate::cluster::storage::location_rules;
 use crate::rule::{INVALID, rule, rules};
 use crate::{TracingCluster, TracingTenant};
 
@@ -34,8 +35,8 @@ pub fn definitions() -> [CustomResourceDefinition; 2] {
         "has(self.spec.tenantId) || self.metadata.name.size() <= 64",
     );
     [
-        finished(TracingCluster::crd(), cluster_name),
-        finished(TracingTenant::crd(), tenant_name),
+        finished(TracingCluster::crd(), [vec![cluster_name], location_rules()].concat()),
+        finished(TracingTenant::crd(), vec![tenant_name]),
     ]
 }
 
@@ -54,8 +55,8 @@ pub fn crd_yaml() -> Vec<(String, String)> {
         .collect()
 }
 
-/// The derived definition with a corrected schema and a rule for the name.
-fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> CustomResourceDefinition {
+/// The derived definition with a corrected schema and the rules at its root.
+fn finished(mut definition: CustomResourceDefinition, at_root: Vec<Rule>) -> CustomResourceDefinition {
     definition.metadata.labels = Some(
         [
             ("app.kubernetes.io/name".to_owned(), "tracing".to_owned()),
@@ -73,7 +74,7 @@ fn finished(mut definition: CustomResourceDefinition, about_name: Rule) -> Custo
         if let Some(schema) = schema.as_object_mut() {
             schema.remove("title");
         }
-        schema["x-kubernetes-validations"] = rules([about_name.clone()]);
+        schema["x-kubernetes-validations"] = rules(at_root.clone());
         // The API server knows metadata; the parts that a rule reads have to be typed.
         schema["properties"]["metadata"] = json!({"type": "object"});
     }

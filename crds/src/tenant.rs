@@ -10,9 +10,10 @@ use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::access::JwtProof;
+use crate::cluster::access::{AccessRole, JwtProof, Restriction};
 use crate::cluster::grafana::Correlations;
 use crate::cluster::policy::at_least_an_hour;
+use crate::cluster::redaction::RedactRule;
 use crate::cluster::rollouts::{ROLLOUTS_MAX, RolloutStatus, TenantRollouts};
 use crate::cluster::span_metrics::TenantSpanMetrics;
 use crate::cluster::status::{SpanMetricsStatus, Usage};
@@ -155,6 +156,11 @@ section! {
         /// Queries that run at once on a node. Default: the cluster's. Change: live.
         #[schemars(range(min = 1, max = 10000))]
         query_concurrency: Option<i32> = None,
+        /// Rules that drop, hash or replace secrets before a span is stored. The cluster's rules apply too. Default: none.
+        /// Change: live.
+        #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        redact: Vec<RedactRule> = Vec::new(),
     }
 }
 
@@ -175,7 +181,27 @@ section! {
         #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]
         readers: Vec<JwtProof> = Vec::new(),
+        /// Grants for teams that share the tenant. Default: none. Change: live.
+        #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        grants: Vec<TenantGrant> = Vec::new(),
     }
+}
+
+/// A team's grant within a tenant: by a token or a JWT.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TenantGrant {
+    /// Names the Secret with the token: `trt-TENANT-NAME`. Letters and digits, and not read, write or ca. Required. Change: live.
+    #[schemars(length(min = 1, max = 32), regex(pattern = "^[a-z0-9]+$"))]
+    pub name: String,
+    /// Its permissions: Read, Write or both. Required. Change: live.
+    #[schemars(length(min = 1, max = 2))]
+    pub roles: Vec<AccessRole>,
+    /// Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwt: Option<JwtProof>,
+    #[serde(flatten)]
+    pub restriction: Restriction,
 }
 
 section! {
@@ -210,6 +236,10 @@ pub struct TracingTenantStatus {
     /// The effective limits, after the cluster's defaults and bounds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub effective: Option<TenantEffective>,
+    /// Its rules of redaction in effect: the last valid ones.
+    // Serialized as null when absent, because the status is written as a merge patch.
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+    pub redact: Option<Vec<RedactRule>>,
     /// Nodes that have the tenant's settings, out of all nodes: "6/6".
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied_on: Option<String>,

@@ -94,6 +94,14 @@ spec:
                                   pattern: ^[!-~]+$
                                   type: string
                               type: object
+                            hide:
+                              description: "Keys of the attributes that the role Read does not show; * stands for any text. Default: none. Change: live."
+                              items:
+                                maxLength: 256
+                                minLength: 1
+                                type: string
+                              maxItems: 64
+                              type: array
                             jwt:
                               description: "Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live."
                               properties:
@@ -125,6 +133,14 @@ spec:
                               minLength: 1
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
                               type: string
+                            resource:
+                              additionalProperties:
+                                maxLength: 256
+                                minLength: 1
+                                type: string
+                              description: "Resource attributes that every span of the role Write gets. With jwt, {claim.NAME} stands for the value of a claim. Default: none. Change: live."
+                              maxProperties: 16
+                              type: object
                             roles:
                               description: "Its permissions. Required. Change: live."
                               items:
@@ -138,6 +154,11 @@ spec:
                               maxItems: 4
                               minItems: 1
                               type: array
+                            spans:
+                              description: "The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal \"{claim.NAME}\" stands for the values of a claim. Default: all spans. Change: live."
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
                             tenants:
                               description: "Tenants that the grant covers, \"*\" for all. Required with auth.mode Header, and only then. Change: live."
                               items:
@@ -1781,6 +1802,47 @@ spec:
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
+                  redact:
+                    description: "Rules that drop, hash or replace secrets before a span of any tenant is stored. Default: none. Change: live."
+                    items:
+                      description: One rule of redaction. It has one of attribute, pattern and named.
+                      properties:
+                        attribute:
+                          description: "The key of the attributes whose whole value is redacted, at any depth; * stands for any text. Default: none. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        name:
+                          description: "The rule's label in metrics. Default: its attribute or named, or pattern- and its position. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        named:
+                          description: "A built-in rule. Default: none. Change: live."
+                          enum:
+                          - header-credentials
+                          - url-credentials
+                          - card-numbers
+                          type: string
+                        pattern:
+                          description: "A regular expression whose matches are redacted in every text. Default: none. Change: live."
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        with:
+                          description: "drop, hash, or the text that replaces the value. Default: the word redacted in brackets. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  redactKeySecretName:
+                    description: "Name of a Secret whose key `key` has the key of hash: a line of 32 characters or more, and then any former keys. Default: none. Change: rolling restart; the Secret's content is reloaded live."
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                 type: object
               observability:
                 description: Monitoring and logging of the store itself.
@@ -1912,7 +1974,7 @@ spec:
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
                   size:
-                    description: "Size of one node's volume; the log may take 60 % of it. Default: by size (demo 10Gi, small 20Gi, medium 50Gi, large 100Gi). Change: volumes grow in place, then a rolling restart; they never shrink."
+                    description: "Size of one node's volume; the log may take 60 % of it. Default: by size (demo 10Gi, small 20Gi, medium 50Gi, large 100Gi). Change: volumes grow in place, then a rolling restart; a smaller size applies to new volumes."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -2100,7 +2162,7 @@ spec:
                 minimum: 1.0
                 type: integer
               replicationFactor:
-                description: "Copies of spans that are not in the bucket yet: 1, 3 or 5. Default: by size (demo 1, else 3). Change: live, upward only."
+                description: "Copies of spans that are not in the bucket yet: 1, 3 or 5. Default: by size (demo 1, else 3). Change: rolling restart; a lower factor takes effect for a shard when it next moves."
                 format: int32
                 maximum: 5.0
                 minimum: 1.0
@@ -2597,7 +2659,7 @@ spec:
                         type: object
                     type: object
                   type:
-                    description: "Kind of object store; the block of that name holds its options. Required. Change: immutable."
+                    description: "Kind of object store; the block of that name holds its options. Required. Change: immutable, except from Filesystem to a bucket, into which the blocks are then moved."
                     enum:
                     - S3
                     - GCS
@@ -2664,30 +2726,6 @@ spec:
                   message: "names the prefix of another cluster in the same bucket: it cannot be this cluster's own, nor go with type Filesystem"
                   reason: FieldValueInvalid
                   rule: "!has(self.restoreFrom) || (self.type != 'Filesystem' && (!has(self.prefix) || self.restoreFrom != self.prefix))"
-                - fieldPath: .type
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: self.type == oldSelf.type
-                - fieldPath: .prefix
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: "(has(self.prefix) ? self.prefix : '') == (has(oldSelf.prefix) ? oldSelf.prefix : '')"
-                - fieldPath: .s3.bucket
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: "self.type != oldSelf.type || (has(self.s3) && has(self.s3.bucket) ? self.s3.bucket : '') == (has(oldSelf.s3) && has(oldSelf.s3.bucket) ? oldSelf.s3.bucket : '')"
-                - fieldPath: .gcs.bucket
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: "self.type != oldSelf.type || (has(self.gcs) && has(self.gcs.bucket) ? self.gcs.bucket : '') == (has(oldSelf.gcs) && has(oldSelf.gcs.bucket) ? oldSelf.gcs.bucket : '')"
-                - fieldPath: .azure.account
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: "self.type != oldSelf.type || (has(self.azure) && has(self.azure.account) ? self.azure.account : '') == (has(oldSelf.azure) && has(oldSelf.azure.account) ? oldSelf.azure.account : '')"
-                - fieldPath: .azure.container
-                  message: "is fixed at creation: the data would stay behind"
-                  reason: FieldValueForbidden
-                  rule: "self.type != oldSelf.type || (has(self.azure) && has(self.azure.container) ? self.azure.container : '') == (has(oldSelf.azure) && has(oldSelf.azure.container) ? oldSelf.azure.container : '')"
               tls:
                 description: Certificates between nodes, and between operator and nodes.
                 properties:
@@ -2783,7 +2821,7 @@ spec:
                     minLength: 1
                     type: string
                   zones:
-                    description: "Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live, zones may be added."
+                    description: "Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live; the nodes of a zone that is left out are drained once others have joined."
                     items:
                       maxLength: 63
                       minLength: 1
@@ -2836,7 +2874,7 @@ spec:
                     type: integer
                   progressDeadline:
                     default: 30m
-                    description: "How long one node may take before the rollout is reported as stalled. Default: 30m. Change: live."
+                    description: "How long any step of the operator may make no progress before the cluster is reported as stalled. Default: 30m. Change: live."
                     maxLength: 7
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
@@ -2877,10 +2915,6 @@ spec:
               message: "must not be above the number of topology.zones: every copy is in a zone of its own"
               reason: FieldValueInvalid
               rule: "size((has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])) == 0 || (has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) <= size((has(self.topology) && has(self.topology.zones) ? self.topology.zones : []))"
-            - fieldPath: .replicationFactor
-              message: may only be raised
-              reason: FieldValueForbidden
-              rule: "(has(self.replicationFactor) ? self.replicationFactor : ((has(self.size) ? self.size : 'small') == 'demo' ? 1 : 3)) >= (has(oldSelf.replicationFactor) ? oldSelf.replicationFactor : ((has(oldSelf.size) ? oldSelf.size : 'small') == 'demo' ? 1 : 3))"
             - fieldPath: .autoscaling.minReplicas
               message: must be at least replicationFactor (3 by default)
               reason: FieldValueInvalid
@@ -2890,9 +2924,9 @@ spec:
               reason: FieldValueForbidden
               rule: "(has(self.topology) && has(self.topology.zoneKey) ? self.topology.zoneKey : 'topology.kubernetes.io/zone') == (has(oldSelf.topology) && has(oldSelf.topology.zoneKey) ? oldSelf.topology.zoneKey : 'topology.kubernetes.io/zone')"
             - fieldPath: .topology.zones
-              message: "zones may only be added, and only where there were some at creation: volumes cannot move between zones"
+              message: "must be empty if it was at creation, and only then: the nodes' names depend on it"
               reason: FieldValueForbidden
-              rule: "(has(oldSelf.topology) && has(oldSelf.topology.zones) ? oldSelf.topology.zones : []).all(zone, zone in (has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])) && (size((has(oldSelf.topology) && has(oldSelf.topology.zones) ? oldSelf.topology.zones : [])) == 0) == (size((has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])) == 0)"
+              rule: "(size((has(oldSelf.topology) && has(oldSelf.topology.zones) ? oldSelf.topology.zones : [])) == 0) == (size((has(self.topology) && has(self.topology.zones) ? self.topology.zones : [])) == 0)"
             - fieldPath: .raft.voters
               message: "may change by one step of two at a time: 1, 3, 5, 7"
               reason: FieldValueInvalid
@@ -2905,10 +2939,6 @@ spec:
               message: "is fixed at creation: volumes cannot change their class; replace nodes one by one instead"
               reason: FieldValueForbidden
               rule: "(has(self.persistence) && has(self.persistence.storageClassName) ? self.persistence.storageClassName : '') == (has(oldSelf.persistence) && has(oldSelf.persistence.storageClassName) ? oldSelf.persistence.storageClassName : '')"
-            - fieldPath: .persistence.size
-              message: "may only grow: volumes cannot shrink. If no volume exists yet, remove the field first, then set the smaller size; otherwise restore into a second cluster with smaller ones"
-              reason: FieldValueForbidden
-              rule: "!has(self.persistence) || !has(self.persistence.size) || !has(oldSelf.persistence) || !has(oldSelf.persistence.size) || !quantity(self.persistence.size).isLessThan(quantity(oldSelf.persistence.size))"
             - fieldPath: .persistence.accessModes
               message: is fixed at creation
               reason: FieldValueForbidden
@@ -3095,6 +3125,10 @@ spec:
                 items:
                   description: A data source in Grafana.
                   properties:
+                    grant:
+                      description: The grant whose view it shows.
+                      maxLength: 1024
+                      type: string
                     message:
                       description: The problem and its remedy.
                       maxLength: 1024
@@ -3253,7 +3287,7 @@ spec:
                   required:
                   - name
                   type: object
-                maxItems: 10
+                maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:
                 - name
@@ -3389,6 +3423,12 @@ spec:
               phase:
                 description: The state in one word, for display; tools should read the conditions.
                 maxLength: 1024
+                type: string
+              progressedAt:
+                description: >-
+                  When the operator last made progress, while it has work left;
+                  upgrade.progressDeadline counts from here.
+                format: date-time
                 type: string
               raft:
                 description: The Raft group for cluster membership.
@@ -3571,6 +3611,18 @@ spec:
               storage:
                 description: The bucket.
                 properties:
+                  copiedAt:
+                    description: >-
+                      When the blocks of that folder were copied into the bucket, which the node uses
+                      from its next start on.
+                    format: date-time
+                    type: string
+                  folder:
+                    description: >-
+                      The folder of the first node's volume that has the blocks, or had them until
+                      copiedAt.
+                    maxLength: 1024
+                    type: string
                   lastProbe:
                     description: When a node last checked the bucket; at most an hour behind.
                     format: date-time
@@ -3665,6 +3717,42 @@ spec:
           message: "at most 40 of a-z, 0-9 and -, beginning with a letter: pods and Services are named after it"
           reason: FieldValueInvalid
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]{0,38}[a-z0-9])?$')
+        - fieldPath: .spec.storage.type
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "self.spec.storage.type == oldSelf.spec.storage.type || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
+        - fieldPath: .spec.storage.prefix
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "(has(self.spec) && has(self.spec.storage) && has(self.spec.storage.prefix) ? self.spec.storage.prefix : '') == (has(oldSelf.spec) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.prefix) ? oldSelf.spec.storage.prefix : '') || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
+        - fieldPath: .spec.storage.s3.bucket
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "self.spec.storage.type != oldSelf.spec.storage.type || (has(self.spec) && has(self.spec.storage) && has(self.spec.storage.s3) && has(self.spec.storage.s3.bucket) ? self.spec.storage.s3.bucket : '') == (has(oldSelf.spec) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.s3) && has(oldSelf.spec.storage.s3.bucket) ? oldSelf.spec.storage.s3.bucket : '') || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
+        - fieldPath: .spec.storage.gcs.bucket
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "self.spec.storage.type != oldSelf.spec.storage.type || (has(self.spec) && has(self.spec.storage) && has(self.spec.storage.gcs) && has(self.spec.storage.gcs.bucket) ? self.spec.storage.gcs.bucket : '') == (has(oldSelf.spec) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.gcs) && has(oldSelf.spec.storage.gcs.bucket) ? oldSelf.spec.storage.gcs.bucket : '') || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
+        - fieldPath: .spec.storage.azure.account
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "self.spec.storage.type != oldSelf.spec.storage.type || (has(self.spec) && has(self.spec.storage) && has(self.spec.storage.azure) && has(self.spec.storage.azure.account) ? self.spec.storage.azure.account : '') == (has(oldSelf.spec) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.azure) && has(oldSelf.spec.storage.azure.account) ? oldSelf.spec.storage.azure.account : '') || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
+        - fieldPath: .spec.storage.azure.container
+          message: >-
+            is fixed, since the data would stay behind; only blocks on a node's volume can
+            move, into a bucket
+          reason: FieldValueForbidden
+          rule: "self.spec.storage.type != oldSelf.spec.storage.type || (has(self.spec) && has(self.spec.storage) && has(self.spec.storage.azure) && has(self.spec.storage.azure.container) ? self.spec.storage.azure.container : '') == (has(oldSelf.spec) && has(oldSelf.spec.storage) && has(oldSelf.spec.storage.azure) && has(oldSelf.spec.storage.azure.container) ? oldSelf.spec.storage.azure.container : '') || !(has(oldSelf.status) && has(oldSelf.status.bootstrapped) ? oldSelf.status.bootstrapped : true) || ((has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || (has(oldSelf.status) && has(oldSelf.status.storage) && has(oldSelf.status.storage.folder) ? oldSelf.status.storage.folder : '') == (has(self.spec.storage.prefix) ? 'objects/' + self.spec.storage.prefix : 'objects')))"
     selectableFields:
     - jsonPath: .spec.storage.type
     served: true

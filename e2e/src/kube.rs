@@ -2,12 +2,14 @@
 //!
 //! [`control::ControlPlane`] runs etcd, kube-apiserver and the controllers as plain processes. Pods run in one of two
 //! ways. [`kubelet::Kubelet`] starts our binaries as processes, which needs no root, container runtime or image; every
-//! component that the operator talks to is still real. [`machine::Machine`] is a standard Kubernetes node (kubelet,
-//! containerd, runc, CNI, kube-proxy and CoreDNS) in Linux namespaces of its own, and needs root.
+//! component that the operator talks to is still real. [`local_cluster::LocalCluster`] has standard Kubernetes nodes
+//! (kubelet, containerd, runc, CNI, kube-proxy and CoreDNS), each in Linux namespaces of its own, and needs root.
 
 pub mod control;
+pub mod isolation;
 pub mod kubelet;
 mod kubelet_client;
+pub mod local_cluster;
 pub mod machine;
 mod reflector;
 pub mod service_proxy;

@@ -57,9 +57,8 @@ pub enum Tool {
     KubeApiserver,
     /// kube-controller-manager: StatefulSets, garbage collection, endpoints.
     KubeControllers,
-    /// These two of the oldest Kubernetes that the chart allows.
+    /// Of the oldest Kubernetes that the chart allows; its other programs are in the same directory.
     OldestApiserver,
-    OldestControllers,
     Helm,
     Kubectl,
     KubeScheduler,
@@ -105,12 +104,11 @@ enum Source {
 
 impl Tool {
     /// The tools of `.ci/run`: ready builds, which install in about two minutes.
-    pub const DEFAULT: [Self; 17] = [
+    pub const DEFAULT: [Self; 16] = [
         Self::Etcd,
         Self::KubeApiserver,
         Self::KubeControllers,
         Self::OldestApiserver,
-        Self::OldestControllers,
         Self::KubeScheduler,
         Self::Kubelet,
         Self::KubeProxy,
@@ -150,7 +148,6 @@ impl Tool {
             Self::Etcd => "etcd",
             Self::KubeApiserver => "kube-apiserver",
             Self::OldestApiserver => "oldest-kube-apiserver",
-            Self::OldestControllers => "oldest-kube-controller-manager",
             Self::KubeControllers => "kube-controller-manager",
             Self::Helm => "helm",
             Self::Kubectl => "kubectl",
@@ -175,7 +172,7 @@ impl Tool {
                 name = "kubernetes";
                 ("1.34.3", Source::Conda("kubernetes-server"))
             }
-            Self::OldestApiserver | Self::OldestControllers => {
+            Self::OldestApiserver => {
                 name = "kubernetes";
                 ("1.31.4", Source::Conda("kubernetes-server"))
             }

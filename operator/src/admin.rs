@@ -58,6 +58,19 @@ pub enum AdminError {
     Refused { pod: String, message: String },
 }
 
+impl AdminError {
+    /// Whether the node was reached, and TLS has failed.
+    pub(crate) fn is_of_tls(&self) -> bool {
+        let first: &(dyn std::error::Error + 'static) = self;
+        // The source of an I/O error is not the error that it wraps.
+        let mut causes = std::iter::successors(Some(first), |cause| match cause.downcast_ref::<std::io::Error>() {
+            Some(io) => io.get_ref().map(|inner| inner as _),
+            None => (*cause).source(),
+        });
+        causes.any(<dyn std::error::Error>::is::<rustls::Error>)
+    }
+}
+
 /// Timeout of one request to a node.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 

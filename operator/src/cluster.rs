@@ -7,6 +7,7 @@
 pub mod adoption;
 pub mod locator;
 pub(crate) mod ports;
+pub mod privacy;
 pub mod retention_rules;
 pub(crate) mod sizes;
 pub mod span_metrics;
@@ -35,6 +36,8 @@ pub(crate) const CREDENTIALS: &str = "/etc/vivace/credentials";
 
 /// Mount path of the Secret with the nodes' certificate.
 pub(crate) const TLS: &str = "/etc/vivace/tls";
+/// The folder of the Secret with the key of redaction.
+pub(crate) const REDACT_KEY: &str = "/etc/vivace/redact-key";
 
 /// The operator's own configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,6 +126,8 @@ pub struct Group {
     pub name: String,
     /// Value of the zone's label; `None` if the spec lists no zones.
     pub zone: Option<String>,
+    /// The zone has left the spec, and is still in the status.
+    pub is_removed: bool,
 }
 
 /// The desired cluster, defaulted and validated.
@@ -215,9 +220,14 @@ impl Cluster {
         })
     }
 
+    /// The groups that the spec names.
+    pub fn kept_groups(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().filter(|group| !group.is_removed)
+    }
+
     /// The smallest node count that keeps the replication factor, the voters and one node per zone.
     pub fn floor(&self) -> u32 {
-        let zones = u32::try_from(self.groups.len()).unwrap_or(u32::MAX);
+        let zones = u32::try_from(self.kept_groups().count()).unwrap_or(u32::MAX);
         let zones = if self.groups.iter().any(|group| group.zone.is_some()) {
             zones
         } else {

@@ -44,6 +44,7 @@ use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
 use crate::status::tenant_status::ClusterAbsence;
 use crate::status::{self, refused, synced};
+use crate::storage_move;
 use crate::token::Token;
 use crate::validate::validate;
 
@@ -171,6 +172,11 @@ async fn reconcile_cluster(
         if !taken.is_empty() {
             return Err(name_conflict(&taken));
         }
+    }
+    if storage_move::is_due(resource) {
+        let status = Box::pin(storage_move::step(&context.client, resource, &cluster, &observed)).await?;
+        write_status(context, api, resource, status).await?;
+        return Ok(Action::requeue(REQUEUE_SETTINGS));
     }
     Box::pin(observe::complete(context, resource, &cluster, &mut observed)).await?;
     let plan = plan(&cluster, &observed, &mut Token::random).map_err(ReconcileError::Invalid)?;

@@ -21,7 +21,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use crds::cluster::access::{AccessMode, AccessRole};
+use crds::cluster::access::{AccessMode, Restriction};
 use crds::cluster::security::AuthMode;
 use crds::tenant::TenantDeletionPolicy;
 use jiff::Timestamp;
@@ -31,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use settings::{AccessSettings, Role, TokenDigest};
 
 use crate::cluster::tenants::{Candidate, oldest_first};
-use crate::cluster::{Cluster, owner};
+use crate::cluster::{Cluster, owner, privacy};
 use crate::names;
 use crate::token::Token;
 
@@ -47,8 +47,8 @@ const GRANTS_MAX: usize = 2_500;
 const NAME_MAX: usize = 150;
 
 /// Names of the tokens that every cluster has.
-pub const WRITE: &str = "write";
-pub const READ: &str = "read";
+pub const WRITE: &str = names::WRITE_TOKEN;
+pub const READ: &str = names::READ_TOKEN;
 pub const METRICS: &str = "metrics";
 pub const OPERATOR: &str = "operator";
 
@@ -67,6 +67,7 @@ pub struct Grant {
     pub is_kept: bool,
     pub tenants: Vec<String>,
     pub roles: Vec<Role>,
+    pub restriction: Restriction,
     /// Values of the `renew-token` and `revoke-token` annotations.
     pub renew: Option<String>,
     pub revoke: Option<String>,
@@ -94,7 +95,7 @@ pub(crate) fn settings_name(secret_id: String) -> String {
     format!("{kept}-{}", names::hash(&secret_id))
 }
 
-/// The cluster's own grants, then two for each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
+/// The cluster's own grants, then those of each accepted tenant, oldest first. Beyond [`GRANTS_MAX`] the newest tenants
 /// get no token.
 pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     let annotation = |annotations: &BTreeMap<String, String>, key: &str| {
@@ -108,6 +109,7 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
         is_kept: true,
         tenants: tenants.to_vec(),
         roles: roles.to_vec(),
+        restriction: Restriction::default(),
         renew: annotation(&cluster.annotations, names::RENEW_TOKEN),
         revoke: annotation(&cluster.annotations, names::REVOKE_TOKEN),
     };
@@ -118,8 +120,11 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
     }
     let written = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
     for written in written.filter(|grant| grant.jwt.is_none() && grant.certificate.is_none()) {
-        let roles: Vec<Role> = written.roles.iter().copied().map(role).collect();
-        grants.push(own(&written.name, &written.tenants, &roles));
+        let roles: Vec<Role> = written.roles.iter().copied().map(privacy::role).collect();
+        grants.push(Grant {
+            restriction: written.restriction.clone(),
+            ..own(&written.name, &written.tenants, &roles)
+        });
     }
     let tenants = is_multitenant.then(|| oldest_first(cluster, candidates));
     for (verdict, tenant) in tenants.into_iter().flatten() {
@@ -139,21 +144,24 @@ pub fn grants(cluster: &Cluster, candidates: &[Candidate]) -> Vec<Grant> {
             is_kept: tenant.spec.deletion_policy == TenantDeletionPolicy::Retain,
             tenants: vec![verdict.tenant_id.clone()],
             roles: vec![role],
+            restriction: Restriction::default(),
             renew: annotation(annotations, names::RENEW_TOKEN),
             revoke: annotation(annotations, names::REVOKE_TOKEN),
         };
         grants.extend([of_tenant(WRITE, Role::Write), of_tenant(READ, Role::Read)]);
+        grants.extend(
+            verdict
+                .grants
+                .iter()
+                .filter(|grant| grant.jwt.is_none())
+                .map(|grant| Grant {
+                    roles: grant.roles.iter().copied().map(privacy::role).collect(),
+                    restriction: grant.restriction.clone(),
+                    ..of_tenant(&grant.name, Role::Read)
+                }),
+        );
     }
     grants
-}
-
-pub(crate) fn role(role: AccessRole) -> Role {
-    match role {
-        AccessRole::Write => Role::Write,
-        AccessRole::Read => Role::Read,
-        AccessRole::Metrics => Role::Metrics,
-        AccessRole::Admin => Role::Admin,
-    }
 }
 
 /// The Secret found under a grant's Secret name, if any.
@@ -385,7 +393,7 @@ impl Ledger {
                 expires,
                 tenants: grant.tenants.clone(),
                 roles: grant.roles.clone(),
-                ..settings::Grant::default()
+                ..privacy::restricted(settings::Grant::default(), &grant.restriction)
             })
         };
         let in_force = grants.iter().filter_map(|grant| {

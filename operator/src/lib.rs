@@ -18,7 +18,7 @@
 //! | [`ledger`] | access tokens and their rotation |
 //! | [`admin`] | the client of the nodes' admin API |
 //!
-//! [`deletion`] and [`orphans`] handle finalizers; [`plugin`] is `kubectl tracing`. `tests/it/imports.rs` lists every import
+//! [`deletion`] and [`orphans`] handle finalizers, `storage_move` the way from a volume into a bucket; [`plugin`] is `kubectl tracing`. `tests/it/imports.rs` lists every import
 //! between modules.
 //!
 //! **Always holds:** the resource's status is the only state kept between runs; every disruption happens under the one lock
@@ -47,6 +47,7 @@ pub mod plugin;
 pub mod quantity;
 mod refusal;
 pub mod status;
+mod storage_move;
 pub mod token;
 pub mod validate;
 pub mod version;

@@ -10,6 +10,12 @@ pub const MANAGER: &str = "tracing-operator";
 /// Our finalizer.
 pub const FINALIZER: &str = "tracing.vivace.dev/cleanup";
 
+/// The tokens that every tenant has.
+pub const WRITE_TOKEN: &str = "write";
+pub const READ_TOKEN: &str = "read";
+/// The API server's issuer name in grants. It is no entry of `auth.access.issuers`.
+pub(crate) const KUBERNETES: &str = "kubernetes";
+
 /// Port of OTLP over gRPC in the container.
 pub const OTLP_GRPC: i32 = 4317;
 /// Port of OTLP over HTTP in the container.
@@ -46,9 +52,11 @@ pub const TOKEN: &str = "tracing.vivace.dev/token";
 
 /// Annotations that the operator writes.
 pub const POD_HASH: &str = "tracing.vivace.dev/pod-hash";
+pub const PODS: &str = "tracing.vivace.dev/pods";
 pub const APPLIED: &str = "tracing.vivace.dev/applied";
 pub const CREDENTIALS: &str = "tracing.vivace.dev/credentials";
 pub const RESTARTED_AT: &str = "tracing.vivace.dev/restarted-at";
+pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";
 
@@ -74,6 +82,8 @@ pub const APP: &str = "tracing";
 pub const STORAGE: &str = "storage";
 /// Component of the Job that empties the bucket.
 pub const PURGE: &str = "purge";
+/// Component of the Job that copies the blocks from a volume into a bucket.
+pub const COPY: &str = "copy";
 /// The container the node runs in.
 pub const CONTAINER: &str = "node";
 /// The only group of a cluster without zones.
@@ -316,9 +326,14 @@ pub fn span_metrics(cluster: &str) -> String {
     format!("{cluster}-span-metrics")
 }
 
-/// Secret with the per-tenant tokens with which Prometheus scrapes span metrics.
-pub fn span_metrics_tokens(cluster: &str) -> String {
-    format!("{cluster}-span-metrics-tokens")
+/// The PodMonitor that scrapes the open incidents.
+pub fn changes(cluster: &str) -> String {
+    format!("{cluster}-changes")
+}
+
+/// Secret with the per-tenant tokens of a PodMonitor.
+pub fn scrape_tokens(monitor: &str) -> String {
+    format!("{monitor}-tokens")
 }
 
 /// A pod's DNS name, which its peers and the operator use.

@@ -7,12 +7,15 @@
 //! protocol included. Not here: applying the objects, the CA's Secrets (`apply::ca`), and anything that depends on the
 //! nodes' state.
 
-mod account;
+pub(crate) mod account;
+mod changes;
 pub mod client_tls;
 mod config_map;
+pub mod copy;
 mod dashboard;
 pub mod endpoint;
 pub mod grafana;
+mod job;
 pub(crate) mod kinds;
 mod monitoring;
 mod overlay;
@@ -24,6 +27,7 @@ mod route;
 mod service;
 mod span_metrics;
 mod stateful_set;
+mod tenant_scrape;
 pub mod token;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +159,7 @@ pub fn build(cluster: &Cluster, given: &ObjectInputs) -> Objects {
     let (mut secrets, for_sidecar) = grafana::build(cluster, &datasources, given, &mut optional);
     secrets.extend(span_metrics::secret(cluster));
     span_metrics::monitor(cluster, given, &mut secrets, &mut optional);
+    changes::monitor(cluster, given, &mut secrets, &mut optional);
     policy::certificate(cluster, &mut optional);
     client_tls::certificate(cluster, &mut optional);
     let mut ignored = Ignored::default();

@@ -18,8 +18,9 @@ pub mod service_accounts;
 pub mod state;
 pub mod store_pods;
 pub mod tokens;
+pub(crate) mod workload;
 
-mod workload;
+mod machines;
 
 use crds::TracingCluster;
 use jiff::Timestamp;
@@ -56,6 +57,8 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let mut observed = Observed {
         now,
         saved: SavedState::of(&resource.status.clone().unwrap_or_default()),
+        is_spec_new: resource.metadata.generation
+            > resource.status.as_ref().and_then(|status| status.observed_generation),
         sets: workload.sets,
         pods: workload.pods,
         claims: workload.claims,
@@ -69,7 +72,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     };
     let nodes = Nodes::of(cluster, context.nodes.clone(), &observed);
     let has_ring = !cluster.is_single && observed.saved.bootstrapped;
-    observed.nodes = nodes::poll(cluster, &nodes, &observed.pods, has_ring).await;
+    (observed.nodes, observed.is_distrusted) = nodes::poll(cluster, &nodes, &observed.pods, has_ring).await;
     observed.lookups.smallest_volume = observed.smallest_volume();
     observed.lookups.needs_shard_count = observed.needs_shard_count();
     observed.lookups.stored_tenants = observed.stored_tenants();

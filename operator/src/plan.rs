@@ -21,6 +21,7 @@
 //! - Nothing is concluded from missing observations. A group shrinks only after the ring, with a quorum, has removed
 //!   the node.
 //! - A node is removed only when all its data is elsewhere and the other voters are caught up.
+//! - No wait is silent for longer than the [`deadline`].
 //! - An operation's next step is derived from observed state, not from the saved step name, so another operator
 //!   instance can resume it. The name is informational.
 //!
@@ -30,8 +31,10 @@ pub mod access;
 pub mod autoscale;
 pub mod certificates;
 pub mod client_certificates;
+pub mod deadline;
 pub mod growth;
 pub mod jwt;
+pub mod resize;
 
 mod bootstrap;
 mod claims;
@@ -43,7 +46,6 @@ mod messages;
 mod object_inputs;
 mod rebuild;
 mod replace;
-mod resize;
 mod rotate;
 mod scale;
 mod upgrade;
@@ -128,6 +130,11 @@ pub enum PlannedAction {
         pod: String,
         uid: String,
     },
+    /// Delete a terminating pod whose volume is given up, without waiting for its machine.
+    ForceDeletePod {
+        pod: String,
+        uid: String,
+    },
     DeleteClaim {
         claim: String,
         uid: String,
@@ -144,10 +151,9 @@ pub enum PlannedAction {
         uid: String,
         member: Option<RaftId>,
     },
-    GrowClaim {
-        claim: String,
-        uid: String,
-        bytes: u64,
+    /// Remove the annotation `force-remove`, if it still names this pod.
+    ClearForceRemove {
+        pod: String,
     },
     /// Scale a StatefulSet down. Applying objects only ever scales up, so that an operator with stale state cannot
     /// remove pods.
@@ -259,6 +265,11 @@ pub(crate) fn founder(cluster: &Cluster) -> String {
 /// Chooses the next action and the state to save.
 pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decision {
     let view = ClusterView::new(cluster, observed, hashes);
+    deadline::enforce(&view, next_decision(&view))
+}
+
+fn next_decision(view: &ClusterView<'_>) -> Decision {
+    let (cluster, observed) = (view.cluster, view.observed);
     let now = observed.now;
     let mut saved = view.updated_state();
     if cluster.is_paused() {
@@ -270,31 +281,35 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
         return Decision::new(unchanged, message, REQUEUE_IDLE);
     }
     if saved.groups.is_empty() {
-        saved.groups = bootstrap::groups(&view);
+        saved.groups = bootstrap::groups(view);
         saved.begin(OperationKind::Bootstrap, None, now);
         return save_only(saved, "adopting existing pods and volumes".to_owned());
     }
     if cluster.spec.hibernated {
-        return hibernate::step(&view, saved);
+        return hibernate::step(view, saved);
     }
-    // Zones that were added start empty.
+    // Zones that were added start empty, except before the bootstrap, for which one of them may have the founder.
     for group in &cluster.groups {
-        saved.groups.entry(group.name.clone()).or_insert(0);
+        saved
+            .groups
+            .entry(group.name.clone())
+            .or_insert(u32::from(!saved.bootstrapped));
     }
-    if let Some(action) = upgrade::refresh(&view).or_else(|| claims::refresh(&view)) {
+    let refresh = upgrade::refresh(view).or_else(|| claims::refresh(view));
+    if let Some(action) = refresh.or_else(|| replace::forced_single(view)) {
         return with_action(saved, "Refresh", action, observed);
     }
     let next = match saved.operation.kind {
-        OperationKind::None => return begin_next(&view, saved),
-        OperationKind::Bootstrap => bootstrap::step(&view, &saved),
-        OperationKind::ScaleUp => scale::up(&view, &saved),
-        OperationKind::ScaleDown => scale::down(&view, &saved),
-        OperationKind::Upgrade | OperationKind::Restart => upgrade::step(&view, &saved),
-        OperationKind::Replace => replace::step(&view, &saved),
-        OperationKind::Resize => resize::step(&view, &saved),
-        OperationKind::RotateCA => rotate::step(&view, &saved),
+        OperationKind::None => return begin_next(view, saved),
+        OperationKind::Bootstrap => bootstrap::step(view, &saved),
+        OperationKind::ScaleUp => scale::up(view, &saved),
+        OperationKind::ScaleDown => scale::down(view, &saved),
+        OperationKind::Upgrade | OperationKind::Restart => upgrade::step(view, &saved),
+        OperationKind::Replace => replace::step(view, &saved),
+        OperationKind::Resize => resize::step(view, &saved),
+        OperationKind::RotateCA => rotate::step(view, &saved),
     };
-    match yield_to_replacement(&view, &saved, next) {
+    match yield_to_replacement(view, &saved, next) {
         Next::Do(step, action) => with_action(saved, step, action, observed),
         Next::Wait(step, message) => Decision::new(at_step(saved, step, observed), message, poll_interval(observed)),
         Next::Stall(stalled) => Decision {
@@ -308,7 +323,11 @@ pub fn decide(cluster: &Cluster, observed: &Observed, hashes: &Hashes) -> Decisi
         Next::Done(mut finished) => {
             let message = format!("done: {}", messages::describe_operation(&finished.operation));
             finished.end();
-            save_only(*finished, message)
+            // The next operation may be due, so the cluster is not ready before the next decision.
+            Decision {
+                is_due: true,
+                ..save_only(*finished, message)
+            }
         }
     }
 }
@@ -336,7 +355,11 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
         return save_only(saved, "restarting every node, as requested".to_owned());
     }
     if let Some(action) = membership::stray_drain(view) {
-        return with_action(saved, "Undrain", action, view.observed);
+        // An operation may be due after it.
+        return Decision {
+            is_due: true,
+            ..with_action(saved, "Undrain", action, view.observed)
+        };
     }
     if let Some((group, pods)) = bootstrap::surplus_member(view) {
         saved.groups.insert(group, pods);
@@ -344,6 +367,10 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
             saved,
             "adopting a node that joined after manual scaling of its StatefulSet".to_owned(),
         );
+    }
+    if let Some(group) = scale::emptied_group(view) {
+        saved.groups.remove(group);
+        return save_only(saved, format!("zone {group} has no nodes left"));
     }
     // In order of urgency. Volumes are expanded before nodes restart with settings that need the space.
     let candidates = [
@@ -379,6 +406,9 @@ fn begin_next(view: &ClusterView<'_>, mut saved: SavedState) -> Decision {
     }
     if let Some(action) = scale::surplus_pods(view, &saved) {
         return with_action(saved, "ShrinkSet", action, view.observed);
+    }
+    if let Some(action) = scale::surplus_set(view).or_else(|| replace::spent_annotation(view)) {
+        return with_action(saved, "CleanUp", action, view.observed);
     }
     if let Some(action) = scale::stray_claim(view) {
         return with_action(saved, "RetireClaim", action, view.observed);

@@ -85,7 +85,7 @@ fn exemplars(status: &TracingClusterStatus) -> String {
         .conditions
         .iter()
         .any(|condition| condition.type_ == "SpanMetricsWritten");
-    let datasources = status.datasources.iter();
+    let datasources = status.datasources.iter().filter(|source| source.grant.is_none());
     // A data source may be in several Grafanas.
     let uids: BTreeSet<_> = datasources.map(|source| (&source.tenant, &source.uid)).collect();
     if !has_span_metrics || uids.is_empty() {

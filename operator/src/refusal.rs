@@ -1,6 +1,8 @@
 //! Classifies the API server's refusals and extracts their message; the text of `kube::Error` is not meant for users.
 
 use kube::Error;
+use kube::core::Status;
+use kube::core::response::StatusCause;
 
 /// Longest quoted message, leaving room for the remedy after it.
 const MESSAGE_CHARS_MAX: usize = 700;
@@ -23,29 +25,31 @@ pub(crate) fn tolerate<T>(codes: &[u16], result: Result<T, Error>) -> Result<Opt
 }
 
 /// Whether a retry will fail too without manual intervention: the request is invalid, forbidden or over a quota, or a
-/// webhook rejects it or fails.
+/// webhook rejects it or fails. Only the last is an `InternalError`: a failure of etcd has no reason.
 pub(crate) fn is_permanent(error: &Error) -> bool {
     let Error::Api(status) = error else {
         return false;
     };
-    [400, 403, 413, 422].contains(&status.code) || (status.code == 500 && status.message.contains("webhook"))
+    [400, 403, 413, 422].contains(&status.code) || (status.code == 500 && status.reason == "InternalError")
 }
 
 /// Whether a request was refused because its namespace is being deleted.
 pub(crate) fn is_namespace_terminating(error: &Error) -> bool {
-    matches!(error, Error::Api(status) if status.code == 403 && status.message.contains("is being terminated"))
+    matches!(error, Error::Api(status) if causes(status).any(|cause| cause.reason == "NamespaceTerminating"))
+}
+
+pub(crate) fn causes(status: &Status) -> impl Iterator<Item = &StatusCause> {
+    status.details.iter().flat_map(|details| &details.causes)
 }
 
 #[cfg(test)]
 mod tests {
     //! Tests the interpretation of API server errors.
 
-    use kube::core::Status;
-
     use super::*;
 
     fn refused(code: u16, message: &str) -> Error {
-        Error::Api(Status::failure(message, "").with_code(code).boxed())
+        Error::Api(Status::failure(message, message).with_code(code).boxed())
     }
 
     #[test]
@@ -54,7 +58,7 @@ mod tests {
             (422, "Service \"main\" is invalid", true),
             (403, "exceeded quota", true),
             (400, "admission webhook \"x\" denied the request", true),
-            (500, "failed calling webhook \"x\"", true),
+            (500, "InternalError", true),
             (500, "etcdserver: request timed out", false),
             (409, "the object has been modified", false),
             (429, "too many requests", false),

@@ -41,7 +41,7 @@ use numbers::{certificates, datasources, effective, endpoints, members, number, 
 pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) -> TracingClusterStatus {
     let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
     let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
-    stalled_status(resource, "Invalid", reason, &text.join("; "), now)
+    held_status(resource, ("Invalid", "Stalled"), reason, &text.join("; "), now)
 }
 
 /// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
@@ -49,13 +49,13 @@ pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) ->
     let text = format!(
         "{cause}. Nothing else is changed until that is corrected, in this resource or in the named object; the operator retries every minute"
     );
-    stalled_status(resource, "Stalled", "ObjectRefused", &text, now)
+    held_status(resource, ("Stalled", "Stalled"), "ObjectRefused", &text, now)
 }
 
-/// The previous status with `Ready` false and `Stalled` true for this reason.
-fn stalled_status(
+/// The previous status with `Ready` false and the condition `kind` true, for a spec that is not applied.
+pub(crate) fn held_status(
     resource: &TracingCluster,
-    phase: &str,
+    (phase, kind): (&str, &str),
     reason: &str,
     text: &str,
     now: Timestamp,
@@ -64,10 +64,10 @@ fn stalled_status(
     let generation = resource.metadata.generation;
     let mut conditions = Conditions::new(&status.conditions, generation, now);
     conditions.set("Ready", false, reason, text);
-    conditions.set("Stalled", true, reason, text);
+    conditions.set(kind, true, reason, text);
     // Running nodes are unaffected, so their conditions stay. A previous `Erased` may refer to other queries than the
     // spec's.
-    conditions.keep_others(&["Reconciling", erasure::ERASED]);
+    conditions.keep_others(&["Reconciling", "Stalled", "Paused", erasure::ERASED]);
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
     status.observed_generation = generation;
@@ -119,7 +119,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         .any(|text| !version::is_same(text, &cluster.version));
     status.target_version = is_behind.then(|| cluster.version.clone());
     ring(&view, &mut status, observed.now);
-    status.storage = storage(observed, before.storage.as_ref());
+    status.storage = storage(&view, before.storage.as_ref());
     let mut conditions = Conditions::new(&before.conditions, Some(cluster.generation), observed.now);
     let phase = conditions_of(&mut conditions, &view, decision, applied);
     status.usage = usage::update(&mut conditions, (cluster, observed), None, before.usage.as_ref());

@@ -7,6 +7,8 @@
 mod protocols;
 mod settings_of;
 
+use std::path::Path;
+
 use admin_protocol::feature_level;
 use crds::cluster::access::AccessMode;
 use crds::cluster::client_tls::ClientTlsMode;
@@ -20,7 +22,7 @@ use settings::NodeSettings;
 
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
-use crate::cluster::{Cluster, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
+use crate::cluster::{Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
 use crate::names;
 use crate::quantity::{millis, units};
 use crate::version::supports_access_control;
@@ -60,7 +62,7 @@ pub fn validate(
         generation: resource.metadata.generation.unwrap_or_default(),
         annotations: resource.annotations().clone(),
         spec: spec.clone(),
-        groups: groups(&name, spec),
+        groups: groups(resource),
         name,
         namespace,
         replicas: counts.replicas,
@@ -99,6 +101,13 @@ pub fn validate(
         operator_namespace: environment.namespace.clone(),
     };
     cluster.settings = settings_of::settings_of(&cluster)?;
+    // The setting has no effect once the node has moved the blocks, and no restart depends on it.
+    let folder = resource
+        .status
+        .as_ref()
+        .and_then(|status| status.storage.as_ref()?.folder.as_ref());
+    let folder = folder.filter(|_| spec.storage.r#type != StorageType::Filesystem);
+    cluster.settings.storage.move_from = folder.map(|folder| Path::new(DATA).join(folder));
     hold_back_client_tls(&mut cluster, lookups);
     Ok(cluster)
 }
@@ -106,8 +115,8 @@ pub fn validate(
 fn check_prefix_conflict(lookups: &Lookups, problems: &mut Vec<Problem>) {
     if let Some(other) = &lookups.conflicting_cluster {
         let message = format!(
-            "TracingCluster {other} keeps its spans there, and two would delete each other's blocks: delete this resource \
-             and recreate it with another prefix"
+            "TracingCluster {other} keeps its spans there, and two would delete each other's blocks: give this one \
+             another prefix"
         );
         problems.push(Problem::new(PREFIX, message));
     }
@@ -128,18 +137,34 @@ fn node_counts(resource: &TracingCluster, problems: &mut Vec<Problem>) -> NodeCo
     counts
 }
 
-/// `spec.topology`: one group per zone, or a single pool.
-fn groups(cluster: &str, spec: &TracingClusterSpec) -> Vec<Group> {
-    let zones = &spec.topology.zones;
+/// `spec.topology`: one group per zone, or a single pool; then the groups that only the status still has.
+fn groups(resource: &TracingCluster) -> Vec<Group> {
+    let (cluster, zones) = (resource.name_any(), &resource.spec.topology.zones);
+    let group = |name: String, zone: Option<&String>, is_removed| Group {
+        name,
+        zone: zone.cloned(),
+        is_removed,
+    };
     if zones.is_empty() {
-        let name = names::POOL.to_owned();
-        return vec![Group { name, zone: None }];
+        return vec![group(names::POOL.to_owned(), None, false)];
     }
-    let groups = zones.iter().map(|zone| Group {
-        name: names::group(cluster, zone),
-        zone: Some(zone.clone()),
-    });
-    groups.collect()
+    let mut groups = Vec::from_iter(
+        zones
+            .iter()
+            .map(|zone| group(names::group(&cluster, zone), Some(zone), false)),
+    );
+    let Some(status) = &resource.status else {
+        return groups;
+    };
+    for saved in &status.groups {
+        if groups.iter().all(|kept| kept.name != saved.name) {
+            // A group's name may be a shortened zone.
+            let mut zones = status.members.iter().filter_map(|member| member.zone.as_ref());
+            let zone = zones.find(|zone| names::group(&cluster, zone) == saved.name);
+            groups.push(group(saved.name.clone(), zone.or(Some(&saved.name)), true));
+        }
+    }
+    groups
 }
 
 /// CPU and memory of one node.

@@ -5,6 +5,7 @@ kind: TracingCluster
 metadata:
   name: main
 spec:
+  size: small
   storage:
     type: S3
     s3: {bucket: traces}

@@ -49,8 +49,12 @@ rules:
     resources: [storageclasses]
     verbs: [get]
   - apiGroups: [""]
-    resources: [namespaces]
+    resources: [namespaces, persistentvolumes]
     verbs: [get]
+  # A volume is lost if no machine is left that could mount it.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

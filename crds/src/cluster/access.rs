@@ -141,6 +141,34 @@ pub struct AccessGrant {
     /// clientTls.clientCaRef. Default: none. Change: live.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateProof>,
+    #[serde(flatten)]
+    pub restriction: Restriction,
+}
+
+// The limits of a grant within its tenants. A doc comment would become the description of every grant.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Restriction {
+    /// The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal "{claim.NAME}" stands
+    /// for the values of a claim. Default: all spans. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 4096))]
+    pub spans: Option<String>,
+    /// Keys of the attributes that the role Read does not show; * stands for any text. Default: none. Change: live.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
+    pub hide: Vec<String>,
+    /// Resource attributes that every span of the role Write gets. With jwt, {claim.NAME} stands for the value of a claim.
+    /// Default: none. Change: live.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16, "additionalProperties" = {"type": "string", "minLength": 1, "maxLength": 256}))]
+    pub resource: BTreeMap<String, String>,
+}
+
+impl Restriction {
+    /// Whether the grant shows less than all spans and attributes.
+    pub fn has_view(&self) -> bool {
+        self.spans.is_some() || !self.hide.is_empty()
+    }
 }
 
 /// Access control for writes and queries.

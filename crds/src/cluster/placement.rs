@@ -83,8 +83,8 @@ section! {
         /// Label of a Kubernetes Node that names its zone. Change: immutable.
         #[schemars(length(min = 1, max = 317))]
         zone_key: String = "topology.kubernetes.io/zone".to_owned(),
-        /// Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live, zones may be
-        /// added.
+        /// Zones to spread nodes, voters and copies over. Default: none, all nodes in one pool. Change: live; the nodes of a
+        /// zone that is left out are drained once others have joined.
         #[schemars(
             length(max = 9),
             inner(length(min = 1, max = 63), regex(pattern = "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$")),
@@ -134,7 +134,7 @@ section! {
     )])))]
     pub struct Persistence {
         /// Size of one node's volume; the log may take 60 % of it. Default: by size (demo 10Gi, small 20Gi, medium 50Gi,
-        /// large 100Gi). Change: volumes grow in place, then a rolling restart; they never shrink.
+        /// large 100Gi). Change: volumes grow in place, then a rolling restart; a smaller size applies to new volumes.
         size: Option<Size> = None,
         /// Size up to which a volume grows by itself, by half whenever it is three quarters full. The storage class must
         /// allow expansion. Default: none, nothing grows. Change: live.

@@ -4,6 +4,7 @@
 
 use kube::core::Rule;
 
+use super::redaction::RedactRule;
 use crate::quantity::{Period, Size};
 use crate::rule::{INVALID, rule, rules, seconds};
 use crate::section::section;
@@ -82,5 +83,13 @@ section! {
         /// Queries of a tenant that run at once on a node. Default: the node's, 20. Change: live.
         #[schemars(range(min = 1, max = 10000))]
         query_concurrency: Option<i32> = None,
+        /// Rules that drop, hash or replace secrets before a span of any tenant is stored. Default: none. Change: live.
+        #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        redact: Vec<RedactRule> = Vec::new(),
+        /// Name of a Secret whose key `key` has the key of hash: a line of 32 characters or more, and then any former keys.
+        /// Default: none. Change: rolling restart; the Secret's content is reloaded live.
+        #[schemars(length(min = 1, max = 253))]
+        redact_key_secret_name: Option<String> = None,
     }
 }

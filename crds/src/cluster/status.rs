@@ -86,7 +86,7 @@ part! {
         /// Effective values, after the size preset and defaults.
         effective: Option<Effective>,
         /// Desired pod count of each zone; changes only under an operation.
-        #[schemars(length(max = 10), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+        #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
         groups: Vec<GroupStatus>,
         /// Fixed shard count of a cluster that has had nodes below feature level 2; ring.shards is the current count.
         shards: Option<i32>,
@@ -103,6 +103,8 @@ part! {
         autoscaling: Option<AutoscalingStatus>,
         /// The running disruptive operation; only one runs at a time.
         operation: Option<Operation>,
+        /// When the operator last made progress, while it has work left; upgrade.progressDeadline counts from here.
+        progressed_at: Option<Time>,
         /// Raft ids of permanently removed nodes; these ids never rejoin.
         #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "atomic"))]
         retired: Vec<String>,
@@ -414,6 +416,10 @@ part! {
         last_probe: Option<Time>,
         /// Bytes under the prefix: those of usage, and those that wait for their deletion.
         used_bytes: Option<i64>,
+        /// The folder of the first node's volume that has the blocks, or had them until copiedAt.
+        folder: Option<String>,
+        /// When the blocks of that folder were copied into the bucket, which the node uses from its next start on.
+        copied_at: Option<Time>,
     }
 }
 
@@ -434,6 +440,8 @@ part! {
         target: String,
         /// The tenant whose spans it shows; * for the cluster's own.
         tenant: String,
+        /// The grant whose view it shows.
+        grant: Option<String>,
         /// Its uid.
         uid: String,
         /// Synced, Pending or Failed.

@@ -1,8 +1,8 @@
 //! The bucket and the credentials for it.
 //!
 //! One flat enum says which store it is, and one optional block per store holds its options: an enum with data would
-//! not make a structural schema. The data's location (type, bucket, prefix) is fixed at creation; how it is reached is
-//! not.
+//! not make a structural schema. The data's location (type, bucket, prefix) is fixed once a bucket has the blocks; how it
+//! is reached is not.
 
 use kube::core::Rule;
 use schemars::JsonSchema;
@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::rule::{FORBIDDEN, INVALID, REQUIRED, immutable, rule, rules, value};
 use crate::section::section;
+
+/// The folder of a node's volume that is the store with type Filesystem.
+pub const FOLDER: &str = "objects";
 
 /// Kind of object store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -29,7 +32,8 @@ pub enum StorageType {
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = rules(storage_rules())))]
 pub struct Storage {
-    /// Kind of object store; the block of that name holds its options. Required. Change: immutable.
+    /// Kind of object store; the block of that name holds its options. Required. Change: immutable, except from Filesystem
+    /// to a bucket, into which the blocks are then moved.
     pub r#type: StorageType,
     /// Folder in the bucket that belongs to this cluster alone. Default: namespace/name. Change: immutable.
     #[serde(default)]
@@ -185,12 +189,6 @@ fn storage_rules() -> Vec<Rule> {
             format!("has(self.{name}) == (self.type == '{kind}')"),
         )
     };
-    // Another rule refuses a change of the type, so these rules apply only while the type is unchanged.
-    let stays = |path: &str| {
-        let mut rule = immutable(path, "''", "is fixed at creation: the data would stay behind");
-        rule.rule = format!("self.type != oldSelf.type || {}", rule.rule);
-        rule
-    };
     let only_with = |field: &str, condition: String, message: &str| {
         rule(
             FORBIDDEN,
@@ -259,16 +257,43 @@ fn storage_rules() -> Vec<Rule> {
             "names the prefix of another cluster in the same bucket: it cannot be this cluster's own, nor go with type Filesystem",
             "!has(self.restoreFrom) || (self.type != 'Filesystem' && (!has(self.prefix) || self.restoreFrom != self.prefix))",
         ),
-        rule(
-            FORBIDDEN,
-            ".type",
-            "is fixed at creation: the data would stay behind",
-            "self.type == oldSelf.type",
-        ),
-        immutable("prefix", "''", "is fixed at creation: the data would stay behind"),
-        stays("s3.bucket"),
-        stays("gcs.bucket"),
-        stays("azure.account"),
-        stays("azure.container"),
     ]
+}
+
+/// The rules that fix the data's location. They stand at the resource's root, because its status says where the data is.
+pub(crate) fn location_rules() -> Vec<Rule> {
+    let folder = value("oldSelf", "status.storage.folder", "''");
+    let may_move = format!(
+        "!{bootstrapped} || ({folder} != '' && !has(oldSelf.status.storage.copiedAt) && (self.spec.storage.type != 'Filesystem' || \
+         {folder} == (has(self.spec.storage.prefix) ? '{FOLDER}/' + self.spec.storage.prefix : '{FOLDER}')))",
+        bootstrapped = value("oldSelf", "status.bootstrapped", "true"),
+    );
+    let fields = [
+        "type",
+        "prefix",
+        "s3.bucket",
+        "gcs.bucket",
+        "azure.account",
+        "azure.container",
+    ];
+    let fixed = fields.map(|field| {
+        let message =
+            "is fixed, since the data would stay behind; only blocks on a node's volume can move, into a bucket";
+        let mut rule = match field {
+            "type" => rule(
+                FORBIDDEN,
+                ".spec.storage.type",
+                message,
+                "self.spec.storage.type == oldSelf.spec.storage.type",
+            ),
+            _ => immutable(&format!("spec.storage.{field}"), "''", message),
+        };
+        // A change of the type is refused once, by its own rule.
+        if field.contains('.') {
+            rule.rule = format!("self.spec.storage.type != oldSelf.spec.storage.type || {}", rule.rule);
+        }
+        rule.rule = format!("{} || {may_move}", rule.rule);
+        rule
+    });
+    fixed.into()
 }

@@ -37,7 +37,7 @@ section! {
         /// Seconds a replaced node must be healthy before the next one is replaced. Change: live.
         #[schemars(range(min = 0, max = 3600))]
         min_ready_seconds: i32 = 60,
-        /// How long one node may take before the rollout is reported as stalled. Change: live.
+        /// How long any step of the operator may make no progress before the cluster is reported as stalled. Change: live.
         progress_deadline: Period = Period::new("30m"),
         /// When new formats are switched on; after that rollback is impossible. Change: live.
         finalize: Finalize = Finalize::Automatic,

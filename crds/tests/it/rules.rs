@@ -65,18 +65,6 @@ const CLUSTER: &[Case] = &[
         "{topology: {zones: [a, b, c]}}",
         "{topology: {zones: [a, b]}}",
     ),
-    changed(
-        "spec.replicationFactor: may only be raised",
-        "{replicas: 5, replicationFactor: 3}",
-        "{replicas: 5, replicationFactor: 5}",
-        "{replicas: 5, replicationFactor: 1}",
-    ),
-    changed(
-        "spec.replicationFactor: may only be raised",
-        "{size: small}",
-        "{size: medium}",
-        "{size: demo}",
-    ),
     created(
         "spec.autoscaling.minReplicas: must be at least replicationFactor",
         "{autoscaling: {mode: Operator, minReplicas: 3}}",
@@ -89,13 +77,13 @@ const CLUSTER: &[Case] = &[
         "{topology: {zoneKey: rack}}",
     ),
     changed(
-        "spec.topology.zones: zones may only be added",
+        "spec.topology.zones: must be empty if",
         "{topology: {zones: [a, b, c]}}",
-        "{topology: {zones: [a, b, c, d]}}",
         "{topology: {zones: [a, b, d]}}",
+        "{}",
     ),
     changed(
-        "spec.topology.zones: zones may only be added",
+        "spec.topology.zones: must be empty if",
         "{}",
         "{topology: {zones: []}}",
         "{topology: {zones: [a, b, c]}}",
@@ -127,12 +115,6 @@ const CLUSTER: &[Case] = &[
         "{}",
         "{persistence: {size: 30Gi}}",
         "{persistence: {storageClassName: slow}}",
-    ),
-    changed(
-        "spec.persistence.size: may only grow",
-        "{persistence: {size: 20Gi}}",
-        "{persistence: {size: 21Gi}}",
-        "{persistence: {size: 20G}}",
     ),
     changed(
         "spec.persistence.accessModes: is fixed",
@@ -545,6 +527,34 @@ fn cluster_rules_accept_and_refuse() {
 #[test]
 fn tenant_rules_accept_and_refuse() {
     try_all(&admission(1), TENANT, tenant);
+}
+
+#[test]
+fn the_location_may_change_until_a_bucket_has_the_blocks() {
+    const VOLUME: &str = "{size: demo, storage: {type: Filesystem}}";
+    const FOLDER: &str = "{size: demo, storage: {type: Filesystem, prefix: a}}";
+    const OTHER: &str = "{storage: {type: S3, prefix: a, s3: {bucket: other}, credentials: {mode: NodeIdentity}}}";
+    let (new, in_use) = (json!({"bootstrapped": false}), json!({"bootstrapped": true}));
+    let on_volume = json!({"bootstrapped": true, "storage": {"folder": "objects"}});
+    let copied = json!({"bootstrapped": true, "storage": {"folder": "objects", "copiedAt": "2026-01-01T00:00:00Z"}});
+    let admission = admission(0);
+    for (status, from, to, is_admitted) in [
+        (&new, "{}", OTHER, true),
+        (&in_use, "{}", OTHER, false),
+        (&in_use, VOLUME, "{}", false),
+        (&on_volume, VOLUME, "{}", true),
+        (&on_volume, VOLUME, FOLDER, false),
+        (&on_volume, "{}", OTHER, true),
+        (&on_volume, OTHER, VOLUME, true),
+        (&on_volume, OTHER, FOLDER, false),
+        (&copied, "{}", OTHER, false),
+        (&copied, "{}", VOLUME, false),
+    ] {
+        let mut old = admission.admit(cluster(from, "main"), None).unwrap();
+        old["status"] = status.clone();
+        let admitted = admission.admit(cluster(to, "main"), Some(&old));
+        assert_eq!(admitted.is_ok(), is_admitted, "{status}: {from} to {to}: {admitted:?}");
+    }
 }
 
 #[test]

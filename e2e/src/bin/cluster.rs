@@ -1,8 +1,8 @@
 //! Runs a local Kubernetes cluster with the operator and one TracingCluster, for manual use, until Ctrl-C. `e2e/cluster
 //! up` builds its prerequisites and starts it.
-//! With `--empty` nothing is installed in it, which needs root.
+//! With `--empty` it has one machine and nothing installed, which needs root.
 //!
-//! As root, pods are containers: kubelet and containerd run images of our builds. Otherwise only the API server and its
+//! As root, pods are containers: three machines in three zones run images of our builds. Otherwise only the API server and its
 //! controllers are real, pods are plain processes, and the reason for this fallback is printed.
 
 use std::path::Path;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use vivace_e2e::kube::control::ControlPlane;
 use vivace_e2e::kube::kubelet::Kubelet;
-use vivace_e2e::kube::machine::{Machine, unavailable};
+use vivace_e2e::kube::local_cluster::{LocalCluster, unavailable};
 use vivace_e2e::kube::{Kube, condition, operator_bin};
 use vivace_e2e::process::{Scratch, vivace_bin};
 use vivace_image::Image;
@@ -25,7 +25,7 @@ async fn main() -> anyhow::Result<()> {
     let scratch = Scratch::new("cluster")?;
     let is_empty = std::env::args().any(|argument| argument == "--empty");
     match unavailable() {
-        None if is_empty => serve(Machine::start(&scratch).await?).await,
+        None if is_empty => serve(LocalCluster::start(&scratch, &['a']).await?).await,
         Some(reason) if is_empty => Err(reason),
         None => run_with_containers(&scratch, &vivace_bin()?, &operator_bin()?).await,
         Some(reason) => {
@@ -36,32 +36,31 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn run_with_containers(scratch: &Scratch, node: &Path, operator: &Path) -> anyhow::Result<()> {
-    let machine = Machine::start(scratch).await?;
+    let mut kubernetes = LocalCluster::start(scratch, &['a', 'b', 'c']).await?;
     for (name, program) in [("vivace", node), ("vivace-operator", operator)] {
         let name = format!("docker.io/library/{name}:{VERSION}");
-        machine.import(&Image::of(&name, program)?).await?;
+        kubernetes.import(Image::of(&name, program)?).await?;
     }
-    machine.control.install_unchanged().await?;
-    create_cluster(&machine.kube).await?;
+    kubernetes.control.install_unchanged().await?;
+    create_cluster(&kubernetes.kube).await?;
     let address = async |service: &str| -> anyhow::Result<String> {
         let path = format!("/api/v1/namespaces/default/services/{service}");
-        let found = machine.kube.get(&path).await?.unwrap_or_default();
+        let found = kubernetes.kube.get(&path).await?.unwrap_or_default();
         Ok(found["spec"]["clusterIP"].as_str().unwrap_or_default().to_owned())
     };
     let (ingest, query) = (address("main-ingest").await?, address("main-query").await?);
     println!("spans: {ingest}:4317, queries: http://{query}:3200");
-    serve(machine).await
+    serve(kubernetes).await
 }
 
 /// Prints the environment for kubectl and for `operator/image/load`, and runs until a signal.
-async fn serve(machine: Machine) -> anyhow::Result<()> {
-    println!("export CONTAINERD_ADDRESS={}", machine.socket().display());
-    println!(
-        "export KUBECONFIG={}",
-        machine.dir().join("administrator.kubeconfig").display()
-    );
+async fn serve(kubernetes: LocalCluster) -> anyhow::Result<()> {
+    if let [only] = &kubernetes.machines[..] {
+        println!("export CONTAINERD_ADDRESS={}", only.socket().display());
+    }
+    println!("export KUBECONFIG={}", kubernetes.kubeconfig().display());
     wait_for_signal().await?;
-    machine.stop().await
+    kubernetes.stop().await
 }
 
 async fn run_with_processes(scratch: &Scratch, node: std::path::PathBuf, operator: &Path) -> anyhow::Result<()> {

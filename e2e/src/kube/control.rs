@@ -9,12 +9,15 @@ use std::time::Duration;
 use reqwest::Method;
 use serde_json::json;
 
-use super::{Kube, charts, condition, documents, kubelet_client};
+use super::isolation::MACHINES_MAX;
+use super::{Kube, charts, condition, documents, kubelet_client, machine};
 use crate::process::{Process, free_addr};
 use crate::tools::Tool;
 
 /// The administrator's token.
 const ADMINISTRATOR: &str = "administrator-of-the-tests";
+/// The API server's certificate, below the control plane's folder.
+pub(super) const API_CA: &str = "apiserver/apiserver.crt";
 /// How long each component may take to start on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(240);
 
@@ -25,7 +28,35 @@ pub struct ControlPlane {
     pub kube: Kube,
     /// The API server's CA file, for other kubeconfigs.
     pub ca: PathBuf,
+    pub release: Release,
     processes: Vec<Process>,
+}
+
+/// One end of the supported versions of Kubernetes.
+#[derive(Debug, Clone, Copy)]
+pub enum Release {
+    Oldest,
+    Newest,
+}
+
+impl Release {
+    /// The release that `VIVACE_KUBERNETES` names, or `usual`.
+    fn chosen(usual: Self) -> anyhow::Result<Self> {
+        match std::env::var("VIVACE_KUBERNETES").as_deref() {
+            Ok("oldest") => Ok(Self::Oldest),
+            Ok("newest") => Ok(Self::Newest),
+            Ok(other) => anyhow::bail!("VIVACE_KUBERNETES is oldest or newest, not {other}"),
+            Err(_) => Ok(usual),
+        }
+    }
+
+    /// This release's build of a program of Kubernetes.
+    pub(super) fn program(self, tool: Tool) -> anyhow::Result<PathBuf> {
+        match self {
+            Self::Oldest => Ok(Tool::OldestApiserver.obtain()?.with_file_name(tool.name())),
+            Self::Newest => tool.obtain(),
+        }
+    }
 }
 
 /// The kind of workload that the control plane serves.
@@ -38,11 +69,10 @@ enum PodRuntime {
 }
 
 /// Static tokens, each with its user and group.
-pub(super) const TOKENS: [(&str, &str, &str); 4] = [
+pub(super) const TOKENS: [(&str, &str, &str); 3] = [
     (ADMINISTRATOR, "admin", "system:masters"),
     ("scheduler-of-the-tests", "system:kube-scheduler", ""),
     ("proxy-of-the-tests", "system:kube-proxy", ""),
-    ("node-of-the-tests", "system:node:here", "system:nodes"),
 ];
 
 impl ControlPlane {
@@ -58,15 +88,20 @@ impl ControlPlane {
 
     async fn start_for(dir: &Path, runtime: PodRuntime) -> anyhow::Result<Self> {
         // The two kinds of tests cover both ends of the supported versions.
-        let tools = match runtime {
-            PodRuntime::Processes => [Tool::Etcd, Tool::OldestApiserver, Tool::OldestControllers],
-            PodRuntime::Containers(_) => [Tool::Etcd, Tool::KubeApiserver, Tool::KubeControllers],
-        };
-        let [etcd, apiserver, controllers] = tools.map(Tool::obtain);
-        let (etcd, apiserver, controllers) = (etcd?, apiserver?, controllers?);
+        let release = Release::chosen(match runtime {
+            PodRuntime::Processes => Release::Oldest,
+            PodRuntime::Containers(_) => Release::Newest,
+        })?;
+        let (etcd, apiserver) = (Tool::Etcd.obtain()?, release.program(Tool::KubeApiserver)?);
+        let controllers = release.program(Tool::KubeControllers)?;
         let token = ADMINISTRATOR;
         let tokens = TOKENS.map(|(token, user, group)| format!("{token},{user},{user},{group}\n"));
-        std::fs::write(dir.join("tokens.csv"), tokens.concat())?;
+        let kubelets = (0..MACHINES_MAX).map(machine::name);
+        let kubelets = kubelets.map(|name| format!("{name},system:node:{name},{name},system:nodes\n"));
+        std::fs::write(
+            dir.join("tokens.csv"),
+            String::from_iter(tokens.into_iter().chain(kubelets)),
+        )?;
         let key = rcgen::KeyPair::generate()?;
         std::fs::write(dir.join("accounts.key"), key.serialize_pem())?;
         std::fs::write(dir.join("accounts.pub"), key.public_key_pem())?;
@@ -121,7 +156,7 @@ impl ControlPlane {
         };
         let mut apiserver = Process::start("kube-apiserver", command, dir).await?;
         apiserver.wait_for_port(secure, START_TIMEOUT).await?;
-        let ca = certificates.join("apiserver.crt");
+        let ca = dir.join(API_CA);
         // The API server's self-signed certificate is for its advertised address.
         let url = match runtime {
             PodRuntime::Processes => format!("https://{secure}"),
@@ -172,9 +207,14 @@ impl ControlPlane {
         .await?;
         let mut processes = vec![controllers, apiserver, etcd];
         if let PodRuntime::Containers(_) = runtime {
-            processes.insert(0, scheduler(&kube, dir, &ca).await?);
+            processes.insert(0, scheduler(&kube, release, dir, &ca).await?);
         }
-        Ok(Self { kube, ca, processes })
+        Ok(Self {
+            kube,
+            ca,
+            release,
+            processes,
+        })
     }
 
     /// Applies `install.yaml` unchanged and waits for its CRDs.
@@ -256,10 +296,10 @@ impl ControlPlane {
     }
 }
 
-async fn scheduler(kube: &Kube, dir: &Path, ca: &Path) -> anyhow::Result<Process> {
+async fn scheduler(kube: &Kube, release: Release, dir: &Path, ca: &Path) -> anyhow::Result<Process> {
     let config = kube.kubeconfig(dir, "scheduler", TOKENS[1].0, ca)?;
     let administrator = kube.kubeconfig(dir, "administrator", ADMINISTRATOR, ca)?;
-    let mut command = Command::new(Tool::KubeScheduler.obtain()?);
+    let mut command = Command::new(release.program(Tool::KubeScheduler)?);
     command
         .arg(format!("--kubeconfig={}", config.display()))
         .arg(format!("--authentication-kubeconfig={}", administrator.display()))

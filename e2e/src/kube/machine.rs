@@ -1,170 +1,101 @@
 //! A standard Kubernetes node: kubelet, containerd with runc, the CNI bridge plugin, kube-proxy and CoreDNS.
 //!
-//! The node runs in its own network, mount and PID namespaces, connected to the host by a veth pair. Invariant: when
-//! the namespaces' init process exits, everything in them is destroyed, including containers, mounts and firewall
-//! rules; only the pods' cgroups need cleaning up. A host runs at most one such node at a time, and none if it is a
-//! Kubernetes node itself.
-//!
-//! ```text
-//!  10.177.255.1 ── 10.177.255.2 (the node) ── bridge ── 10.177.0.0/24 (pods)
-//!  API server      kube-proxy: 10.96.0.0/16 (Services), CoreDNS: port 53
-//! ```
+//! It runs in its own network, mount and PID namespaces, and under its own cgroup. Invariant: when the namespaces' init
+//! process exits, everything in them is destroyed, including containers, mounts and firewall rules, as by a power cut.
+//! Its folder stays, with its images.
 
-use std::fs::File;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use serde_json::json;
 use vivace_image::Image;
 
-use super::control::{ControlPlane, TOKENS};
-use super::volumes::Provisioner;
-use super::{Kube, condition, kubelet_client};
-use crate::process::{Process, Scratch};
-use crate::tools::{Tool, cache_root};
+use super::control::{API_CA, Release, TOKENS};
+use super::isolation::{self, PODS, Switch, address, cgroup, pods_of};
+use super::{Kube, kubelet_client};
+use crate::process::{Process, START_TIMEOUT};
+use crate::tools::Tool;
 
-/// The node's name in Kubernetes.
-pub const NODE: &str = "here";
-/// The host's address, as seen from pods.
-pub const HOST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 1);
-const NODE_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 177, 255, 2);
-const PODS: &str = "10.177.0.0/24";
-const SERVICES: &str = "10.96.0.0/16";
-const INTERFACE: &str = "vivace-node";
-const PAUSE: &str = "vivace.local/pause:1";
-const START_TIMEOUT: Duration = Duration::from_secs(240);
-/// How long to wait for another test run to release the host's node.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(1800);
+pub(super) const PAUSE: &str = "vivace.local/pause:1";
 
-/// The programs that a full node and its control plane need.
-const TOOLS: [Tool; 9] = [
-    Tool::Etcd,
-    Tool::KubeApiserver,
-    Tool::KubeControllers,
-    Tool::KubeScheduler,
-    Tool::Kubelet,
-    Tool::KubeProxy,
-    Tool::Containerd,
-    Tool::CoreDns,
-    Tool::NodePrograms,
-];
-
-/// The reason why this host cannot run a Kubernetes node, if any.
-pub fn unavailable() -> Option<anyhow::Error> {
-    let why = |text: &'static str| Some(anyhow::Error::msg(text));
-    if !rustix::process::geteuid().is_root() {
-        return why("a Kubernetes node needs root");
-    }
-    if !Path::new("/sys/fs/cgroup/memory").is_dir() && !Path::new("/sys/fs/cgroup/cgroup.controllers").is_file() {
-        return why("no cgroups are mounted");
-    }
-    let can_unshare = Command::new("unshare")
-        .args(["--net", "--mount", "--pid", "--fork", "true"])
-        .output()
-        .is_ok_and(|output| output.status.success());
-    if !can_unshare {
-        return why("namespaces cannot be created on this machine");
-    }
-    if !Command::new("rustc")
-        .arg("--version")
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
-        return why("rustc is missing; it builds the pause image");
-    }
-    TOOLS.into_iter().find_map(|tool| tool.obtain().err())
+/// The name of a machine in Kubernetes, which is also its kubelet's token.
+pub fn name(number: u8) -> String {
+    format!("machine-{number}")
 }
 
-/// The `kubepods` cgroup directories, in which a kubelet puts its pods.
-fn cgroups() -> Vec<PathBuf> {
-    let root = Path::new("/sys/fs/cgroup");
-    let hierarchies = std::fs::read_dir(root).into_iter().flatten().flatten();
-    let candidates = hierarchies.map(|entry| entry.path()).chain([root.to_path_buf()]);
-    candidates
-        .map(|hierarchy| hierarchy.join("kubepods"))
-        .filter(|folder| folder.is_dir())
-        .collect()
-}
-
-/// The node and its control plane; all their processes are killed on drop.
 #[derive(Debug)]
 pub struct Machine {
-    pub control: ControlPlane,
-    pub kube: Kube,
+    pub name: String,
+    pub(super) number: u8,
+    zone: char,
+    kube: Kube,
     /// The host's PID of the namespaces' init process.
     init_pid: u32,
-    /// In start order; the first holds the namespaces.
+    /// In start order; the first holds the namespaces. Empty while the machine is off.
     processes: Vec<Process>,
     dir: PathBuf,
-    _provisioner: Provisioner,
-    /// Held as long as the addresses are in use.
-    _lock: File,
+    /// The control plane's folder.
+    cluster_dir: PathBuf,
 }
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // Killing the first process destroys the namespaces and everything in them; their files cannot be removed while
-        // in use. A process that was already reaped has no id.
-        for process in &mut self.processes {
-            if let Ok(Some(id)) = process.id().map(i32::try_from).transpose()
-                && let Some(pid) = rustix::process::Pid::from_raw(id)
-            {
-                let _ = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
-            }
+        // Files cannot be removed while they are in use.
+        for process in &self.processes {
+            let _ = process.signal(rustix::process::Signal::KILL);
         }
-        clear_cgroups();
+        isolation::remove_cgroup(self.number);
     }
 }
 
 impl Machine {
-    /// Starts the node, with its files in `scratch`, and waits until it is ready.
-    pub async fn start(scratch: &Scratch) -> anyhow::Result<Self> {
-        if let Some(reason) = unavailable() {
-            return Err(reason);
-        }
-        let dir = scratch.dir("machine")?;
-        let lock = File::create(cache_root()?.join("machine.lock"))?;
-        let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
-        while lock.try_lock().is_err() {
-            if tokio::time::Instant::now() > deadline {
-                bail!("another run has held this machine's Kubernetes node for {LOCK_TIMEOUT:?}");
-            }
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        clear_cgroups();
-        if !cgroups().is_empty() {
-            bail!("this machine runs the pods of another Kubernetes");
-        }
-        let (holder, init_pid) = namespaces(&dir).await?;
-        connect_to_host(init_pid).context("cannot connect the namespaces to the host")?;
-        let control = ControlPlane::start_for_pods(&dir, HOST_ADDRESS).await?;
-        let kube = control.kube.clone();
-        let provisioner = Provisioner::start(kube.clone(), scratch.dir("volumes")?, NODE).await?;
-        let mut machine = Self {
+    /// A machine that is switched off.
+    pub(super) fn new(number: u8, zone: char, kube: Kube, cluster_dir: &Path) -> Self {
+        Self {
+            name: name(number),
+            number,
+            zone,
             kube,
-            control,
-            init_pid,
-            processes: vec![holder],
-            dir,
-            _provisioner: provisioner,
-            _lock: lock,
-        };
-        machine.containerd().await?;
-        machine.import(&pause(&machine.dir)?).await?;
-        machine.kubelet().await?;
-        machine.proxy().await?;
-        machine.coredns().await?;
-        machine
-            .kube
-            .until(START_TIMEOUT, "a node that is ready", async || {
-                let node = machine.kube.get(&format!("/api/v1/nodes/{NODE}")).await?;
-                Ok(node.is_some_and(|node| condition(&node, "Ready").0 == "True"))
-            })
-            .await?;
-        Ok(machine)
+            init_pid: 0,
+            processes: Vec::new(),
+            dir: cluster_dir.join(number.to_string()),
+            cluster_dir: cluster_dir.to_owned(),
+        }
+    }
+
+    pub(super) fn is_on(&self) -> bool {
+        !self.processes.is_empty()
+    }
+
+    pub(super) async fn boot(&mut self, switch: &Switch, release: Release, images: &[Image]) -> anyhow::Result<()> {
+        std::fs::create_dir_all(&self.dir)?;
+        isolation::create_cgroup(self.number)?;
+        let (holder, init_pid) = isolation::namespaces(&self.dir).await?;
+        self.processes.push(holder);
+        self.init_pid = init_pid;
+        switch
+            .connect(self.number, init_pid)
+            .context("cannot connect a machine")?;
+        self.containerd().await?;
+        for image in images {
+            self.import(image).await?;
+        }
+        self.kubelet(release).await?;
+        self.proxy(release).await?;
+        self.coredns().await
+    }
+
+    /// Kills everything on the machine at once.
+    pub(super) async fn power_off(&mut self) -> anyhow::Result<()> {
+        for mut process in std::mem::take(&mut self.processes) {
+            process.kill().await?;
+        }
+        isolation::remove_cgroup(self.number);
+        for volatile in ["containerd/state", "containerd.sock", "addresses"].map(|name| self.dir.join(name)) {
+            let _ = std::fs::remove_dir_all(&volatile).or_else(|_| std::fs::remove_file(&volatile));
+        }
+        Ok(())
     }
 
     /// A command that runs in the namespaces, with the node's programs on its `PATH`.
@@ -193,11 +124,6 @@ impl Machine {
         Ok(command)
     }
 
-    /// The machine's directory, which holds the kubeconfigs.
-    pub fn dir(&self) -> &Path {
-        &self.dir
-    }
-
     /// The address of containerd.
     pub fn socket(&self) -> PathBuf {
         self.dir.join("containerd.sock")
@@ -214,7 +140,7 @@ impl Machine {
                 "type": "bridge", "bridge": "pods", "isGateway": true, "hairpinMode": true,
                 "ipam": {
                     "type": "host-local", "dataDir": format!("{dir}/addresses"),
-                    "ranges": [[{"subnet": PODS}]], "routes": [{"dst": "0.0.0.0/0"}],
+                    "ranges": [[{"subnet": pods_of(self.number)}]], "routes": [{"dst": "0.0.0.0/0"}],
                 },
             }],
         });
@@ -268,27 +194,29 @@ impl Machine {
         Ok(())
     }
 
-    fn kubeconfig(&self, name: &str, token: usize) -> anyhow::Result<PathBuf> {
-        self.kube.kubeconfig(&self.dir, name, TOKENS[token].0, &self.control.ca)
+    fn kubeconfig(&self, name: &str, token: &str) -> anyhow::Result<PathBuf> {
+        self.kube
+            .kubeconfig(&self.dir, name, token, &self.cluster_dir.join(API_CA))
     }
 
-    async fn kubelet(&mut self) -> anyhow::Result<()> {
+    async fn kubelet(&mut self, release: Release) -> anyhow::Result<()> {
         let config = json!({
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             "failCgroupV1": false,
             "cgroupDriver": "cgroupfs",
+            "cgroupRoot": format!("/{}", cgroup(self.number)),
             "failSwapOn": false,
             "localStorageCapacityIsolation": false,
             "containerRuntimeEndpoint": format!("unix://{}", self.socket().display()),
             "authentication": {
                 "anonymous": {"enabled": false},
                 "webhook": {"enabled": true},
-                "x509": {"clientCAFile": self.dir.join(kubelet_client::CA)},
+                "x509": {"clientCAFile": self.cluster_dir.join(kubelet_client::CA)},
             },
             "authorization": {"mode": "Webhook"},
             "clusterDomain": "cluster.local",
-            "clusterDNS": [NODE_ADDRESS],
+            "clusterDNS": [address(self.number)],
             "resolvConf": "/etc/resolv.conf",
             "evictionHard": {"memory.available": "50Mi", "nodefs.available": "1%", "imagefs.available": "1%"},
             "imageGCHighThresholdPercent": 100,
@@ -299,36 +227,36 @@ impl Machine {
         });
         let file = self.dir.join("kubelet.json");
         std::fs::write(&file, config.to_string())?;
-        let kubeconfig = self.kubeconfig("kubelet", 3)?;
-        let mut command = self.command_in_namespaces(&Tool::Kubelet.obtain()?)?;
+        let kubeconfig = self.kubeconfig("kubelet", &self.name)?;
+        let mut command = self.command_in_namespaces(&release.program(Tool::Kubelet)?)?;
         command
             .arg(format!("--config={}", file.display()))
             .arg(format!("--kubeconfig={}", kubeconfig.display()))
-            .arg(format!("--hostname-override={NODE}"))
-            .arg(format!("--node-ip={NODE_ADDRESS}"))
+            .arg(format!("--hostname-override={}", self.name))
+            .arg(format!("--node-ip={}", address(self.number)))
             .arg(format!("--root-dir={}", self.dir.join("kubelet").display()))
             .arg(format!("--cert-dir={}", self.dir.join("kubelet-pki").display()))
-            .arg("--node-labels=topology.kubernetes.io/zone=a");
+            .arg(format!("--node-labels=topology.kubernetes.io/zone={}", self.zone));
         let kubelet = Process::start("kubelet", command, &self.dir).await?;
         self.processes.push(kubelet);
         Ok(())
     }
 
-    async fn proxy(&mut self) -> anyhow::Result<()> {
-        let kubeconfig = self.kubeconfig("kube-proxy", 2)?;
+    async fn proxy(&mut self, release: Release) -> anyhow::Result<()> {
+        let kubeconfig = self.kubeconfig("kube-proxy", TOKENS[2].0)?;
         let config = json!({
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
             "kind": "KubeProxyConfiguration",
             "mode": "nftables",
             "clientConnection": {"kubeconfig": kubeconfig},
             "clusterCIDR": PODS,
-            "hostnameOverride": NODE,
+            "hostnameOverride": self.name,
             "nftables": {"masqueradeAll": true},
             "conntrack": {"maxPerCore": 0},
         });
         let file = self.dir.join("kube-proxy.json");
         std::fs::write(&file, config.to_string())?;
-        let mut command = self.command_in_namespaces(&Tool::KubeProxy.obtain()?)?;
+        let mut command = self.command_in_namespaces(&release.program(Tool::KubeProxy)?)?;
         command.arg(format!("--config={}", file.display()));
         let proxy = Process::start("kube-proxy", command, &self.dir).await?;
         self.processes.push(proxy);
@@ -336,9 +264,10 @@ impl Machine {
     }
 
     async fn coredns(&mut self) -> anyhow::Result<()> {
-        let kubeconfig = self.kubeconfig("coredns", 0)?;
+        let kubeconfig = self.kubeconfig("coredns", TOKENS[0].0)?;
         let config = format!(
-            ".:53 {{\n  bind {NODE_ADDRESS}\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}\n    ttl 1\n  }}\n}}\n",
+            ".:53 {{\n  bind {}\n  errors\n  kubernetes cluster.local {{\n    kubeconfig {}\n    ttl 1\n  }}\n}}\n",
+            address(self.number),
             kubeconfig.display()
         );
         let file = self.dir.join("Corefile");
@@ -348,136 +277,5 @@ impl Machine {
         let coredns = Process::start("coredns", command, &self.dir).await?;
         self.processes.push(coredns);
         Ok(())
-    }
-
-    /// A container's logs, including those from before restarts.
-    pub fn logs(&self, namespace: &str, pod: &str) -> String {
-        let prefix = format!("{namespace}_{pod}");
-        let mut text = String::new();
-        let mut dirs = vec![self.dir.join("pod-logs")];
-        while let Some(folder) = dirs.pop() {
-            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-                let path = entry.path();
-                let is_of_pod = path.display().to_string().contains(&prefix);
-                if path.is_dir() && (is_of_pod || path.parent().is_some_and(|parent| parent.ends_with("pod-logs"))) {
-                    if is_of_pod {
-                        dirs.push(path);
-                    }
-                } else if is_of_pod {
-                    text.push_str(&std::fs::read_to_string(path).unwrap_or_default());
-                }
-            }
-        }
-        text
-    }
-
-    /// Kills the node's processes in reverse start order. The drop that follows removes the cgroups.
-    pub async fn stop(mut self) -> anyhow::Result<()> {
-        for process in self.processes.iter_mut().rev() {
-            process.kill().await?;
-        }
-        Ok(())
-    }
-}
-
-/// Creates the namespaces. Returns the process that holds them and the PID of their init process.
-async fn namespaces(dir: &Path) -> anyhow::Result<(Process, u32)> {
-    // The holder, and with it the namespaces, is killed when the test process exits for any reason.
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--fork"]);
-    // Files that these programs write outside their given folders go to tmpfs.
-    let script = "for dir in /run/containerd /var/lib/cni /var/log/containers; do \
-                  mkdir -p $dir && mount -t tmpfs tmpfs $dir || exit 1; done; echo made; exec sleep infinity";
-    command.args(["--kill-child=KILL", "--mount-proc", "sh", "-c", script]);
-    let mut holder = Process::start("namespaces", command, dir).await?;
-    holder
-        .line(START_TIMEOUT, |line| (line == "made").then_some(()))
-        .await?;
-    let id = holder.id().context("the namespace holder exited at once")?;
-    let children = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children"))?;
-    let init_pid = children
-        .split_whitespace()
-        .next()
-        .context("the namespace holder has no child")?;
-    Ok((holder, init_pid.parse()?))
-}
-
-/// Connects the namespaces to the host with a veth pair and routes.
-fn connect_to_host(init_pid: u32) -> anyhow::Result<()> {
-    let run = |words: String| -> anyhow::Result<()> {
-        let mut words = words.split_whitespace();
-        let output = Command::new(words.next().unwrap_or_default()).args(words).output()?;
-        if !output.status.success() {
-            bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
-        }
-        Ok(())
-    };
-    // A killed run may have left the interface behind: the kernel takes a moment to remove it with its peer.
-    let _ = run(format!("ip link del {INTERFACE}"));
-    run(format!(
-        "ip link add {INTERFACE} type veth peer name outside netns {init_pid}"
-    ))?;
-    run(format!("ip addr add {HOST_ADDRESS}/30 dev {INTERFACE}"))?;
-    run(format!("ip link set {INTERFACE} up"))?;
-    for words in [
-        format!("ip addr add {NODE_ADDRESS}/30 dev outside"),
-        "ip link set outside up".to_owned(),
-        "ip link set lo up".to_owned(),
-        format!("ip route add default via {HOST_ADDRESS}"),
-        "sysctl -q -w net.ipv4.ip_forward=1".to_owned(),
-    ] {
-        run(format!("nsenter -t {init_pid} -n -m -p -- {words}"))?;
-    }
-    for range in [PODS, SERVICES] {
-        run(format!("ip route replace {range} via {NODE_ADDRESS}"))?;
-    }
-    Ok(())
-}
-
-/// Builds the pause image for pod sandboxes: a program that sleeps forever.
-fn pause(dir: &Path) -> anyhow::Result<Image> {
-    let (source, program) = (dir.join("pause.rs"), dir.join("pause"));
-    std::fs::write(
-        &source,
-        "fn main() {\n    loop {\n        std::thread::park();\n    }\n}\n",
-    )?;
-    let output = Command::new("rustc")
-        .args([
-            "-O",
-            "-C",
-            "target-feature=+crt-static",
-            "-C",
-            "panic=abort",
-            "-C",
-            "strip=symbols",
-            "-o",
-        ])
-        .arg(&program)
-        .arg(&source)
-        .output()?;
-    if !output.status.success() {
-        bail!("pause: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    Image::of(PAUSE, &program)
-}
-
-/// Removes the pod cgroups left by a run. A cgroup that still has a process stays.
-fn clear_cgroups() {
-    fn clear(folder: &Path) {
-        for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
-            if entry.path().is_dir() {
-                clear(&entry.path());
-            }
-        }
-        let _ = std::fs::remove_dir(folder);
-    }
-    for _ in 0..50 {
-        for folder in cgroups() {
-            clear(&folder);
-        }
-        if cgroups().is_empty() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(100));
     }
 }

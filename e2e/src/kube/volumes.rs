@@ -1,7 +1,7 @@
 //! A volume provisioner that backs each PersistentVolumeClaim with a local directory.
 //!
-//! [`Provisioner`] creates a local PersistentVolume on the only node for each pending claim, expands volumes whose
-//! claims request more, and removes the directory when its claim is deleted.
+//! [`Provisioner`] creates a local PersistentVolume for each claim whose pod has got a machine, expands volumes
+//! whose claims request more, and removes the directory when its claim is deleted.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 
 use super::Kube;
 
-/// The name of the StorageClass, which is the default class.
+/// The default StorageClass, whose volumes are tied to one machine.
 pub const CLASS: &str = "folders";
+/// The StorageClass whose volumes every machine can mount, as it could a network disk.
+pub const SHARED_CLASS: &str = "shared-folders";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A running provisioner; it stops on drop.
@@ -28,19 +30,23 @@ impl Drop for Provisioner {
 }
 
 impl Provisioner {
-    /// Starts provisioning directories in `dir` for the Kubernetes node `node`.
-    pub async fn start(kube: Kube, dir: PathBuf, node: &'static str) -> anyhow::Result<Self> {
-        let class = json!({
-            "apiVersion": "storage.k8s.io/v1",
-            "kind": "StorageClass",
-            "metadata": {"name": CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
-            "provisioner": "vivace.local/folders",
-            "allowVolumeExpansion": true,
-        });
-        kube.apply(&class).await?;
+    /// Starts provisioning directories in `dir`.
+    pub async fn start(kube: Kube, dir: PathBuf) -> anyhow::Result<Self> {
+        for name in [CLASS, SHARED_CLASS] {
+            let is_default = json!({"storageclass.kubernetes.io/is-default-class": (name == CLASS).to_string()});
+            let class = json!({
+                "apiVersion": "storage.k8s.io/v1",
+                "kind": "StorageClass",
+                "metadata": {"name": name, "annotations": is_default},
+                "provisioner": "vivace.local/folders",
+                "volumeBindingMode": "WaitForFirstConsumer",
+                "allowVolumeExpansion": true,
+            });
+            kube.apply(&class).await?;
+        }
         let task = tokio::spawn(async move {
             loop {
-                if let Err(error) = reconcile(&kube, &dir, node).await {
+                if let Err(error) = reconcile(&kube, &dir).await {
                     eprintln!("volumes: {error:#}");
                 }
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -50,7 +56,7 @@ impl Provisioner {
     }
 }
 
-async fn reconcile(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Result<()> {
+async fn reconcile(kube: &Kube, dir: &std::path::Path) -> anyhow::Result<()> {
     let claims = kube.items("/api/v1/persistentvolumeclaims").await?;
     let volumes = kube.items("/api/v1/persistentvolumes").await?;
     let known: BTreeSet<&str> = volumes
@@ -60,7 +66,13 @@ async fn reconcile(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Re
     for claim in &claims {
         let uid = claim["metadata"]["uid"].as_str().unwrap_or_default();
         let name = format!("folder-{uid}");
-        if claim["spec"]["storageClassName"] == CLASS && !known.contains(name.as_str()) {
+        let is_ours = [CLASS, SHARED_CLASS]
+            .iter()
+            .any(|class| claim["spec"]["storageClassName"] == *class);
+        let node = claim["metadata"]["annotations"]["volume.kubernetes.io/selected-node"].as_str();
+        if let Some(node) =
+            node.filter(|_| is_ours && claim["spec"]["volumeName"].is_null() && !known.contains(name.as_str()))
+        {
             std::fs::create_dir_all(dir.join(&name))?;
             kube.apply(&volume(&name, &dir.join(&name).display().to_string(), claim, node))
                 .await?;
@@ -95,7 +107,11 @@ async fn reconcile(kube: &Kube, dir: &std::path::Path, node: &str) -> anyhow::Re
 }
 
 fn volume(name: &str, path: &str, claim: &Value, node: &str) -> Value {
-    let term = json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]});
+    let class = &claim["spec"]["storageClassName"];
+    let term = match class == CLASS {
+        true => json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}]}),
+        false => json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}),
+    };
     json!({
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -103,7 +119,7 @@ fn volume(name: &str, path: &str, claim: &Value, node: &str) -> Value {
         "spec": {
             "capacity": {"storage": claim["spec"]["resources"]["requests"]["storage"]},
             "accessModes": claim["spec"]["accessModes"],
-            "storageClassName": CLASS,
+            "storageClassName": class,
             "persistentVolumeReclaimPolicy": "Retain",
             "local": {"path": path},
             "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},

@@ -113,6 +113,10 @@ impl Recording {
 
     /// Asserts that these alerts fire throughout the last hour; or, if there are none, that no alert ever fires.
     fn assert_fires(&self, alerts: &[&str]) {
+        self.assert_rules_fire(&json!({"groups": [{"name": "all", "rules": rules()}]}), alerts);
+    }
+
+    fn assert_rules_fire(&self, rules: &Value, alerts: &[&str]) {
         let firing = |alert: &&str| format!(r#"count(ALERTS{{alertname="{alert}",alertstate="firing"}}) > bool 0"#);
         let always = |alert| format!("min_over_time(({} or vector(0))[1h:1m])", firing(alert));
         let expect = |expr: String, samples: Value| json!({"expr": expr, "eval_time": "4h", "exp_samples": samples});
@@ -125,7 +129,7 @@ impl Recording {
         }
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, content: Value| std::fs::write(folder.path().join(name), content.to_string()).unwrap();
-        write("rules.json", json!({"groups": [{"name": "all", "rules": rules()}]}));
+        write("rules.json", rules.clone());
         let test = json!({"interval": "30s", "input_series": self.0, "promql_expr_test": tests});
         write(
             "test.json",
@@ -205,10 +209,11 @@ impl Site {
     }
 
     async fn scrape(&self) -> Page {
-        let response = Tempo::new(&self.node.http_url(), None)
-            .unwrap()
-            .get("/metrics", "*/*")
-            .await;
+        self.scrape_at("/metrics").await
+    }
+
+    async fn scrape_at(&self, path: &str) -> Page {
+        let response = Tempo::new(&self.node.http_url(), None).unwrap().get(path, "*/*").await;
         parse(&response.unwrap().text().await.unwrap())
     }
 
@@ -240,6 +245,7 @@ impl Site {
     }
 }
 
+const CHANGES: &str = "/metrics/changes";
 const COPIED: &str = "vivace_catalog_copied_timestamp_seconds";
 const REFUSED: &str = "vivace_receiver_refused_requests_total";
 const RUNS_FAILED: &str = "vivace_housekeeping_runs_failed_total";
@@ -369,6 +375,86 @@ async fn a_receiver_of_span_metrics_that_is_down_makes_them_late() {
     .await;
     let recording = site.record("vivace_span_metrics_lag_seconds", RETRY, 0).await;
     recording.assert_fires(&["VivaceSpanMetricsLate"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
+async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
+    let site = Site::start("changed", |_| json!({})).await;
+    let mut load = Command::new(binary());
+    load.args("load --incident payment=slow --requests 4 --elapsed 120s --protocol http --endpoint".split(' '));
+    assert!(
+        load.arg(site.node.otlp_http_url().trim_start_matches("http://"))
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+    assert_eq!(
+        site.scrape_at(CHANGES).await,
+        Page::new(),
+        "a second answer confirms a cause"
+    );
+    let site = site.restart().await;
+    let first = site.scrape_at(CHANGES).await;
+    let is_named =
+        |series: &String| series.contains(r#"message="payment takes "#) && series.contains(r#"service="payment""#);
+    assert!(first.len() == 1 && first.keys().all(is_named), "{first:?}");
+    let site = site.restart().await;
+    let second = site.scrape_at(CHANGES).await;
+    assert_eq!(first, second);
+    site.finish((&first, &second), RETRY)
+        .await
+        .assert_fires(&["VivaceServiceChanged"]);
+}
+
+/// The rules of the manual's page, on a node's counts of a thousand requests that recur every 30 seconds.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Debian's Prometheus"]
+async fn the_burn_rate_alerts_of_the_manual_fire_at_their_rates() {
+    let page = std::fs::read_to_string(repository("docs/operate/slos.md")).unwrap();
+    let rules: Value =
+        serde_saphyr::from_str(page.split("```yaml\n").nth(1).unwrap().split("```").next().unwrap()).unwrap();
+    let settings = |_: &Path| json!({"span_metrics": {"interval": "1s", "defaults": {"processors": ["span-metrics"]}}});
+    for (failed, slow, alerts) in [
+        (1, 10, &[][..]),
+        (20, 0, &["ErrorBudgetBurnsFast", "ErrorBudgetBurns"]),
+        (10, 100, &["ErrorBudgetBurns", "LatencyBudgetBurns"]),
+        (0, 200, &["LatencyBudgetBurnsFast", "LatencyBudgetBurns"]),
+    ] {
+        let site = Site::start(&format!("slo-{failed}"), settings).await;
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos();
+        let span = |at: u32| {
+            let start = now - if at < slow { 600_000_000 } else { 400_000_000 };
+            json!({"traceId": format!("{:032x}", at + 1), "spanId": "0000000000000001", "name": "Buy", "kind": 2,
+                "startTimeUnixNano": start.to_string(), "endTimeUnixNano": now.to_string(), "status": {"code": 2 * u8::from(at < failed)}})
+        };
+        let resource = json!({"attributes": [{"key": "service.name", "value": {"stringValue": "checkout"}}]});
+        let spans = json!({"resourceSpans": [{"resource": resource, "scopeSpans": [{"spans": Vec::from_iter((0..1_000).map(span))}]}]});
+        let post = reqwest::Client::new().post(format!("{}/v1/traces", site.node.otlp_http_url()));
+        assert_eq!(post.json(&spans).send().await.unwrap().status(), 200);
+        let mut counts = Page::new();
+        eventually("the spans are counted", 60, async || {
+            let response = Tempo::new(&site.node.http_url(), None)
+                .unwrap()
+                .get("/metrics/spans", "*/*")
+                .await;
+            let text = response.unwrap().text().await.unwrap();
+            counts = parse(&String::from_iter(
+                text.lines().flat_map(|line| [line.split(" # ").next().unwrap(), "\n"]),
+            ));
+            let calls = counts
+                .iter()
+                .filter(|(series, _)| series.starts_with("traces_spanmetrics_calls_total"));
+            calls.map(|(_, count)| count).sum::<f64>() >= 1_000.0
+        })
+        .await;
+        let mut recording = Recording::default();
+        counts
+            .iter()
+            .for_each(|(series, count)| recording.add(series, NODE, format!("0+{count}x{SAMPLES}")));
+        recording.assert_rules_fire(&rules, alerts);
+    }
 }
 
 #[test]

@@ -18,6 +18,8 @@ const INTERNAL: &[&str] = &[
     "applied",
     "cleanup",
     "cluster",
+    "grown-at",
+    "pods",
     "credentials",
     "immutable",
     "names",
@@ -248,6 +250,8 @@ fn every_condition_and_reason_is_documented() {
     }
     // This is the reason of an event only; the status carries the same information.
     reasons.remove("VersionChanged");
+    // A step of an operation, and an alert.
+    reasons.retain(|name| !["Soak", "VivaceServiceChanged"].contains(name));
     let page = page("docs/kubernetes/conditions.md");
     let missing: Vec<_> = reasons
         .iter()

@@ -1,5 +1,6 @@
 /**
  * Runs npm's oidc-provider on loopback, with one public client and a login form that takes any name.
+ * Ann is in the group `tracing`, and everyone else in the group of their own name.
  * Arguments: the path of the package's entry point, and the port.
  */
 
@@ -17,7 +18,7 @@ const provider = new Provider(`http://127.0.0.1:${port}`, {
   renderError: (/** @type {{ body: unknown }} */ context, /** @type {object} */ error) => void (context.body = error),
   findAccount: (/** @type {unknown} */ _, /** @type {string} */ sub) => ({
     accountId: sub,
-    claims: () => ({ sub, email: `${sub}@example.com`, groups: sub === 'ann' ? ['tracing'] : [] }),
+    claims: () => ({ sub, email: `${sub}@example.com`, groups: sub === 'ann' ? ['tracing'] : [sub] }),
   }),
 });
 // The node starts later, on any port.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use vivace_e2e::kube::machine::{HOST_ADDRESS, Machine};
+use vivace_e2e::kube::isolation::HOST_ADDRESS;
+use vivace_e2e::kube::local_cluster::LocalCluster;
 use vivace_e2e::kube::{charts, condition, documents, operator_bin};
 use vivace_e2e::ledger::Ledger;
 use vivace_e2e::process::{Scratch, former_bin, vivace_bin};
@@ -20,7 +21,7 @@ use vivace_e2e::stores::create_bucket;
 use vivace_e2e::tools::Tool;
 use vivace_image::Image;
 
-use super::scenarios::{Load, ScenarioContext, TENANT};
+use super::scenarios::{Load, ScenarioContext, TENANT, machines, reverts};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CLUSTER: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingclusters/main";
@@ -32,27 +33,27 @@ fn full_image_name(name: &str, tag: &str) -> String {
     format!("docker.io/library/{name}:{tag}")
 }
 
-/// Starts a Kubernetes node with the operator, and the program as "vivace:next" and under its version.
-async fn start(scratch: &Scratch) -> Machine {
+/// Starts a Kubernetes with a machine in each of `zones`, the operator, and the program as "vivace:next" and under its version.
+async fn start(scratch: &Scratch, zones: &[char]) -> LocalCluster {
     let (bin, operator) = (vivace_bin().unwrap(), operator_bin().unwrap());
     let began = Instant::now();
-    let machine = Machine::start(scratch).await.unwrap();
-    println!("a Kubernetes node is ready after {:?}", began.elapsed());
+    let mut kubernetes = LocalCluster::start(scratch, zones).await.unwrap();
+    println!("Kubernetes is ready after {:?}", began.elapsed());
     for (name, tag, program) in [
         ("vivace", VERSION, &bin),
         ("vivace", "next", &bin),
         ("vivace-operator", VERSION, &operator),
     ] {
         let image = Image::of(&full_image_name(name, tag), program).unwrap();
-        machine.import(&image).await.unwrap();
+        kubernetes.import(image).await.unwrap();
     }
-    deploy_operator(&machine).await;
-    machine
+    deploy_operator(&kubernetes).await;
+    kubernetes
 }
 
-fn context<'a>(machine: &Machine, logs: &'a (dyn Fn() -> String + Sync)) -> ScenarioContext<'a> {
+fn context<'a>(kubernetes: &LocalCluster, logs: &'a (dyn Fn() -> String + Sync)) -> ScenarioContext<'a> {
     ScenarioContext {
-        kube: machine.kube.clone(),
+        kube: kubernetes.kube.clone(),
         urls: None,
         store: Value::Null,
         keys: ["traces", "change-me"],
@@ -62,7 +63,7 @@ fn context<'a>(machine: &Machine, logs: &'a (dyn Fn() -> String + Sync)) -> Scen
 }
 
 /// An S3 server that pods can reach.
-async fn start_s3() -> S3Server {
+pub(crate) async fn start_s3() -> S3Server {
     let options = S3Options {
         listen: (HOST_ADDRESS, 0).into(),
         ..S3Options::default()
@@ -70,16 +71,20 @@ async fn start_s3() -> S3Server {
     S3Server::start(options).await.unwrap()
 }
 
-fn context_with_s3<'a>(machine: &Machine, s3: &S3Server, logs: &'a (dyn Fn() -> String + Sync)) -> ScenarioContext<'a> {
+fn context_with_s3<'a>(
+    kubernetes: &LocalCluster,
+    s3: &S3Server,
+    logs: &'a (dyn Fn() -> String + Sync),
+) -> ScenarioContext<'a> {
     ScenarioContext {
         store: json!({"bucket": s3.bucket(), "endpoint": s3.endpoint(), "forcePathStyle": true}),
         keys: [ACCESS_KEY, SECRET_KEY],
-        ..context(machine, logs)
+        ..context(kubernetes, logs)
     }
 }
 
-fn logs(machine: &Machine) -> String {
-    machine.logs("tracing-system", "vivace-operator") + &machine.logs("default", "main-node")
+fn logs(kubernetes: &LocalCluster) -> String {
+    kubernetes.logs("tracing-system", "vivace-operator") + &kubernetes.logs("default", "main-node")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,35 +92,35 @@ fn logs(machine: &Machine) -> String {
 async fn the_operator_upgrades_the_last_release_under_load() {
     let former = Image::of(&full_image_name("vivace", "former"), &former_bin().unwrap()).unwrap();
     let scratch = Scratch::new("real_node-upgrade").unwrap();
-    let machine = start(&scratch).await;
-    machine.import(&former).await.unwrap();
+    let mut kubernetes = start(&scratch, &['a']).await;
+    kubernetes.import(former).await.unwrap();
     // Not MinIO, whose connection resets can keep the last release from starting.
     let s3 = start_s3().await;
-    let logs = || logs(&machine);
-    let context = context_with_s3(&machine, &s3, &logs);
+    let logs = || logs(&kubernetes);
+    let context = context_with_s3(&kubernetes, &s3, &logs);
     context.run_single_node_upgrade_scenario().await;
     context.run_upgrade_scenario().await;
-    machine.stop().await.unwrap();
+    kubernetes.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and Kubernetes; full tier"]
 async fn nodes_follow_a_load_that_rises_tenfold_and_falls() {
     let scratch = Scratch::new("real_node-autoscaling").unwrap();
-    let machine = start(&scratch).await;
-    let (s3, logs) = (start_s3().await, || logs(&machine));
-    Box::pin(context_with_s3(&machine, &s3, &logs).run_autoscaling_scenario()).await;
-    machine.stop().await.unwrap();
+    let kubernetes = start(&scratch, &['a']).await;
+    let (s3, logs) = (start_s3().await, || logs(&kubernetes));
+    Box::pin(context_with_s3(&kubernetes, &s3, &logs).run_autoscaling_scenario()).await;
+    kubernetes.stop().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root, Kubernetes and MinIO"]
 async fn a_manifest_becomes_pods_that_keep_every_span() {
     let scratch = Scratch::new("real_node-manifest").unwrap();
-    let machine = start(&scratch).await;
-    deploy_minio(&machine).await;
-    let logs = || logs(&machine);
-    let context = context(&machine, &logs);
+    let mut kubernetes = start(&scratch, &['a']).await;
+    deploy_minio(&mut kubernetes).await;
+    let logs = || logs(&kubernetes);
+    let context = context(&kubernetes, &logs);
     let ledger = Arc::new(Ledger::new(Workload::starting_now(11), [(0, TENANT.to_owned())]));
     let text = std::fs::read_to_string(charts().join("examples/minio.yaml")).unwrap();
     context
@@ -129,14 +134,37 @@ async fn a_manifest_becomes_pods_that_keep_every_span() {
     context.run_growth_scenarios(&load).await;
     context.end(&ledger, load).await;
     deletion_removes_pods_and_keeps_volumes(&context).await;
-    machine.stop().await.unwrap();
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and Kubernetes; full tier"]
+async fn blocks_move_into_a_bucket_and_every_mistake_can_be_reverted() {
+    let scratch = Scratch::new("real_node-reverts").unwrap();
+    let kubernetes = start(&scratch, &['a']).await;
+    let (s3, logs) = (start_s3().await, || logs(&kubernetes));
+    Box::pin(reverts::run(&context_with_s3(&kubernetes, &s3, &logs))).await;
+    kubernetes.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root, Kubernetes and kubectl; full tier"]
+async fn machines_are_drained_upgraded_cut_off_and_lost() {
+    let scratch = Scratch::new("real_node-machines").unwrap();
+    let mut kubernetes = start(&scratch, &['a', 'b', 'c']).await;
+    let (s3, read) = (start_s3().await, kubernetes.log_reader());
+    let logs = || read("tracing-system", "vivace-operator") + &read("default", "main-");
+    let context = context_with_s3(&kubernetes, &s3, &logs);
+    Box::pin(machines::with_local_volumes(&context, &mut kubernetes)).await;
+    Box::pin(machines::with_network_volumes(&context, &mut kubernetes)).await;
+    kubernetes.stop().await.unwrap();
 }
 
 /// Runs MinIO as a pod behind the Service that examples/minio.yaml names.
-async fn deploy_minio(machine: &Machine) {
+async fn deploy_minio(kubernetes: &mut LocalCluster) {
     let image = Image::of(&full_image_name("minio", "1"), &Tool::Minio.obtain().unwrap());
-    machine.import(&image.unwrap()).await.unwrap();
-    let kube = &machine.kube;
+    kubernetes.import(image.unwrap()).await.unwrap();
+    let kube = &kubernetes.kube;
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "minio"}});
     kube.apply(&namespace).await.unwrap();
     let pod = json!({
@@ -184,8 +212,8 @@ async fn deploy_minio(machine: &Machine) {
     .unwrap();
 }
 
-async fn deploy_operator(machine: &Machine) {
-    let kube = &machine.kube;
+async fn deploy_operator(kubernetes: &LocalCluster) {
+    let kube = &kubernetes.kube;
     // The chart promises the restricted Pod Security Standard for its own pods and for those of clusters.
     for namespace in ["tracing-system", "default"] {
         let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
@@ -194,7 +222,7 @@ async fn deploy_operator(machine: &Machine) {
         kube.apply(&object).await.unwrap();
     }
     kube.apply(&super::operator::grafana::datasource_crd()).await.unwrap();
-    machine.control.install_unchanged().await.unwrap();
+    kubernetes.control.install_unchanged().await.unwrap();
     let deployment = "/apis/apps/v1/namespaces/tracing-system/deployments/vivace-operator";
     let waited = kube
         .until(LONG_TIMEOUT, "two operators that are ready", async || {
@@ -204,7 +232,7 @@ async fn deploy_operator(machine: &Machine) {
     if let Err(error) = waited {
         panic!(
             "{error:#}: {}\n{:#?}",
-            machine.logs("tracing-system", "vivace-operator"),
+            kubernetes.logs("tracing-system", "vivace-operator"),
             kube.items("/api/v1/namespaces/tracing-system/events").await.unwrap()
         );
     }

@@ -8,6 +8,8 @@ mod deletion;
 mod idle;
 mod lifecycle;
 mod load;
+pub(crate) mod machines;
+pub(crate) mod reverts;
 mod upgrade;
 
 use std::sync::Arc;

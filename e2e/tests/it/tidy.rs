@@ -24,6 +24,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // `block` and `query` are independent of each other; `search` combines them.
     ("vivace-block", &["model", "seeded-bugs"]),
     ("vivace-query", &["model"]),
+    ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),
     ("vivace-conventions", &[]),
@@ -96,7 +97,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     (
         "vivace-access",
-        &["backend", "model", "net", "process", "settings", "telemetry"],
+        &["backend", "model", "net", "process", "query", "settings", "telemetry"],
     ),
     (
         "vivace-object-store-client",
@@ -123,11 +124,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "vivace-context",
         &[
             "access",
+            "backend",
             "catalog",
             "lifecycle",
             "model",
             "process",
             "query",
+            "redaction",
             "search",
             "settings",
             "shard",
@@ -166,6 +169,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "peer",
             "process",
             "query",
+            "redaction",
             "settings",
             "span-metrics",
             "telemetry",
@@ -217,6 +221,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "object-store-client",
             "process",
             "query",
+            "redaction",
             "settings",
             "shard",
             "telemetry",
@@ -265,7 +270,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-crds", &[]),
     (
         "vivace-operator",
-        &["admin-protocol", "crds", "query", "settings", "usage"],
+        &["admin-protocol", "crds", "query", "redaction", "settings", "usage"],
     ),
     ("vivace-image", &[]),
     // The oracle judges the product, so the two share no code.

@@ -55,7 +55,7 @@ pub(crate) async fn click_peak(browser: &Browser, line: &str) {
     browser.drag(peak, peak).await.unwrap();
 }
 
-fn shop_now() -> ExportTraceServiceRequest {
+pub(crate) fn shop_now() -> ExportTraceServiceRequest {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     shop(u64::try_from(now.as_nanos()).unwrap())
 }

@@ -426,8 +426,8 @@ async fn thinned_time_is_marked_and_a_trace_gives_its_keep_rule() {
     );
     browser.keys(key::ESCAPE).await.unwrap();
     // Thinning takes hours, so the node's status is faked: half of the window is thinned.
-    let fake = "const real = fetch; window.fetch = async (url, options) => url.includes('status/ingest') \
-                ? Response.json({ thinnedBeforeMs: Date.now() - 3 * 3600e3 }) : real(url, options)";
+    let fake = "const real = fetch; window.fetch = async (url, options) => url.includes('status/ui') \
+                ? Response.json({ thinned_before_ms: Date.now() - 3 * 3600e3 }) : real(url, options)";
     browser.run(fake, &[]).await.unwrap();
     for (screen, plot) in [("Search", ".dots"), ("Home", ".card")] {
         press(&browser, "nav a", screen).await;

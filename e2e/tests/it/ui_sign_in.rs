@@ -3,13 +3,16 @@
 use std::process::Command;
 use std::time::Duration;
 
-use serde_json::json;
+use prost::Message as _;
+use serde_json::{Value, json};
 use vivace_e2e::browser::{Browser, Options, key};
+use vivace_e2e::client::hex;
 use vivace_e2e::process::{Process, free_addr};
+use vivace_e2e::shop::trace_id;
 use vivace_e2e::tools::Tool;
 
-use crate::fixture::{binary, fixture, token};
-use crate::ui::open_node;
+use crate::fixture::{Fixture, binary, fixture, token};
+use crate::ui::{open_node, shop_now};
 
 /// Shown by the status screen to a reader.
 const STATUS: &str = "OTLP over gRPC";
@@ -27,17 +30,13 @@ async fn log_in(browser: &Browser, name: &str) {
     browser.keys(&format!("{name}{}", key::ENTER)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs Chromium and oidc-provider"]
-async fn people_sign_in_with_an_openid_connect_provider() {
+/// Starts the provider, and prepares a node with these grants for its users. The last value is the issuer's URL.
+async fn with_provider(test: &str, grants: Value) -> (Process, Fixture, String) {
     let address = free_addr().unwrap();
     let issuer = format!("http://{address}");
     let sign_in = json!({"client_id": "vivace", "scopes": ["openid", "email", "groups"]});
-    let settings = json!({"access": {
-        "issuers": {"sso": {"issuer": issuer, "audiences": ["vivace"], "sign_in": sign_in}},
-        "grants": [{"name": "people", "jwt": {"issuer": "sso", "claims": {"groups": "tracing"}}, "roles": ["read"]}],
-    }});
-    let fixture = fixture("ui::sign_in", settings);
+    let issuers = json!({"sso": {"issuer": issuer, "audiences": ["vivace"], "sign_in": sign_in}});
+    let fixture = fixture(test, json!({"access": {"issuers": issuers, "grants": grants}}));
     let mut command = Command::new("node");
     command
         .args([
@@ -48,9 +47,62 @@ async fn people_sign_in_with_an_openid_connect_provider() {
         ])
         .arg(Tool::OidcProvider.obtain().unwrap())
         .arg(address.port().to_string());
-    let logs = fixture.scratch.path();
-    let mut provider = Process::start("provider", command, logs).await.unwrap();
+    let mut provider = Process::start("provider", command, fixture.scratch.path())
+        .await
+        .unwrap();
     provider.wait_for_port(address, Duration::from_secs(60)).await.unwrap();
+    (provider, fixture, issuer)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and oidc-provider"]
+async fn two_teams_see_their_own_parts_of_one_trace() {
+    let (token, sender) = token(&binary(), &["--role", "write"]);
+    let spans = r#"{ resource.service.name = "{claim.groups}" }"#;
+    let teams = json!({"name": "teams", "jwt": {"issuer": "sso"}, "roles": ["read"], "spans": spans});
+    let (_provider, fixture, _) = with_provider("ui::teams", json!([sender, teams])).await;
+    let node = fixture.start().await;
+    let export = reqwest::Client::new().post(format!("{}/v1/traces", node.otlp_http_url()));
+    let export = export
+        .bearer_auth(token)
+        .header("content-type", "application/x-protobuf");
+    assert_eq!(
+        export.body(shop_now().encode_to_vec()).send().await.unwrap().status(),
+        200
+    );
+
+    let browser = Browser::start(fixture.scratch.path(), Options::default())
+        .await
+        .unwrap();
+    let home = format!("{}/", node.http_url());
+    let names = ["POST /checkout", "POST /charge"];
+    for (team, [own, foreign]) in [("frontend", names), ("payment", [names[1], names[0]])] {
+        browser.open(&home).await.unwrap();
+        log_in(&browser, team).await;
+        browser.text(own).await.unwrap();
+        browser
+            .open(&format!("{home}?trace={}", hex(&trace_id(0))))
+            .await
+            .unwrap();
+        for shown in ["View: teams", own, "(hidden)"] {
+            browser.text(shown).await.unwrap();
+        }
+        let text = browser.run("return document.body.innerText", &[]).await.unwrap();
+        assert!(!text.to_string().contains(foreign), "{text}");
+        browser.click("#sign-out").await.unwrap();
+        let forgotten = browser.devtools("Network.clearBrowserCookies", &json!({})).await;
+        forgotten.unwrap();
+    }
+    end(browser).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and oidc-provider"]
+async fn people_sign_in_with_an_openid_connect_provider() {
+    let grants =
+        json!([{"name": "people", "jwt": {"issuer": "sso", "claims": {"groups": "tracing"}}, "roles": ["read"]}]);
+    let (_provider, fixture, issuer) = with_provider("ui::sign_in", grants).await;
+    let logs = fixture.scratch.path();
     let node = fixture.start().await;
     let browser = Browser::start(logs, Options::default()).await.unwrap();
     let page = format!("{}/", node.http_url());

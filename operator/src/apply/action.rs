@@ -3,10 +3,11 @@
 //! **Always holds:** every write carries a precondition (a uid), so a late action fails without effect. A missing
 //! target and a refused eviction are no errors: the next reconciliation decides again.
 
+use crds::TracingCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::Error;
 use kube::api::{Api, DeleteParams, EvictParams, Patch, Preconditions, PropagationPolicy};
+use kube::{Error, ResourceExt as _};
 use serde_json::json;
 
 use crate::admin::AdminError;
@@ -16,7 +17,6 @@ use crate::context::Context;
 use crate::names;
 use crate::observe::nodes::{Nodes, client_address};
 use crate::plan::{Plan, PlannedAction};
-use crate::quantity;
 use crate::refusal;
 
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +86,9 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
             pods().evict(pod, &params).await.map(drop)
         }
         PlannedAction::DeletePod { pod, uid } => pods().delete(pod, &with_uid(uid)).await.map(drop),
+        PlannedAction::ForceDeletePod { pod, uid } => {
+            pods().delete(pod, &with_uid(uid).grace_period(0)).await.map(drop)
+        }
         PlannedAction::DeleteClaim { claim, uid } => claims().delete(claim, &with_uid(uid)).await.map(drop),
         PlannedAction::RecreateClaim { claim, uid, version } => {
             let mut params = with_uid(uid);
@@ -101,12 +104,17 @@ pub async fn perform(context: &Context, plan: &Plan<'_>, action: &PlannedAction)
             }}});
             claims().patch(claim, &manager, &Patch::Merge(&patch)).await.map(drop)
         }
-        PlannedAction::GrowClaim { claim, uid, bytes } => {
-            let patch = json!({
-                "metadata": {"uid": uid},
-                "spec": {"resources": {"requests": {"storage": quantity::written(*bytes)}}},
-            });
-            claims().patch(claim, &manager, &Patch::Merge(&patch)).await.map(drop)
+        PlannedAction::ClearForceRemove { pod } => {
+            let clusters = Api::<TracingCluster>::namespaced(client.clone(), namespace);
+            let found = clusters.get_metadata(&cluster.name).await?;
+            if found.annotations().get(names::FORCE_REMOVE) != Some(pod) {
+                return Ok(Outcome::Late);
+            }
+            let patch = json!({"metadata": {"resourceVersion": found.resource_version(), "annotations": {names::FORCE_REMOVE: null}}});
+            clusters
+                .patch(&cluster.name, &manager, &Patch::Merge(&patch))
+                .await
+                .map(drop)
         }
         PlannedAction::ShrinkSet { set, uid, pods } => {
             let patch = json!({"metadata": {"uid": uid}, "spec": {"replicas": pods}});

@@ -1,4 +1,4 @@
-//! The writes to volume claims that disrupt nothing: automatic growth, and the annotations against pruning, which a
+//! The writes to volume claims that disrupt nothing: growth, and the annotations against pruning, which a
 //! StatefulSet's immutable claim template cannot bring.
 //!
 //! **Always holds:** a refusal does not keep other objects from being written.
@@ -10,8 +10,9 @@ use serde_json::json;
 
 use crate::api::patch_params;
 use crate::cluster::Cluster;
+use crate::names;
 use crate::observe::state::Observed;
-use crate::plan::growth::{self, ClaimGrowth, Growth};
+use crate::plan::growth;
 use crate::quantity;
 use crate::refusal::{message, tolerate};
 
@@ -26,11 +27,10 @@ pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observe
         )
     };
     let mut refusal = None;
-    for ClaimGrowth { name, claim, growth } in growth::of(cluster, observed) {
-        let Growth::Due(bytes) = growth else { continue };
+    for (name, (claim, bytes)) in growth::due(cluster, observed) {
         let size = quantity::written(bytes);
         let grown = json!({
-            "metadata": {"resourceVersion": claim.version},
+            "metadata": {"resourceVersion": claim.version, "annotations": {names::GROWN_AT: observed.now.to_string()}},
             "spec": {"resources": {"requests": {"storage": size}}},
         });
         match patch(&name, grown).await {

@@ -45,6 +45,7 @@ pub async fn sync(
             reported.push(DatasourceStatus {
                 target: grafana.url.clone(),
                 tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
+                grant: source.grant.clone(),
                 uid: source.uid.clone(),
                 state: if result.is_ok() { "Synced" } else { "Failed" }.to_owned(),
                 message: result.err(),

@@ -22,7 +22,7 @@ use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, t
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
-use crate::refusal::{message, tolerate};
+use crate::refusal::{causes, message, tolerate};
 
 /// Built-in kinds that are pruned when they are no longer desired.
 const PRUNED_KINDS: [&str; 7] = [
@@ -143,6 +143,27 @@ pub(super) async fn apply(
     Ok(applied)
 }
 
+/// Applies one object by itself, and returns its uid. The next [`apply`] prunes it unless it is desired.
+pub(crate) async fn apply_single(
+    client: &Client,
+    cluster: &Cluster,
+    object: &impl serde::Serialize,
+) -> Result<Result<String, NameConflict>, kube::Error> {
+    let object = serde_json::to_value(object).and_then(serde_json::from_value::<DynamicObject>);
+    let object = object.map_err(kube::Error::SerdeError)?;
+    let (kind, name) = (kind_of(&object), object.name_any());
+    let api = Api::<DynamicObject>::namespaced_with(client.clone(), &cluster.namespace, &resource_type(&kind));
+    let found = api.get_opt(&name).await?;
+    if let Some(found) = found
+        .as_ref()
+        .filter(|found| !Owner::from(cluster.locator()).owns(&found.metadata))
+    {
+        return Ok(Err(NameConflict::new(&kind, &name, &found.metadata)));
+    }
+    apply_one(&api, object, found.as_ref()).await?;
+    Ok(Ok(api.get(&name).await?.uid().unwrap_or_default()))
+}
+
 enum WriteResult {
     Unchanged,
     Written,
@@ -231,7 +252,7 @@ async fn apply_one(
 }
 
 fn is_port_conflict(refusal: &Status) -> bool {
-    refusal.code == 422 && refusal.message.starts_with("Service ") && refusal.message.contains("spec.ports")
+    refusal.code == 422 && causes(refusal).any(|cause| cause.field.starts_with("spec.ports"))
 }
 
 /// Whether `wanted` is a subset of `found`. Maps and keyed lists may have further entries, in any order.

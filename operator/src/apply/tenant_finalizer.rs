@@ -104,6 +104,7 @@ mod tests {
 
     fn verdict(is_ok: bool) -> Verdict {
         Verdict {
+            grants: Vec::new(),
             namespace: "a".to_owned(),
             name: "t".to_owned(),
             uid: "u".to_owned(),

@@ -272,7 +272,7 @@ impl Session {
                 drill,
                 no_wait,
                 ..
-            } => self.restore_as(&cluster, &name, drill, no_wait).await?,
+            } => Box::pin(self.restore_as(&cluster, &name, drill, no_wait)).await?,
             Command::Restore {
                 cluster,
                 beside: None,

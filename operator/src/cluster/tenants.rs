@@ -17,6 +17,7 @@ use kube::core::{Selector, SelectorExt as _};
 use settings::{ByteSize, Limits, LimitsPatch};
 
 use crate::cluster::adoption::{self, StoredTenants};
+use crate::cluster::privacy;
 use crate::cluster::{Cluster, Problem, retention_rules};
 
 /// The tenant id of a single-tenant cluster.
@@ -59,6 +60,8 @@ pub struct Verdict {
     pub tenant_id: String,
     pub display_name: Option<String>,
     pub grafana: TenantGrafana,
+    /// The valid ones of `spec.access.grants`.
+    pub grants: Vec<crds::tenant::TenantGrant>,
     pub outcome: Result<TenantEffective, (Rejection, String)>,
     /// Describes values that were clamped to the cluster's bounds.
     pub note: Option<String>,
@@ -115,6 +118,7 @@ pub(crate) fn resolve(
         max_live_traces: written.max_live_traces,
         max_search_range: written.max_search_range,
         query_concurrency: written.query_concurrency,
+        redact: Vec::new(),
     };
     let mut defaults = match limits(&written) {
         Ok(patch) => Limits::default().patched(&patch),
@@ -133,6 +137,8 @@ pub(crate) fn resolve(
     }
     defaults.keep = spec.retention.keep.clone().unwrap_or_default();
     defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
+    defaults.redact = privacy::in_settings(&spec.limits.redact);
+    problems.extend(privacy::cluster_problems(spec));
     defaults.erase = spec.retention.erase.clone().unwrap_or_default();
 
     let mut oldest_first: Vec<&Candidate> = candidates
@@ -169,7 +175,8 @@ pub(crate) fn resolve(
         let admitted = admit(candidate, &own, namespace, &id, spec, selector.as_ref(), &taken)
             .and_then(|()| adoption::check(tenant, namespace, (&id, accepted.contains(&id)), spec, stored));
         let (outcome, note) = match admitted.and_then(|()| wanted(tenant, &tenants.defaults, maximum, is_leaving)) {
-            Ok((patch, note)) => {
+            Ok((mut patch, note)) => {
+                patch.redact = privacy::tenant_rules(tenant, spec);
                 let effective = effective(&tenants.defaults.patched(&patch), spec.auth.mode == AuthMode::Header);
                 taken.insert(id.clone(), format!("{own}/{}", tenant.name_any()));
                 tenants.patches.insert(id.clone(), patch);
@@ -184,6 +191,7 @@ pub(crate) fn resolve(
             tenant_id: id,
             display_name: tenant.spec.display_name.clone(),
             grafana: tenant.spec.grafana.clone(),
+            grants: privacy::valid_grants(tenant),
             outcome,
             note,
             is_leaving,

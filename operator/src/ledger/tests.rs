@@ -21,6 +21,7 @@ fn grant(secret_id: &str) -> Grant {
         is_kept: false,
         tenants: vec![namespace.to_owned()],
         roles: vec![Role::Write],
+        restriction: Restriction::default(),
         renew: None,
         revoke: None,
     }

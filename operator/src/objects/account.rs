@@ -14,7 +14,7 @@ pub(super) fn name(cluster: &Cluster) -> String {
     written.unwrap_or_else(|| cluster.name.clone())
 }
 
-pub(super) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
+pub(crate) fn build(cluster: &Cluster) -> Option<ServiceAccount> {
     let wanted = &cluster.spec.service_account;
     if !wanted.create {
         return None;

@@ -29,7 +29,7 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs) -> ConfigMap {
 }
 
 /// Hash of the settings that need a restart. Excluded: limits, access and span metrics (reloaded at runtime), bootstrap
-/// settings (used only by empty disks), and listen address families (fixed for a pod).
+/// settings (used only by empty disks), the former folder of blocks, and listen address families (fixed for a pod).
 pub(super) fn static_hash(cluster: &Cluster) -> String {
     let mut settings = NodeSettings {
         limits: LimitSettings::default(),
@@ -41,6 +41,7 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
     settings.cluster.rebuild = false;
     settings.cluster.rebuild_without_root = false;
     settings.cluster.restore_from = None;
+    settings.storage.move_from = None;
     let listen = &mut settings.listen;
     let optional = listen.peer.iter_mut().chain(&mut listen.admin);
     for address in [&mut listen.otlp_grpc, &mut listen.otlp_http, &mut listen.http]
@@ -53,7 +54,7 @@ pub(super) fn static_hash(cluster: &Cluster) -> String {
 }
 
 /// The settings that differ from the defaults, as YAML.
-fn file(settings: &NodeSettings) -> String {
+pub(super) fn file(settings: &NodeSettings) -> String {
     let value = |settings: &NodeSettings| serde_json::to_value(settings).expect("settings are plain data");
     let mut defaults = value(&NodeSettings::default());
     // This section is not serialized while it has its default value.

@@ -8,8 +8,9 @@
 //! `instanceSelector` and `uid` are immutable and `allowCrossNamespaceImport` cannot be disabled again, so a change to
 //! any of the three recreates the object ([`IMMUTABLE`]).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crds::cluster::access::{AccessMode, JwtProof, Restriction};
 use crds::cluster::grafana::{Correlations, DashboardsMode, SidecarKind};
 use crds::cluster::observability::When;
 use crds::cluster::security::AuthMode;
@@ -25,6 +26,7 @@ use super::{
 use crate::cluster::{Cluster, owner};
 use crate::ledger::READ;
 use crate::names;
+use crate::names::KUBERNETES;
 use crate::token::Token;
 
 /// When this annotation changes, the object is deleted and recreated.
@@ -38,6 +40,8 @@ const NAME_MAX: usize = 190;
 pub struct Datasource {
     /// The tenant whose spans the data source shows; `None` unless there is one data source per tenant.
     pub tenant: Option<String>,
+    /// The grant whose view the data source shows.
+    pub grant: Option<String>,
     pub uid: String,
     pub name: String,
     pub url: String,
@@ -148,7 +152,7 @@ pub fn uid(namespace: &str, cluster: &str, tenant: Option<&str>) -> String {
     format!("trc-{:032x}", twox_hash::XxHash3_128::oneshot(text.as_bytes()))
 }
 
-/// The desired data sources: one, or one per tenant in a multi-tenant cluster.
+/// The desired data sources: one, or one per tenant in a multi-tenant cluster, and one for each grant with a view.
 pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
     let wanted = &cluster.spec.grafana.datasource;
     let ca = given.client_ca.as_ref();
@@ -157,20 +161,35 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
         .name
         .clone()
         .unwrap_or_else(|| format!("{}/{}", cluster.namespace, cluster.name));
-    let make = |tenant: Option<&str>, token: (&str, String), name: String, correlations: &Correlations| {
+    let make = |tenant: Option<&str>,
+                view: Option<&GrantView<'_>>,
+                token: (&str, String),
+                name: String,
+                correlations: &Correlations| {
         let series = MetricSeries::of(cluster, tenant);
-        let uid = match (&wanted.uid, tenant) {
-            (Some(uid), None) => uid.clone(),
-            (_, tenant) => uid(&cluster.namespace, &cluster.name, tenant),
+        let uid = match (&wanted.uid, tenant, view) {
+            (_, _, Some(_)) => uid(
+                &cluster.namespace,
+                &cluster.name,
+                Some(&format!("{}/{}/{}", tenant.unwrap_or("*"), token.0, token.1)),
+            ),
+            (Some(uid), None, None) => uid.clone(),
+            (_, tenant, None) => uid(&cluster.namespace, &cluster.name, tenant),
         };
+        let mut overlay = wanted.json_data.clone();
+        if let Some(view) = view {
+            // The user's identity would replace a token, and with it the view.
+            overlay.insert("oauthPassThru".to_owned(), json!(view.forwards_identity));
+        }
         let mut source = Datasource {
             uid,
             name,
             url: url.clone(),
-            is_default: wanted.is_default && tenant.is_none(),
+            is_default: wanted.is_default && tenant.is_none() && view.is_none(),
             editable: wanted.editable,
-            json_data: json_data(correlations, &wanted.json_data, tenant.is_some(), series),
+            json_data: json_data(correlations, &overlay, tenant.is_some(), series),
             tenant: tenant.map(str::to_owned),
+            grant: view.map(|view| view.name.to_owned()),
             token: given.tokens.get(&format!("{}/{}", token.0, token.1)).cloned(),
             ca: ca.cloned(),
         };
@@ -186,26 +205,93 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
         source
     };
     let correlations = &cluster.spec.grafana.correlations;
-    if cluster.spec.auth.mode == AuthMode::None || !wanted.per_tenant {
+    let is_multitenant = cluster.spec.auth.mode == AuthMode::Header;
+    let mut sources = Vec::new();
+    if !is_multitenant || !wanted.per_tenant {
         let token = (cluster.namespace.as_str(), names::cluster_token(&cluster.name, READ));
-        return vec![make(None, token, name, correlations)];
+        sources.push(make(None, None, token, name.clone(), correlations));
     }
-    let verdicts = cluster.tenants.active();
-    let sources = verdicts
-        .filter(|verdict| verdict.grafana.enabled)
-        .map(|verdict| {
-            let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
-            let name = verdict
-                .grafana
-                .name
-                .clone()
-                .unwrap_or_else(|| format!("{name}: {shown}"));
-            let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
-            let token = (verdict.namespace.as_str(), names::tenant_token(&verdict.name, READ));
-            make(Some(&verdict.tenant_id), token, name, &correlations)
-        })
-        .collect();
+    for verdict in cluster.tenants.active().filter(|verdict| verdict.grafana.enabled) {
+        let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
+        let name = verdict
+            .grafana
+            .name
+            .clone()
+            .unwrap_or_else(|| format!("{name}: {shown}"));
+        let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
+        let tenant = is_multitenant.then_some(verdict.tenant_id.as_str());
+        let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));
+        if is_multitenant && wanted.per_tenant {
+            sources.push(make(tenant, None, token(READ), name.clone(), &correlations));
+        }
+        for view in verdict
+            .grants
+            .iter()
+            .filter_map(|grant| GrantView::of(&grant.name, grant.jwt.as_ref(), &grant.restriction))
+        {
+            sources.push(make(
+                tenant,
+                Some(&view),
+                token(view.name),
+                format!("{name} ({})", view.name),
+                &correlations,
+            ));
+        }
+    }
+    let grants = cluster.spec.auth.access.iter().flat_map(|access| &access.grants);
+    for grant in grants.filter(|grant| grant.certificate.is_none()) {
+        let Some(view) = GrantView::of(&grant.name, grant.jwt.as_ref(), &grant.restriction) else {
+            continue;
+        };
+        let mut tenants = Vec::from_iter(grant.tenants.iter().map(|tenant| Some(tenant.as_str())));
+        if tenants.contains(&Some(settings::access::ANY_TENANT)) {
+            tenants = cluster
+                .tenants
+                .active()
+                .map(|verdict| Some(verdict.tenant_id.as_str()))
+                .collect();
+        }
+        for tenant in tenants
+            .into_iter()
+            .chain(grant.tenants.is_empty().then_some(None))
+            .collect::<BTreeSet<_>>()
+        {
+            let token = (
+                cluster.namespace.as_str(),
+                names::cluster_token(&cluster.name, view.name),
+            );
+            let shown = tenant.map_or_else(|| name.clone(), |tenant| format!("{name}: {tenant}"));
+            sources.push(make(
+                tenant,
+                Some(&view),
+                token,
+                format!("{shown} ({})", view.name),
+                correlations,
+            ));
+        }
+    }
+    // Without a credential a data source would show everything, or nothing, under the name of a view.
+    let is_enforced = cluster.spec.auth.access_mode() != AccessMode::Open;
+    let has_credential = |source: &Datasource| source.token.is_some() || source.json_data["oauthPassThru"] == true;
+    sources.retain(|source| source.grant.is_none() || (is_enforced && has_credential(source)));
     with_distinct_names(sources)
+}
+
+/// A grant with a view that Grafana can use.
+struct GrantView<'a> {
+    name: &'a str,
+    /// Whether Grafana sends its user's JWT instead of a token.
+    forwards_identity: bool,
+}
+
+impl<'a> GrantView<'a> {
+    fn of(name: &'a str, jwt: Option<&JwtProof>, restriction: &Restriction) -> Option<Self> {
+        let is_for_pods = jwt.is_some_and(|jwt| jwt.issuer == KUBERNETES);
+        (restriction.has_view() && !is_for_pods).then_some(Self {
+            name,
+            forwards_identity: jwt.is_some(),
+        })
+    }
 }
 
 /// Grafana identifies an organisation's data sources by name, and tenants choose theirs. Colliding names all get their

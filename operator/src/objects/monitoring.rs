@@ -7,7 +7,7 @@ use std::time::Duration;
 use crds::cluster::observability::When;
 use serde_json::{Value, json};
 
-use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, client_tls, labelled, token};
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, changes, client_tls, labelled, token};
 use crate::cluster::Cluster;
 use crate::ledger::METRICS;
 use crate::names;
@@ -60,7 +60,7 @@ pub(super) fn build(cluster: &Cluster, given: &ObjectInputs, optional: &mut Opti
         optional.add(DiscoveredKinds::POD_MONITOR, metadata, spec);
     }
     if optional.wants(observability.prometheus_rule.enabled, DiscoveredKinds::PROMETHEUS_RULE) {
-        let rules = alerts(cluster);
+        let rules = alerts(cluster, given);
         let spec = json!({"groups": [{"name": format!("{}-{}", cluster.namespace, cluster.name), "rules": rules}]});
         let metadata = labelled(cluster, &cluster.name, &observability.prometheus_rule.labels);
         optional.add(DiscoveredKinds::PROMETHEUS_RULE, metadata, spec);
@@ -76,41 +76,56 @@ const COPY_INTERVALS_MAX: u32 = 3;
 const EXPIRY_MIN: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 /// One alert. Its section in docs/operate/runbook.md is headed by its name.
-struct Alert {
-    name: &'static str,
-    severity: &'static str,
+pub(super) struct Alert {
+    pub(super) name: &'static str,
+    pub(super) severity: &'static str,
     /// How long the expression has to hold.
-    held: &'static str,
-    expression: String,
-    summary: &'static str,
+    pub(super) held: &'static str,
+    pub(super) expression: String,
+    pub(super) summary: &'static str,
     /// The first remediation step.
-    action: &'static str,
+    pub(super) action: &'static str,
 }
 
 /// The alerting rules, without those that the spec disables.
-fn alerts(cluster: &Cluster) -> Vec<Value> {
+fn alerts(cluster: &Cluster, given: &ObjectInputs) -> Vec<Value> {
     let spec = &cluster.spec.observability.prometheus_rule;
     let runbook = spec.runbook.as_deref().unwrap_or(RUNBOOK);
     let all = of_nodes(cluster).into_iter().chain(of_access(cluster));
     let is_enabled = |alert: &Alert| !spec.disabled_alerts.iter().any(|name| name == alert.name);
-    let rules = all.chain(of_status(cluster)).filter(is_enabled).map(|alert| {
-        json!({
-            "alert": alert.name,
-            "expr": alert.expression,
-            "for": alert.held,
-            "labels": {
-                "severity": alert.severity,
-                "cluster_name": cluster.name,
-                "cluster_namespace": cluster.namespace,
-            },
-            "annotations": {
-                "summary": alert.summary,
-                "description": alert.action,
-                "runbook_url": format!("{runbook}#{}", alert.name.to_lowercase()),
-            },
-        })
-    });
+    let rules = all
+        .chain(of_status(cluster))
+        .chain([changes::alert(cluster)])
+        .filter(is_enabled)
+        .map(|alert| {
+            let mut rule = json!({
+                "alert": alert.name,
+                "expr": alert.expression,
+                "for": alert.held,
+                "labels": {
+                    "severity": alert.severity,
+                    "cluster_name": cluster.name,
+                    "cluster_namespace": cluster.namespace,
+                },
+                "annotations": {
+                    "summary": alert.summary,
+                    "description": alert.action,
+                    "runbook_url": format!("{runbook}#{}", alert.name.to_lowercase()),
+                },
+            });
+            if alert.name == changes::ALERT {
+                rule["annotations"]["dashboard_url"] = json!(changes::link(cluster, given));
+            }
+            rule
+        });
     rules.collect()
+}
+
+/// The series `up` of the nodes. The pages of tenants are further targets on each pod, and a healthy node may refuse those.
+pub(super) fn up(cluster: &Cluster) -> String {
+    let others = [names::span_metrics, names::changes]
+        .map(|monitor| format!("job!=\"{}/{}\"", cluster.namespace, monitor(&cluster.name)));
+    format!("up{{{},{}}}", cluster.promql_matchers(), others.join(","))
 }
 
 /// Alerts on the nodes' own metrics.
@@ -118,12 +133,7 @@ fn of_nodes(cluster: &Cluster) -> Vec<Alert> {
     let of = cluster.promql_matchers();
     let interval = cluster.settings.retention.interval.duration();
     let copy_age_max = COPY_AGE_MAX.max(interval * COPY_INTERVALS_MAX).as_secs();
-    // Span metrics are a second scrape target on each pod, and a healthy node may refuse that scrape.
-    let up = format!(
-        "up{{{of},job!=\"{}/{}\"}}",
-        cluster.namespace,
-        names::span_metrics(&cluster.name)
-    );
+    let up = up(cluster);
     let of_operator = |gauge: &str| format!("max({gauge}{{{}}})", status_matchers(cluster));
     let [pods, ready_pods] = ["tracing_operator_cluster_pods", "tracing_operator_cluster_ready_pods"].map(of_operator);
     let (copied, merges_failed) = (

@@ -26,7 +26,7 @@ use super::overlay::{self, Ignored};
 use super::{ObjectInputs, account, client_tls, config_map, placement};
 use crate::cluster::locator::Locator;
 use crate::cluster::span_metrics::SECRETS as SPAN_METRICS;
-use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, TLS, ports};
+use crate::cluster::{CREDENTIALS, Cluster, DATA, Group, REDACT_KEY, TLS, ports};
 use crate::names;
 
 /// Group id of the node's process in its image, and the `fsGroup` of its volume and Secrets.
@@ -373,6 +373,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
             ISSUER_CA => ISSUER_CA_FOLDER,
             "storage-ca" => STORAGE_CA,
             "token" => TOKEN,
+            "redact-key" => REDACT_KEY,
             RECEIVERS => SPAN_METRICS,
             _ => continue,
         };
@@ -433,12 +434,15 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
         let items = only_key(reference, "ca.crt".to_owned());
         volumes.push(config_map("storage-ca", reference.name.clone(), items));
     }
+    let optional = |mut volume: Volume| {
+        volume.secret.iter_mut().for_each(|source| source.optional = Some(true));
+        volume
+    };
     // Always mounted, so that adding the first receiver with a secret restarts no pod.
-    let mut receivers = secret(RECEIVERS, names::span_metrics(&cluster.name));
-    if let Some(source) = &mut receivers.secret {
-        source.optional = Some(true);
-    }
-    volumes.push(receivers);
+    volumes.push(optional(secret(RECEIVERS, names::span_metrics(&cluster.name))));
+    // Without this Secret a node still answers queries, and takes the spans that need no hash.
+    let key = cluster.spec.limits.redact_key_secret_name.clone();
+    volumes.extend(key.map(|name| optional(secret("redact-key", name))));
     if has_workload_identity(cluster, StorageType::S3) {
         volumes.push(Volume {
             name: "token".to_owned(),

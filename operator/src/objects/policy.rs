@@ -11,6 +11,7 @@ use k8s_openapi::api::networking::v1::{
 };
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 use settings::receivers::Port;
@@ -66,7 +67,11 @@ fn selected(pairs: impl IntoIterator<Item = (impl Into<String>, impl Into<String
 pub(super) fn disruption_budget(cluster: &Cluster, given: &ObjectInputs) -> Option<PodDisruptionBudget> {
     let pods: u32 = given.pods.iter().sum();
     (pods > 2).then(|| PodDisruptionBudget {
-        metadata: metadata(cluster, &cluster.name),
+        // Kubernetes counts again when a pod or the budget changes, but not when a StatefulSet gives up a pod that never existed.
+        metadata: ObjectMeta {
+            annotations: Some([(names::PODS.to_owned(), pods.to_string())].into()),
+            ..metadata(cluster, &cluster.name)
+        },
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(1)),
             selector: Some(selected(names::selector(&cluster.name))),

@@ -71,14 +71,14 @@ pub(crate) fn client_address(cluster: Locator<'_>, name: &str, pod: &ObservedPod
 const ATTEMPTS: u32 = 3;
 const RETRY_PAUSE: Duration = Duration::from_millis(700);
 
-/// Polls the nodes and returns their status, by pod.
+/// Polls the nodes and returns their status, by pod, and whether a TLS handshake has failed.
 pub(super) async fn poll(
     cluster: Locator<'_>,
     nodes: &Nodes,
     pods: &BTreeMap<String, ObservedPod>,
     has_ring: bool,
-) -> BTreeMap<String, NodeStatus> {
-    let mut responses: BTreeMap<String, NodeStatus> = BTreeMap::new();
+) -> (BTreeMap<String, NodeStatus>, bool) {
+    let (mut responses, mut is_distrusted) = (BTreeMap::<String, NodeStatus>::new(), false);
     let mut to_poll: Vec<&String> = pods.keys().collect();
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
@@ -96,12 +96,15 @@ pub(super) async fn poll(
         for (pod, response) in futures::future::join_all(requests).await {
             match response {
                 Ok(status) => drop(responses.insert(pod.clone(), status)),
-                Err(error) => tracing::debug!(%error, pod, "a node did not answer"),
+                Err(error) => {
+                    is_distrusted |= error.is_of_tls();
+                    tracing::debug!(%error, pod, "a node did not answer");
+                }
             }
         }
     }
     share_own_figures(&mut responses);
-    responses
+    (responses, is_distrusted)
 }
 
 /// Replaces the disk usage of the members in a leader's view with the figures that they report of themselves: below
@@ -171,7 +174,7 @@ mod tests {
     fn pod(is_ready: bool) -> ObservedPod {
         let text = format!("{{metadata: {{}}, status: {{conditions: [{{type: Ready, status: '{is_ready}'}}]}}}}");
         let text = text.replace("true", "True").replace("false", "False");
-        observed_pod(&serde_saphyr::from_str::<Pod>(&text).unwrap(), &BTreeMap::new())
+        observed_pod(&serde_saphyr::from_str::<Pod>(&text).unwrap())
     }
 
     fn node(leads: bool) -> NodeStatus {

@@ -7,14 +7,12 @@ use serde::Deserialize;
 
 use crate::cluster::Cluster;
 use crate::cluster::tenants::Candidate;
+use crate::names::KUBERNETES;
 use crate::refusal::tolerate;
 
 /// Paths of the OIDC discovery document and of the API server's JSON Web Key Set.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
 const KEYS: &str = "/openid/v1/jwks";
-
-/// The API server's issuer name in grants. It is no entry of `auth.access.issuers`.
-pub(crate) const KUBERNETES: &str = "kubernetes";
 
 /// The issuer of ServiceAccount tokens, and its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]

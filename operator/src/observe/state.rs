@@ -37,6 +37,8 @@ pub struct SavedState {
     pub groups: BTreeMap<String, u32>,
     /// The running operation, which is the lock on disruptions.
     pub operation: Operation,
+    /// The time of the last progress; `None` while there is nothing to do.
+    pub progressed_at: Option<Timestamp>,
     /// Ids of permanently removed members.
     pub retired: Vec<RaftId>,
     /// The time at which each pod was first seen without its volume.
@@ -69,6 +71,7 @@ impl SavedState {
                 .map(|group| (group.name.clone(), u32::try_from(group.pods).unwrap_or_default()))
                 .collect(),
             operation: status.operation.clone().unwrap_or_default(),
+            progressed_at: status.progressed_at.as_ref().map(|at| at.0),
             retired: status
                 .retired
                 .iter()
@@ -95,6 +98,7 @@ impl SavedState {
             })
             .collect();
         status.operation = (self.operation.kind != OperationKind::None).then(|| self.operation.clone());
+        status.progressed_at = self.progressed_at.map(Time);
         status.retired = self.retired.iter().map(RaftId::to_string).collect();
         status.restarted_at.clone_from(&self.restarted_at);
         status.finalized_version.clone_from(&self.finalized_version);
@@ -141,6 +145,8 @@ impl SavedState {
 pub struct Observed {
     pub now: Timestamp,
     pub saved: SavedState,
+    /// The spec has changed since the status was written.
+    pub is_spec_new: bool,
     /// StatefulSets by name.
     pub sets: BTreeMap<String, ObservedSet>,
     /// Pods by name.
@@ -149,6 +155,8 @@ pub struct Observed {
     pub claims: BTreeMap<String, ObservedClaim>,
     /// The status of each node that answered, by pod.
     pub nodes: BTreeMap<String, NodeStatus>,
+    /// The TLS handshake with a node has failed.
+    pub is_distrusted: bool,
     /// Whether the storage class allows volume expansion; `None` if unknown.
     pub expandable: Option<bool>,
     pub certificates: CertificateState,
@@ -206,7 +214,11 @@ pub struct ObservedPod {
     pub is_ready: bool,
     pub ready_since: Option<Timestamp>,
     pub is_terminating: bool,
-    /// The pod is unschedulable because of its volume, or has no volume.
+    /// Since when the pod has not been ready.
+    pub down_since: Option<Timestamp>,
+    /// The Kubernetes node to which the pod is bound.
+    pub machine: Option<String>,
+    /// No machine is left that could mount the pod's volume.
     pub is_volume_lost: bool,
     /// The pod has the annotation `retire`.
     pub is_retire_wanted: bool,
@@ -233,6 +245,10 @@ pub struct ObservedClaim {
     pub is_lost: bool,
     /// The volume has grown; its file system grows when the pod restarts.
     pub is_resize_pending: bool,
+    /// Why the storage driver has not expanded the volume.
+    pub resize_error: Option<String>,
+    /// Since when the volume has been waiting for its expansion.
+    pub resizing_since: Option<Timestamp>,
     /// The annotations against pruning that the claim lacks.
     pub missing_annotations: BTreeMap<String, String>,
     pub is_terminating: bool,
@@ -309,6 +325,11 @@ impl Observed {
             // No leader has answered, or a node of an older version may hold spans of any tenant.
             _ => StoredTenants::Unknown,
         }
+    }
+
+    /// The time since `then`; zero if that is in the future.
+    pub(crate) fn since(&self, then: Timestamp) -> Duration {
+        age(self.now, Some(&Time(then)))
     }
 
     /// Time since the operation began.

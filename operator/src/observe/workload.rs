@@ -16,6 +16,7 @@ use crate::cluster::locator::Locator;
 use crate::cluster::sizes;
 use crate::names;
 use crate::objects::client_tls;
+use crate::observe::machines;
 use crate::observe::state::{ObservedClaim, ObservedPod, ObservedSet, Pending};
 use crate::ownership::Owner;
 use crate::quantity::units;
@@ -35,8 +36,9 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
     let sets = Api::<StatefulSet>::namespaced(client.clone(), namespace);
     let pods = Api::<Pod>::namespaced(client.clone(), namespace);
     let claims = Api::<PersistentVolumeClaim>::namespaced(client.clone(), namespace);
+    let without_jobs = ListParams::default().labels(&names::nodes_selector(cluster.name));
     let (mut found_sets, found_pods, mut found_claims) =
-        tokio::try_join!(sets.list(&selector), pods.list(&selector), claims.list(&selector))?;
+        tokio::try_join!(sets.list(&selector), pods.list(&without_jobs), claims.list(&selector))?;
     let owner = Owner::from(cluster);
     found_sets.items.retain(|set| owner.owns(&set.metadata));
     found_claims.items.retain(|claim| owner.owns(&claim.metadata));
@@ -56,8 +58,15 @@ pub(super) async fn read(client: &Client, cluster: Locator<'_>, now: Timestamp) 
         observed.pending = causes.remove(&claim.name_any());
         claims.insert(claim.name_any(), observed);
     }
-    let pods = found_pods.items.iter();
-    let pods: BTreeMap<String, ObservedPod> = pods.map(|pod| (pod.name_any(), observed_pod(pod, &claims))).collect();
+    let mut pods = BTreeMap::new();
+    for pod in &found_pods.items {
+        let (mut observed, claim) = (observed_pod(pod), names::claim(&pod.name_any()));
+        let claim = found_claims.items.iter().find(|found| found.name_any() == claim);
+        if let Some(volume) = claim.and_then(volume_name).filter(|_| observed.machine.is_none()) {
+            observed.is_volume_lost = machines::has_none_for(client, volume).await?;
+        }
+        pods.insert(pod.name_any(), observed);
+    }
     let mut sets = BTreeMap::new();
     for set in &found_sets.items {
         let mut observed = observed_set(set);
@@ -86,9 +95,13 @@ async fn expandable(client: &Client, claim: &PersistentVolumeClaim) -> Option<bo
     Some(class.allow_volume_expansion.unwrap_or(false))
 }
 
+fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let volume = claim.spec.as_ref()?.volume_name.as_deref();
+    volume.filter(|name| !name.is_empty())
+}
+
 fn has_volume(claim: &PersistentVolumeClaim) -> bool {
-    let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
-    volume.is_some_and(|name| !name.is_empty())
+    volume_name(claim).is_some()
 }
 
 fn class_name(claim: &PersistentVolumeClaim) -> Option<&str> {
@@ -183,11 +196,33 @@ fn requested(claim: &PersistentVolumeClaim) -> Option<u64> {
     units(resources.requests.as_ref()?.get("storage")?)
 }
 
+/// The values of `allocatedResourceStatuses` with which an expansion ends in failure; the last two are their former names.
+const RESIZE_FAILURES: [&str; 4] = [
+    "ControllerResizeInfeasible",
+    "NodeResizeInfeasible",
+    "ControllerResizeFailed",
+    "NodeResizeFailed",
+];
+
 fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
     let status = claim.status.as_ref();
     let capacity = status.and_then(|status| units(status.capacity.as_ref()?.get("storage")?));
-    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
+    let condition = |name: &str| {
+        let mut conditions = status?.conditions.iter().flatten();
+        conditions.find(|condition| condition.type_ == name && condition.status == "True")
+    };
     let annotation = |key: &str| claim.annotations().get(key).cloned();
+    let error = condition("ControllerResizeError").or(condition("NodeResizeError"));
+    let error = error.map(|error| {
+        format!(
+            "{}: {}",
+            error.type_,
+            truncated(error.message.as_deref().unwrap_or_default())
+        )
+    });
+    let state = status.and_then(|status| status.allocated_resource_statuses.as_ref()?.get("storage"));
+    let state = state.filter(|state| RESIZE_FAILURES.contains(&state.as_str()));
+    let resizing_since = condition("Resizing").and_then(|resizing| Some(resizing.last_transition_time.as_ref()?.0));
     ObservedClaim {
         created_at: claim.creation_timestamp().map(|at| at.0),
         uid: claim.uid().unwrap_or_default(),
@@ -197,8 +232,10 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         requested_bytes: requested(claim).unwrap_or_default(),
         capacity_bytes: capacity,
         is_lost: status.and_then(|status| status.phase.as_deref()) == Some("Lost"),
-        is_resize_pending: conditions
-            .any(|condition| condition.type_ == "FileSystemResizePending" && condition.status == "True"),
+        is_resize_pending: condition("FileSystemResizePending").is_some(),
+        resize_error: error.or(state.cloned()),
+        // No driver may have taken up the request.
+        resizing_since: resizing_since.or_else(|| annotation(names::GROWN_AT)?.parse().ok()),
         missing_annotations: names::missing_unpruned(claim.metadata.annotations.as_ref()),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
         retired: annotation(names::RETIRED),
@@ -206,7 +243,7 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
     }
 }
 
-pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) -> ObservedPod {
+pub(crate) fn observed_pod(pod: &Pod) -> ObservedPod {
     let annotation = |key: &str| pod.annotations().get(key).cloned();
     let status = pod.status.as_ref();
     let condition = |name: &str| {
@@ -228,10 +265,13 @@ pub(super) fn observed_pod(pod: &Pod, claims: &BTreeMap<String, ObservedClaim>) 
         is_ready: ready.is_some(),
         ready_since: ready.and_then(|condition| Some(condition.last_transition_time.as_ref()?.0)),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
-        is_volume_lost: claims
-            .get(&names::claim(&pod.name_any()))
-            .is_some_and(|claim| claim.is_lost)
-            || unscheduled.contains("volume node affinity conflict"),
+        down_since: condition("Ready")
+            .and_then(|condition| condition.last_transition_time.clone())
+            .or(pod.creation_timestamp())
+            .map(|at| at.0)
+            .filter(|_| ready.is_none()),
+        machine: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        is_volume_lost: false,
         is_retire_wanted: annotation(names::RETIRE).as_deref() == Some("true"),
         ip: status
             .and_then(|status| status.pod_ip.clone())

@@ -113,7 +113,7 @@ fn adopt(view: &ClusterView<'_>, saved: &SavedState, id: &String) -> Next {
 /// Replaces a volume that was lost before the ring was formed. No span can have been acknowledged by then.
 fn volumes_lost_before_ring(view: &ClusterView<'_>, saved: &SavedState) -> Option<Next> {
     let mut slots = view.slots().iter().map(|slot| slot.pod.as_str());
-    let pod = slots.find(|pod| replace::is_lost_too_long(view, pod))?;
+    let pod = slots.find(|pod| view.is_volume_lost(pod) && replace::is_lost_too_long(view, pod))?;
     (!saved.bootstrapped && !view.cluster.is_single).then(|| replace::delete_claim_and_pod(view, pod))
 }
 

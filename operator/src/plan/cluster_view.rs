@@ -8,9 +8,12 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use crate::admin::{Member, NodeStatus, RaftId, RingView, Role};
+use crds::cluster::security::TlsMode;
+
+use crate::admin::{Member, NodeStatus, RaftId, RingView, Role, StorageView};
 use crate::cluster::Cluster;
 use crate::names;
+use crate::objects::tls_secret;
 use crate::observe::state::{Observed, ObservedClaim, ObservedPod, SavedState};
 use crate::plan::autoscale::{self, Scaling};
 
@@ -93,8 +96,24 @@ impl<'a> ClusterView<'a> {
         let nodes = &self.observed.nodes;
         if nodes.is_empty() {
             let is_ready = |slot: &Slot| self.is_pod_ready(&slot.pod);
-            let message = "pods are ready, and no node answers the operator: look at NetworkPolicies between them";
-            return self.slots.iter().any(is_ready).then(|| message.to_owned());
+            let secret = tls_secret(self.cluster.locator());
+            let is_external = self.cluster.has_certificates() && self.cluster.spec.tls.mode != TlsMode::SelfSigned;
+            let message = if is_external && self.observed.certificate_secrets.trust().is_none() {
+                format!(
+                    "the operator has no certificate to ask the nodes with: create Secret {secret} with tls.crt, tls.key and \
+                     ca.crt, or revert spec.tls"
+                )
+            } else if self.observed.is_distrusted {
+                format!(
+                    "the nodes and the operator do not trust each other's certificates, as after a change of the CA. Nodes load a \
+                     changed Secret {secret} within two minutes. If spec.tls has changed, revert it, or restart all nodes at once: \
+                     kubectl delete pod -l {}",
+                    names::nodes_selector(&self.cluster.name)
+                )
+            } else {
+                "pods are ready, and no node answers the operator: look at NetworkPolicies between them".to_owned()
+            };
+            return self.slots.iter().any(is_ready).then_some(message);
         }
         let views = nodes.values().filter_map(|node| node.view.as_ref());
         let view = views.max_by_key(|view| (view.term, view.leader.is_some()))?;
@@ -127,23 +146,21 @@ impl<'a> ClusterView<'a> {
                 .refusal(slot)
                 .or_else(|| super::claims::pending_reason(self, &slot.pod));
         };
-        // Prefer the container's own message. For an unbound claim the scheduler reports only that no nodes are
-        // available.
-        let failure_message = pod.failure_message.as_ref();
-        failure_message
-            .filter(|cause| !cause.contains("nodes are available"))
-            .cloned()
-            .or_else(|| super::claims::pending_reason(self, &slot.pod))
-            .or_else(|| failure_message.cloned())
+        if self.is_volume_lost(&slot.pod) {
+            return Some("its volume is lost, or no machine is left that could mount it".to_owned());
+        }
+        // For an unbound claim the scheduler reports only that no machine fits.
+        let unbound = super::claims::pending_reason(self, &slot.pod).filter(|_| pod.ip.is_none());
+        unbound.or_else(|| pod.failure_message.clone())
     }
 
     /// Why the API server rejected a pod or its claim.
     fn refusal(&self, slot: &Slot) -> Option<String> {
         let set = self.observed.sets.get(&names::set(&self.cluster.name, &slot.group))?;
-        let cause = set.refusal.clone()?;
-        let is_quota = cause.contains("exceeded quota");
-        let remedy = "; raise the quota, or lower spec.persistence.size or spec.resources";
-        Some(if is_quota { cause + remedy } else { cause })
+        let cause = set.refusal.as_ref()?;
+        Some(format!(
+            "{cause}; correct what it names. If that is a quota, raise it, or lower spec.persistence.size or spec.resources"
+        ))
     }
 
     /// The status of the pod's node, if it answered.
@@ -215,6 +232,25 @@ impl<'a> ClusterView<'a> {
     pub fn is_current(&self, slot: &Slot) -> Option<bool> {
         let wanted = self.hashes.get(&slot.group)?;
         Some(self.pod(&slot.pod)?.hash.as_ref() == Some(wanted))
+    }
+
+    /// Whether the pod's zone is no longer in the spec.
+    pub(super) fn is_removed(&self, slot: &Slot) -> bool {
+        let mut groups = self.cluster.groups.iter();
+        groups.any(|group| group.name == slot.group && group.is_removed)
+    }
+
+    /// The node's problem with the bucket, if it has one.
+    pub(super) fn storage_problem(&self, pod: &str) -> Option<&'a str> {
+        match &self.node(pod)?.storage {
+            StorageView::Unusable { message, .. } => Some(message),
+            _ => None,
+        }
+    }
+
+    /// Whether the node cannot use the bucket, and has other settings than it would get by a restart.
+    pub(super) fn needs_restart_for_storage(&self, slot: &Slot) -> bool {
+        self.is_current(slot) == Some(false) && self.storage_problem(&slot.pod).is_some()
     }
 
     pub fn is_volume_lost(&self, pod: &str) -> bool {

@@ -1,9 +1,12 @@
-//! Automatic volume expansion up to `spec.persistence.maxSize`. Pure.
+//! Volume expansion: to `spec.persistence.size`, and automatically up to `maxSize`. Pure.
 //!
 //! Each claim grows by its own node's report. The claims are the only state: the spec, the StatefulSets and the nodes'
 //! settings stay as they are, so GitOps sees no drift and no pod restarts. Growth disrupts nothing, so it takes no lock and
 //! goes on while an operation waits. **Always holds:** a claim takes its next step only after the file system has
-//! followed the last one. Not here: a change of `spec.persistence.size` (`resize`).
+//! followed the last one. Not here: the StatefulSets' claim templates (`resize`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::admin::{NodeStatus, Volume};
 use crate::cluster::Cluster;
@@ -14,6 +17,8 @@ use crate::observe::state::{Observed, ObservedClaim};
 const FULL_PERCENT: u128 = 75;
 /// A file system has followed its volume if it has this share of it; the rest is its metadata and reserve.
 const FOLLOWED_PERCENT: u128 = 80;
+/// An expansion that takes longer is reported.
+pub const DELAY_MAX: Duration = Duration::from_secs(15 * 60);
 const GIB: u64 = 1 << 30;
 
 /// The state of one volume, from the least to the most urgent.
@@ -36,6 +41,10 @@ pub enum Growth {
     Shared,
     /// Full, and at `maxSize`.
     AtMaximum,
+    /// The storage provider has not grown the volume within [`DELAY_MAX`].
+    Delayed,
+    /// The claim reports an error of the storage driver.
+    Failed,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +63,6 @@ pub fn of<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<ClaimGrowth<'a>>
     let claims = observed.pods.keys().filter_map(|pod| {
         let name = names::claim(pod);
         let claim = observed.claims.get(&name)?;
-        let is_live = claim.has_volume && !claim.is_lost && !claim.is_terminating && claim.retired.is_none();
         let volume = observed
             .nodes
             .get(pod)
@@ -64,16 +72,46 @@ pub fn of<'a>(cluster: &Cluster, observed: &'a Observed) -> Vec<ClaimGrowth<'a>>
             Growth::HasRoom | Growth::Unknown | Growth::Due(_) if observed.expandable == Some(false) => {
                 Growth::NotExpandable
             }
+            Growth::Growing
+                if claim
+                    .resizing_since
+                    .is_some_and(|since| observed.since(since) > DELAY_MAX) =>
+            {
+                Growth::Delayed
+            }
             growth => growth,
         };
-        is_live.then_some(ClaimGrowth { name, claim, growth })
+        is_live(claim).then_some(ClaimGrowth { name, claim, growth })
     });
     claims.collect()
 }
 
+fn is_live(claim: &ObservedClaim) -> bool {
+    claim.has_volume && !claim.is_lost && !claim.is_terminating && claim.retired.is_none()
+}
+
+/// The claims that are to request more now, each with its new size.
+pub fn due<'a>(cluster: &Cluster, observed: &'a Observed) -> BTreeMap<String, (&'a ObservedClaim, u64)> {
+    let mut due = BTreeMap::new();
+    for ClaimGrowth { name, claim, growth } in of(cluster, observed) {
+        if let Growth::Due(bytes) = growth {
+            due.insert(name, (claim, bytes));
+        }
+    }
+    let is_small = |claim: &ObservedClaim| is_live(claim) && claim.requested_bytes < cluster.volume_bytes;
+    for (name, claim) in &observed.claims {
+        if is_small(claim) && observed.expandable != Some(false) {
+            due.insert(name.clone(), (claim, cluster.volume_bytes));
+        }
+    }
+    due
+}
+
 fn growth(claim: &ObservedClaim, volume: Option<Volume>, spec_bytes: u64, bytes_max: u64) -> Growth {
     let (requested, capacity) = (claim.requested_bytes, claim.capacity_bytes.unwrap_or(0));
-    if requested > bytes_max {
+    if claim.resize_error.is_some() && capacity < requested {
+        return Growth::Failed;
+    } else if requested > bytes_max {
         return Growth::AboveMaximum;
     } else if claim.is_resize_pending {
         return Growth::FileSystemPending;

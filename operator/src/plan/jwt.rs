@@ -15,11 +15,13 @@ use crds::tenant::TenantAccess;
 use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, SignInSettings};
 
 use crate::cluster::Cluster;
+use crate::cluster::privacy::{restricted, role};
 use crate::cluster::tenants::{Candidate, Verdict, namespaced_name, oldest_first};
-use crate::ledger::{role, settings_name};
+use crate::ledger::settings_name;
 use crate::names;
+use crate::names::KUBERNETES;
 use crate::objects::{client_secret_file, issuer_ca_file, service_account_keys};
-use crate::observe::service_accounts::{KUBERNETES, ServiceAccountIssuer};
+use crate::observe::service_accounts::ServiceAccountIssuer;
 
 /// Size limits of one tenant's grants and of all grants, as JSON. They share one ConfigMap of at most 1 MiB with all
 /// token digests.
@@ -139,7 +141,7 @@ pub(super) fn add(
             tenants: grant.tenants.clone(),
             tenants_from: grant.tenants_from.clone(),
             roles: grant.roles.iter().copied().map(role).collect(),
-            ..Grant::default()
+            ..restricted(Grant::default(), &grant.restriction)
         });
     }
 
@@ -147,7 +149,7 @@ pub(super) fn add(
     let mut bytes_left = TENANTS_BYTES_MAX;
     for (verdict, tenant) in oldest_first(cluster, candidates) {
         let mut tenant_bytes_left = bytes_left.min(TENANT_BYTES_MAX);
-        for (name, jwt, granted_role) in tenant_identities(verdict, &tenant.spec.access) {
+        for (name, jwt, rights) in tenant_identities(verdict, &tenant.spec.access) {
             let checked = check(&jwt);
             // Object names cannot contain `@`, so this name collides with no other grant.
             let grant = Grant {
@@ -155,8 +157,7 @@ pub(super) fn add(
                 jwt: Some(jwt),
                 // Grants of a single-tenant cluster name no tenant.
                 tenants: is_multitenant.then(|| verdict.tenant_id.clone()).into_iter().collect(),
-                roles: vec![granted_role],
-                ..Grant::default()
+                ..rights
             };
             let bytes = serde_json::to_string(&grant).map_or(usize::MAX, |text| text.len());
             let rest = tenant_bytes_left.checked_sub(bytes).ok_or(AccessProblem::TooMany);
@@ -224,8 +225,12 @@ fn kubernetes(
 }
 
 /// The identities in a tenant's `spec.access`, each with a name for its grant: ServiceAccounts of the tenant's
-/// namespace get the write role, `readers` the read role.
-fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Role)> {
+/// namespace get the write role, `readers` the read role, and `grants` their own rights.
+fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Grant)> {
+    let with_roles = |roles| Grant {
+        roles,
+        ..Grant::default()
+    };
     let accounts = access.service_accounts.iter().map(|account| {
         let jwt = JwtProof {
             issuer: KUBERNETES.to_owned(),
@@ -233,11 +238,23 @@ fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, J
             ..JwtProof::default()
         };
         // The empty name stands for all accounts, because grant names cannot contain `*`.
-        (account.trim_start_matches('*').to_owned(), jwt, Role::Write)
+        (
+            account.trim_start_matches('*').to_owned(),
+            jwt,
+            with_roles(vec![Role::Write]),
+        )
     });
     let readers = access.readers.iter().enumerate();
-    let readers = readers.map(|(index, reader)| (format!("reader:{index}"), proof(reader), Role::Read));
-    accounts.chain(readers).collect()
+    let readers =
+        readers.map(|(index, reader)| (format!("reader:{index}"), proof(reader), with_roles(vec![Role::Read])));
+    let teams = verdict.grants.iter().filter_map(|grant| {
+        let rights = restricted(
+            with_roles(grant.roles.iter().copied().map(role).collect()),
+            &grant.restriction,
+        );
+        Some((format!("grant:{}", grant.name), proof(grant.jwt.as_ref()?), rights))
+    });
+    accounts.chain(readers).chain(teams).collect()
 }
 
 fn proof(configured: &access::JwtProof) -> JwtProof {

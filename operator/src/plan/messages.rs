@@ -5,7 +5,6 @@ use crds::cluster::status::{Operation, OperationKind};
 use super::PlannedAction;
 use crate::admin::{Command, DrainMode};
 use crate::plan::certificates::CertificateStep;
-use crate::quantity::written;
 
 /// The message for an action in progress.
 pub(super) fn describe_action(action: &PlannedAction) -> String {
@@ -22,15 +21,21 @@ pub(super) fn describe_action(action: &PlannedAction) -> String {
             _ => format!("{pod} is sent an admin command"),
         },
         PlannedAction::Evict { pod, .. } => format!("{pod} restarts"),
-        PlannedAction::DeletePod { pod, .. } => format!("{pod} is created again"),
+        PlannedAction::DeletePod { pod, .. } | PlannedAction::ForceDeletePod { pod, .. } => {
+            format!("{pod} is created again")
+        }
         PlannedAction::DeleteClaim { claim, .. } => format!("volume claim {claim} is deleted"),
         PlannedAction::RecreateClaim { claim, .. } => {
             format!("volume claim {claim} never got a volume and is created again")
         }
         PlannedAction::RetireClaim { claim, .. } => format!("volume claim {claim} is marked as retired"),
-        PlannedAction::GrowClaim { claim, bytes, .. } => format!("volume claim {claim} grows to {}", written(*bytes)),
+        PlannedAction::ClearForceRemove { pod } => {
+            format!("force-remove has nothing left to do for {pod}, and is removed")
+        }
         PlannedAction::ShrinkSet { set, pods, .. } => format!("StatefulSet {set} shrinks to {pods} pods"),
-        PlannedAction::OrphanSet { set, .. } => format!("StatefulSet {set} is recreated; its pods keep running"),
+        PlannedAction::OrphanSet { set, .. } => {
+            format!("StatefulSet {set} is deleted without its pods, and recreated if it is needed")
+        }
         PlannedAction::Certificates(step) => match step {
             CertificateStep::NewCa => "a new certificate authority is created",
             CertificateStep::NewLeaf => "the nodes get a certificate of the new authority",

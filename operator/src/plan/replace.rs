@@ -4,12 +4,17 @@
 //! vote and shards, and drops it once no shard refers to it. This is automatic only if no data is lost, that is, if
 //! every shard has a majority elsewhere. Otherwise the status names the annotation that forces it.
 
+use std::time::Duration;
+
 use crds::cluster::status::OperationKind;
 
-use super::{ClusterView, Due, Next, PlannedAction, Target, is_forced};
+use super::{ClusterView, Due, Next, PlannedAction, Target, annotation, is_forced};
 use crate::admin::{Command, Member, MemberState, RaftId, RingView, Role};
 use crate::names;
-use crate::observe::state::SavedState;
+use crate::observe::state::{ObservedClaim, SavedState};
+
+/// `force-remove` gives up a volume that is not known to be lost only if its pod has been down for longer than a restart takes.
+const FORCED_AFTER: Duration = Duration::from_secs(60);
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
     let Some(ring) = view.ring().filter(|_| !view.cluster.is_single) else {
@@ -41,7 +46,9 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     }
     // A pod that has not joined holds no data.
     let mut pods = view.slots().iter().map(|slot| &slot.pod);
-    if let Some(pod) = pods.find(|pod| !view.has_member_in(pod) && is_lost_too_long(view, pod)) {
+    if let Some(pod) =
+        pods.find(|pod| !view.has_member_in(pod) && view.is_volume_lost(pod) && is_lost_too_long(view, pod))
+    {
         return begin(pod, None, "has lost its volume before it joined");
     }
     blocked.map_or(Due::No, Due::Blocked)
@@ -105,18 +112,42 @@ fn without_ring(view: &ClusterView<'_>) -> Due {
     Due::stall("QuorumLost", message)
 }
 
-/// Whether a pod's volume has been lost for `autoReplaceAfter`, or the user has forced its removal.
-pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
-    let persistence = &view.cluster.spec.persistence;
-    let after = persistence.auto_replace_after.duration().unwrap_or_default();
+/// The time until a lost volume is given up; `None` if it is not lost, or is never given up without `force-remove`.
+pub(super) fn time_left(view: &ClusterView<'_>, pod: &str) -> Option<Duration> {
+    let after = view.cluster.spec.persistence.auto_replace_after.duration().ok();
+    let after = after.filter(|after| !after.is_zero() && view.is_volume_lost(pod))?;
     let since = view.observed.saved.lost_since.get(pod).copied();
     // The saved time may refer to an earlier volume.
     let since = since.max(since.and(view.claim(pod)).and_then(|claim| claim.created_at));
-    let is_long = since.is_some_and(|since| {
-        let age = view.observed.now.duration_since(since);
-        !after.is_zero() && std::time::Duration::try_from(age).is_ok_and(|age| age >= after)
-    });
-    view.is_volume_lost(pod) && view.node(pod).is_none() && (is_long || is_forced(view.cluster, pod))
+    Some(after.saturating_sub(since.map_or(Duration::ZERO, |since| view.observed.since(since))))
+}
+
+/// Whether a pod's volume has been lost for `autoReplaceAfter`, or the user has given it up.
+pub(super) fn is_lost_too_long(view: &ClusterView<'_>, pod: &str) -> bool {
+    let down_since = view.pod(pod).and_then(|pod| pod.down_since);
+    let is_down = down_since.is_some_and(|since| view.observed.since(since) >= FORCED_AFTER);
+    let is_given_up = is_forced(view.cluster, pod) && (view.is_volume_lost(pod) || is_down);
+    view.node(pod).is_none() && (is_given_up || time_left(view, pod) == Some(Duration::ZERO))
+}
+
+/// Gives up the volume of a standalone node on request. There is no ring to confirm that a new pod on a new volume is
+/// merely failing, so a pod that Kubernetes still runs is left alone.
+pub(super) fn forced_single(view: &ClusterView<'_>) -> Option<PlannedAction> {
+    let pod = &view.slots().first().filter(|_| view.cluster.is_single)?.pod;
+    let is_gone = view.is_volume_lost(pod) || view.pod(pod)?.is_terminating;
+    let is_due = is_gone && is_forced(view.cluster, pod) && is_lost_too_long(view, pod);
+    match delete_claim_and_pod(view, pod) {
+        Next::Do(_, action) if is_due => Some(action),
+        _ => None,
+    }
+}
+
+/// Removes `force-remove` once it has nothing left to do, or it would give up the next node of that name.
+pub(super) fn spent_annotation(view: &ClusterView<'_>) -> Option<PlannedAction> {
+    let pod = annotation(view.cluster, names::FORCE_REMOVE)?;
+    let is_replaced = view.node(pod).is_some() && view.members_without_disk().next().is_none();
+    let is_spent = view.ring().is_some() && (is_replaced || view.slot(pod).is_none());
+    is_spent.then(|| PlannedAction::ClearForceRemove { pod: pod.to_owned() })
 }
 
 /// Unreachable members whose volume has been lost for long enough.
@@ -207,15 +238,27 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
                 names::claim(pod)
             ),
         ),
+        (None, _) if can_do_without(view, saved, old) => {
+            Next::send(leader, "Remove", Command::Remove { member: id, lost: true })
+        }
         (None, _) => delete_lost_claim(view, saved, pod),
     }
+}
+
+/// Whether the old volume is deleted, its successor has no machine, and the other members can hold every copy and vote.
+fn can_do_without(view: &ClusterView<'_>, saved: &SavedState, old: &Member) -> bool {
+    let is_new = |claim: &ObservedClaim| Some(&claim.uid) != saved.operation.target_uid.as_ref() && !claim.has_volume;
+    let others = || view.members().filter(|member| member.raft_id != old.raft_id);
+    let needed = view.cluster.replication_factor.max(view.cluster.voters) as usize;
+    view.claim(&old.pod).is_some_and(is_new) && others().count() >= needed && others().all(Member::is_caught_up)
 }
 
 /// Deletes the claim if it is still the targeted one and still lost.
 fn delete_lost_claim(view: &ClusterView<'_>, saved: &SavedState, pod: &str) -> Next {
     let old_uid = saved.operation.target_uid.as_deref();
     let claim = view.claim(pod);
-    if let Some(claim) = claim.filter(|claim| Some(claim.uid.as_str()) != old_uid && is_lost_too_long(view, pod)) {
+    let is_lost = view.is_volume_lost(pod) && is_lost_too_long(view, pod);
+    if let Some(claim) = claim.filter(|claim| Some(claim.uid.as_str()) != old_uid && is_lost) {
         // The replacement volume is lost too.
         let mut saved = saved.clone();
         saved.operation.target_uid = Some(claim.uid.clone());
@@ -250,6 +293,11 @@ pub(super) fn delete_claim_and_pod(view: &ClusterView<'_>, pod: &str) -> Next {
                 uid: seen.uid.clone(),
             },
         ),
+        // No kubelet confirms the end of a pod on a dead machine.
+        (_, Some(seen)) if is_forced(view.cluster, pod) => {
+            let (pod, uid) = (pod.to_owned(), seen.uid.clone());
+            Next::Do("DeletePod", PlannedAction::ForceDeletePod { pod, uid })
+        }
         _ => Next::Wait("DeletePod", format!("{pod} and its claim are being deleted")),
     }
 }

@@ -3,7 +3,7 @@
 //! Scale-up: a group gets a pod, whose empty node joins and receives shards on its own. The lock is held only while
 //! groups grow, so that unschedulable pods block no other operation. Scale-down: the node is drained; once it has no
 //! vote and no shards it is removed from the ring, and only then does its group shrink. Until then, reverting the spec
-//! cancels the removal.
+//! cancels the removal. A zone that has left the spec counts for nothing: its nodes are replaced first, then removed.
 
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::OperationKind;
 
 use super::cluster_view::Slot;
+use super::gate::Disruption;
 use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, gate, is_forced};
 use crate::admin::{Command, DrainMode, MemberState, RaftId, Role};
 use crate::names;
@@ -22,8 +23,14 @@ const DRAIN_MAX: Duration = Duration::from_secs(2 * 3600);
 /// How long the volume of a removed node is kept.
 const CLAIM_GRACE: Duration = Duration::from_secs(3600);
 
+/// The pods in the spec's zones.
+fn kept_pods(view: &ClusterView<'_>, saved: &SavedState) -> u32 {
+    let groups = view.cluster.kept_groups();
+    groups.filter_map(|group| saved.groups.get(&group.name)).sum()
+}
+
 pub(super) fn up_due(view: &ClusterView<'_>) -> Due {
-    let pods = view.observed.saved.pods();
+    let pods = kept_pods(view, &view.observed.saved);
     if pods >= view.replicas || view.ring().is_none() {
         return Due::No;
     }
@@ -48,7 +55,7 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let step = u32::try_from(cluster.spec.autoscaling.scale_up.max_step)
         .unwrap_or(1)
         .max(1);
-    let missing = view.replicas.saturating_sub(saved.pods()).min(step);
+    let missing = view.replicas.saturating_sub(kept_pods(view, saved)).min(step);
     if missing == 0 {
         return Next::done(saved);
     }
@@ -77,7 +84,7 @@ pub(super) fn up(view: &ClusterView<'_>, saved: &SavedState) -> Next {
 /// The next pod to add: in the group with the fewest pods, the first such group on a tie.
 fn next(view: &ClusterView<'_>, saved: &SavedState) -> Option<Slot> {
     let pods = |name: &str| saved.groups.get(name).copied().unwrap_or_default();
-    let groups = view.cluster.groups.iter();
+    let groups = view.cluster.kept_groups();
     let least = groups.min_by_key(|group| pods(&group.name))?;
     let ordinal = pods(&least.name);
     Some(Slot {
@@ -106,16 +113,23 @@ fn volume_kept(view: &ClusterView<'_>, pod: &str) -> Option<Stall> {
 pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     let cluster = view.cluster;
     let pods = view.observed.saved.pods();
-    if pods <= view.replicas.max(cluster.floor()) || view.ring().is_none() {
-        return Due::No;
-    }
-    let Some(slot) = scale_down_candidate(view) else {
+    let Some(slot) = scale_down_candidate(view).filter(|_| view.ring().is_some()) else {
         return Due::No;
     };
+    if pods <= view.replicas.max(cluster.floor()) && !view.is_removed(slot) {
+        return Due::No;
+    }
     let member = view.member_in(&slot.pod);
+    let is_awaited = |other: &&Slot| !view.is_removed(other) && !view.has_member_in(&other.pod);
+    if let Some(successor) = view.slots().iter().find(is_awaited)
+        && member.is_some()
+        && view.is_removed(slot)
+    {
+        return Due::Waits(format!("{} is removed when {} has joined", slot.pod, successor.pod));
+    }
     // A node that never joined holds no data and may be removed regardless of the others' health.
     if member.is_some()
-        && let Some(reason) = gate::blocker(view, Some(&slot.pod))
+        && let Some(reason) = gate::blocker(view, &slot.pod, Disruption::Removal)
     {
         return Due::Waits(format!(
             "{} is removed when the other nodes are healthy: {reason}",
@@ -134,8 +148,8 @@ pub(super) fn down_due(view: &ClusterView<'_>) -> Due {
     Due::begin_on(OperationKind::ScaleDown, target, message)
 }
 
-/// The pod to remove: the last pod of a group if it has not joined, otherwise that of the largest group. On a tie, a pod
-/// with the `retire` annotation wins, then the last group.
+/// The pod to remove: one of a removed zone, the last pod of a group if it has not joined, otherwise that of the largest
+/// group. On a tie, a pod with the `retire` annotation wins, then the last group.
 fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
     let groups = &view.observed.saved.groups;
     let last = view
@@ -146,7 +160,8 @@ fn scale_down_candidate<'a>(view: &'a ClusterView<'_>) -> Option<&'a Slot> {
         let is_retire_wanted = view.pod(&slot.pod).is_some_and(|pod| pod.is_retire_wanted);
         // Every zone keeps a pod.
         (
-            slot.ordinal > 0 && view.is_waiting(&slot.pod),
+            view.is_removed(slot),
+            (slot.ordinal > 0 || view.is_removed(slot)) && view.is_waiting(&slot.pod),
             slot.ordinal,
             is_retire_wanted,
         )
@@ -163,6 +178,13 @@ pub(super) fn down(view: &ClusterView<'_>, saved: &SavedState) -> Next {
             (Some(action), _) => Next::Do("ShrinkSet", action),
             // The StatefulSet was scaled up manually and further nodes have joined: adopt them first.
             (None, Some(_)) if super::bootstrap::surplus_member(view).is_some() => Next::done(saved),
+            // The StatefulSet deletes no surplus pod while it fails to create another, for which this one may hold the quota.
+            (None, Some(seen))
+                if !seen.is_terminating && view.observed.sets.values().any(|set| set.refusal.is_some()) =>
+            {
+                let (pod, uid) = (pod.to_owned(), seen.uid.clone());
+                Next::Do("ShrinkSet", PlannedAction::DeletePod { pod, uid })
+            }
             (None, Some(_)) => Next::Wait("ShrinkSet", format!("{pod} is terminating")),
             (None, None) => Next::done(saved),
         };
@@ -276,6 +298,32 @@ pub(super) fn surplus_pods(view: &ClusterView<'_>, saved: &SavedState) -> Option
             uid: set.uid.clone(),
             pods,
         })
+    })
+}
+
+/// A removed zone that has no pod left.
+pub(super) fn emptied_group<'a>(view: &'a ClusterView<'_>) -> Option<&'a String> {
+    let removed = view.cluster.groups.iter().filter(|group| group.is_removed);
+    removed.map(|group| &group.name).find(|name| {
+        let set = view.observed.sets.get(&names::set(&view.cluster.name, name));
+        view.observed.saved.groups.get(*name) == Some(&0) && set.is_none_or(|set| set.replicas == 0)
+    })
+}
+
+/// Deletes the empty StatefulSet of a zone that is in neither the spec nor the status.
+pub(super) fn surplus_set(view: &ClusterView<'_>) -> Option<PlannedAction> {
+    let cluster = view.cluster;
+    let is_wanted = |set: &str| {
+        cluster
+            .groups
+            .iter()
+            .any(|group| names::set(&cluster.name, &group.name) == set)
+    };
+    let mut sets = view.observed.sets.iter();
+    let (name, set) = sets.find(|(name, set)| set.replicas == 0 && !set.is_terminating && !is_wanted(name))?;
+    Some(PlannedAction::OrphanSet {
+        set: name.clone(),
+        uid: set.uid.clone(),
     })
 }
 

@@ -11,6 +11,7 @@ use crds::cluster::status::OperationKind;
 use crds::cluster::upgrade::{Finalize, UpgradeStrategy};
 
 use super::cluster_view::Slot;
+use super::gate::Disruption;
 use super::{ClusterView, Due, Next, PlannedAction, Stall, Target, annotation, gate, window};
 use crate::admin::{Command, Drain, DrainMode, Member, Role};
 use crate::names;
@@ -19,6 +20,9 @@ use crate::version;
 
 /// Time for a node to transfer its leaderships before it is restarted anyway. Its log is durable, so no data is lost.
 const HAND_OVER_MAX: Duration = Duration::from_secs(60);
+
+/// The step in which a restarted node is watched for `minReadySeconds`.
+pub(super) const SOAK: &str = "Soak";
 
 /// The restart requested by annotation, if it differs from the saved one.
 pub(super) fn requested_restart(view: &ClusterView<'_>) -> Option<String> {
@@ -70,8 +74,9 @@ fn is_outdated(view: &ClusterView<'_>, slot: &Slot) -> bool {
     }
 }
 
-/// The sort key of a rollout: broken pods, learners, voters, the leader; then by group, and highest ordinal first.
-fn order(view: &ClusterView<'_>, slot: &Slot) -> (u8, usize, u32) {
+/// The sort key of a rollout: broken pods, nodes without their bucket, learners, voters, the leader; then by group, and highest
+/// ordinal first.
+fn order(view: &ClusterView<'_>, slot: &Slot) -> (bool, u8, usize, u32) {
     let class = match view.member_in(&slot.pod) {
         _ if is_broken(view, slot) => 0,
         Some(member) if view.is_leader(member) => 3,
@@ -79,7 +84,8 @@ fn order(view: &ClusterView<'_>, slot: &Slot) -> (u8, usize, u32) {
         _ => 1,
     };
     let group = view.cluster.groups.iter().position(|group| group.name == slot.group);
-    (class, group.unwrap_or(usize::MAX), u32::MAX - slot.ordinal)
+    let can_wait = class > 0 && !view.needs_restart_for_storage(slot);
+    (can_wait, class, group.unwrap_or(usize::MAX), u32::MAX - slot.ordinal)
 }
 
 pub(super) fn due(view: &ClusterView<'_>) -> Due {
@@ -95,10 +101,12 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if !is_broken {
         match deferral(view, outdated.len()) {
             Ok(None) => {}
+            // The log of a node without its bucket would not last until the window.
+            Ok(Some(_)) if view.needs_restart_for_storage(next) => {}
             Ok(Some(_)) => return Due::No,
             Err(message) => return Due::stall("MaintenanceWindowInvalid", message),
         }
-        if let Some(reason) = gate::blocker(view, Some(&next.pod)) {
+        if let Some(reason) = gate::blocker(view, &next.pod, Disruption::Restart) {
             return Due::Waits(format!(
                 "{} is restarted when the other nodes are healthy: {reason}",
                 next.pod
@@ -171,35 +179,20 @@ pub(super) fn step(view: &ClusterView<'_>, saved: &SavedState) -> Next {
     let Some(slot) = saved.operation.target.as_deref().and_then(|pod| view.slot(pod)) else {
         return Next::done(saved);
     };
-    let deadline = view
-        .cluster
-        .spec
-        .upgrade
-        .progress_deadline
-        .duration()
-        .unwrap_or(Duration::from_secs(1_800));
-    let wait_or_stall = |what: String| {
-        if view.observed.operation_age() <= deadline {
-            return Next::Wait("Restart", what);
-        }
-        Next::stall(
-            "ProgressDeadlineExceeded",
-            format!(
-                "{what}, for longer than spec.upgrade.progressDeadline; nothing else is restarted. Look at the pod's events and \
-                 log, then correct the version, the image or the settings: a broken pod is replaced at once"
-            ),
-        )
-    };
     let Some(pod) = view.pod(&slot.pod) else {
-        return wait_or_stall(format!("{} is being recreated", slot.pod));
+        return wait(format!("{} is being recreated", slot.pod));
     };
     if pod.is_terminating {
-        return wait_or_stall(format!("{} is terminating", slot.pod));
+        return wait(format!("{} is terminating", slot.pod));
     }
     match view.is_current(slot) {
         Some(false) => replace(view, saved, slot, &pod.uid),
-        _ => wait_until_ready(view, saved, slot, pod, wait_or_stall),
+        _ => wait_until_ready(view, saved, slot, pod),
     }
+}
+
+fn wait(message: String) -> Next {
+    Next::Wait("Restart", message)
 }
 
 /// Drains and restarts an outdated pod.
@@ -208,7 +201,7 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
     let member = view.member_in(&slot.pod);
     if !is_broken(view, slot) && !view.cluster.is_single {
         // Check the gate again: this is the last point at which the restart can be cancelled.
-        if gate::blocker(view, Some(&slot.pod)).is_some() || blocked(view).is_some() {
+        if gate::blocker(view, &slot.pod, Disruption::Restart).is_some() || blocked(view).is_some() {
             return match (node.map(|node| node.drain), member) {
                 (Some(Drain::Restart | Drain::RestartReady), Some(member)) => {
                     Next::send(&slot.pod, "Undrain", Command::Undrain { member: member.raft_id })
@@ -245,13 +238,7 @@ fn replace(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, uid: &str) -
 }
 
 /// Waits until an updated pod is healthy and has been ready for `minReadySeconds`.
-fn wait_until_ready(
-    view: &ClusterView<'_>,
-    saved: &SavedState,
-    slot: &Slot,
-    pod: &ObservedPod,
-    wait_or_stall: impl Fn(String) -> Next,
-) -> Next {
+fn wait_until_ready(view: &ClusterView<'_>, saved: &SavedState, slot: &Slot, pod: &ObservedPod) -> Next {
     let answers = view.node(&slot.pod).is_some();
     if !view.cluster.is_single && answers && view.ring().is_some() && view.member_in(&slot.pod).is_none() {
         // The node has not joined or has another disk, so it cannot become ready. Release the lock for a replacement.
@@ -262,28 +249,28 @@ fn wait_until_ready(
         return Next::done(saved);
     }
     if !pod.is_ready {
-        return wait_or_stall(format!("{} is not ready", slot.pod));
+        return wait(format!("{} is not ready", slot.pod));
     }
     if !view.cluster.is_single {
         if !answers {
-            return wait_or_stall(format!("{} does not answer", slot.pod));
+            return wait(format!("{} does not answer", slot.pod));
         }
         match view.member_in(&slot.pod) {
             Some(member) if member.is_caught_up() && member.shards_behind == 0 => {}
             Some(Member { lag, shards_behind, .. }) => {
-                return wait_or_stall(format!(
+                return wait(format!(
                     "{} is {lag} entries and {shards_behind} shards behind",
                     slot.pod
                 ));
             }
-            None => return wait_or_stall("the ring has no leader with a quorum".to_owned()),
+            None => return wait("the ring has no leader with a quorum".to_owned()),
         }
     }
     let soak = Duration::from_secs(u64::try_from(view.cluster.spec.upgrade.min_ready_seconds).unwrap_or_default());
     let ready_for = pod.ready_since.map(|since| view.observed.now.duration_since(since));
     let ready_for = ready_for.and_then(|elapsed| Duration::try_from(elapsed).ok());
     if ready_for.is_none_or(|ready_for| ready_for < soak) {
-        return Next::Wait("Soak", format!("{} is watched for {} s", slot.pod, soak.as_secs()));
+        return Next::Wait(SOAK, format!("{} is watched for {} s", slot.pod, soak.as_secs()));
     }
     Next::done(saved)
 }

@@ -5,6 +5,7 @@ use crds::cluster::status::{
     CertificateStatus, DatasourceStatus, Effective, Endpoints, MemberState, MemberStatus, RaftStatus, RingStatus, Role,
     ShardStatus, StorageStatus, TenantsStatus, TracingClusterStatus,
 };
+use crds::cluster::storage::{FOLDER, StorageType};
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt;
@@ -163,6 +164,7 @@ pub(super) fn datasources(objects: &Objects, by_api: &[DatasourceStatus]) -> Vec
         reported.extend(sources.map(|source| DatasourceStatus {
             target: target.to_owned(),
             tenant: source.tenant.clone().unwrap_or_else(|| "*".to_owned()),
+            grant: source.grant.clone(),
             uid: source.uid.clone(),
             state: "Synced".to_owned(),
             message: None,
@@ -244,7 +246,8 @@ pub(super) fn ring(view: &ClusterView<'_>, status: &mut TracingClusterStatus, no
     status.format_version = Some(count(ring.format));
 }
 
-pub(super) fn storage(observed: &Observed, before: Option<&StorageStatus>) -> Option<StorageStatus> {
+pub(super) fn storage(view: &ClusterView<'_>, before: Option<&StorageStatus>) -> Option<StorageStatus> {
+    let (cluster, observed) = (view.cluster, view.observed);
     let used = observed.nodes.values().find_map(|node| match &node.storage {
         StorageView::Usable { used_bytes } => *used_bytes,
         _ => None,
@@ -253,8 +256,13 @@ pub(super) fn storage(observed: &Observed, before: Option<&StorageStatus>) -> Op
     let used = used
         .map(|bytes| super::usage::steady_count(former, bytes, 0.01))
         .or(former);
-    used.map(|bytes| StorageStatus {
+    let mut status = StorageStatus {
         last_probe: None,
-        used_bytes: Some(bytes),
-    })
+        used_bytes: used,
+        ..before.cloned().unwrap_or_default()
+    };
+    if cluster.spec.storage.r#type == StorageType::Filesystem && observed.saved.bootstrapped {
+        status.folder = Some(format!("{FOLDER}/{}", cluster.prefix).trim_end_matches('/').to_owned());
+    }
+    (status != StorageStatus::default()).then_some(status)
 }

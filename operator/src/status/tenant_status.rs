@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use crate::apply::Applied;
 use crate::cluster::adoption::accepted_at;
 use crate::cluster::tenants::{self, Rejection, Verdict};
-use crate::cluster::{Cluster, retention_rules};
+use crate::cluster::{Cluster, privacy, retention_rules};
 use crate::ledger::{READ, WRITE};
 use crate::names;
 use crate::observe::state::Observed;
@@ -37,7 +37,12 @@ fn tokens(verdict: &Verdict, cluster: &Cluster, access: &AccessState) -> Option<
     }
     let names = [WRITE, READ].map(|name| names::tenant_token(&verdict.name, name));
     let mut wait = false;
-    for name in &names {
+    let teams = verdict.grants.iter().filter(|grant| grant.jwt.is_none());
+    for name in names
+        .iter()
+        .cloned()
+        .chain(teams.map(|grant| names::tenant_token(&verdict.name, &grant.name)))
+    {
         let namespaced_name = format!("{}/{name}", verdict.namespace);
         if let Some(problem) = access.problems.get(&namespaced_name) {
             return Some((false, problem.reason(), format!("Secret {name} {problem}")));
@@ -105,7 +110,8 @@ pub fn of_tenant(
     let datasource_uid = match applied.objects() {
         Some(objects) => {
             let mut datasources = objects.datasources.iter();
-            let source = datasources.find(|source| source.tenant.as_deref() == Some(&verdict.tenant_id));
+            let source = datasources
+                .find(|source| source.grant.is_none() && source.tenant.as_deref() == Some(&verdict.tenant_id));
             source.map(|source| source.uid.clone())
         }
         None => before.datasource_uid.clone(),
@@ -142,7 +148,10 @@ pub fn of_tenant(
             if let Some((are_ready, reason, text)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, text.clone());
             }
-            let invalid_rule = retention_rules::problem(&tenant.spec.retention);
+            let invalid_rule = retention_rules::problem(&tenant.spec.retention).or_else(|| {
+                privacy::tenant_problem(tenant, &cluster.spec)
+                    .map(|problem| format!("{}: {}", problem.field, problem.message))
+            });
             match &invalid_rule {
                 Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
@@ -172,6 +181,7 @@ pub fn of_tenant(
         tenant_id: Some(verdict.tenant_id.clone()),
         accepted_at: accepted_at(&before).or_else(|| verdict.outcome.is_ok().then_some(Time(observed.now))),
         conditions: conditions.finish(),
+        redact: Some(privacy::valid_rules(tenant).to_vec()).filter(|rules| !rules.is_empty()),
         effective: verdict.outcome.clone().ok(),
         applied_on: verdict.outcome.is_ok().then(|| format!("{have}/{of}")),
         usage,

@@ -16,7 +16,7 @@ use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settin
 use settings::{ByteSize, NodeSettings};
 
 use super::protocols;
-use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, TLS, period};
+use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, REDACT_KEY, TLS, period};
 use crate::names;
 use crate::objects::client_tls;
 
@@ -90,6 +90,13 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
     settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
+    // Nodes of earlier releases reject this key, so it is written only while a rule needs it.
+    let hashes = settings
+        .limits
+        .redact_lists()
+        .flat_map(|(_, rules)| rules)
+        .any(|rule| rule.with == settings::redaction::HASH);
+    settings.limits.redact_key_file = hashes.then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
     settings.span_metrics = cluster.span_metrics.settings.clone();
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(
@@ -126,6 +133,8 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
         },
         message: problem.message,
     }));
+    let patterns = redaction::problems(&settings).into_iter();
+    problems.extend(patterns.map(|problem| Problem::new(spec_field(&problem.field), problem.message)));
     if let Err(error) = settings.validate() {
         // Missing certificates are reported above, in terms of the resource.
         let other = error.problems().iter().filter(|problem| problem.field != "cluster.tls");

@@ -259,6 +259,8 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
+  annotations:
+    tracing.vivace.dev/pods: "3"
   labels:
     app.kubernetes.io/instance: main
     app.kubernetes.io/managed-by: tracing-operator

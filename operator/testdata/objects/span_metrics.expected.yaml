@@ -359,6 +359,8 @@ spec:
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
+  annotations:
+    tracing.vivace.dev/pods: "3"
   labels:
     app.kubernetes.io/instance: main
     app.kubernetes.io/managed-by: tracing-operator
@@ -761,7 +763,7 @@ spec:
           https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivacenodedown
         summary: A tracing node does not answer.
       expr: >-
-        up{namespace="tracing",pod=~"(main-node)-[0-9]+",job!="tracing/main-span-metrics"} == 0 or (max(tracing_operator_cluster_pods{cluster_namespace="tracing",cluster_name="main"}) > max(tracing_operator_cluster_ready_pods{cluster_namespace="tracing",cluster_name="main"}) and max(tracing_operator_cluster_pods{cluster_namespace="tracing",cluster_name="main"}) > (count(up{namespace="tracing",pod=~"(main-node)-[0-9]+",job!="tracing/main-span-metrics"}) or vector(0)))
+        up{namespace="tracing",pod=~"(main-node)-[0-9]+",job!="tracing/main-span-metrics",job!="tracing/main-changes"} == 0 or (max(tracing_operator_cluster_pods{cluster_namespace="tracing",cluster_name="main"}) > max(tracing_operator_cluster_ready_pods{cluster_namespace="tracing",cluster_name="main"}) and max(tracing_operator_cluster_pods{cluster_namespace="tracing",cluster_name="main"}) > (count(up{namespace="tracing",pod=~"(main-node)-[0-9]+",job!="tracing/main-span-metrics",job!="tracing/main-changes"}) or vector(0)))
       for: 5m
       labels:
         cluster_name: main
@@ -961,6 +963,23 @@ spec:
         cluster_name: main
         cluster_namespace: tracing
         severity: critical
+    - alert: VivaceServiceChanged
+      annotations:
+        dashboard_url: >-
+          http://main-query.tracing.svc:3200/?start={{ $labels.since }}{{ with
+          $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}
+        description: The link leads to the affected traces, each beside a usual one.
+        runbook_url: >-
+          https://github.com/vivace-tracing/vivace/blob/main/docs/operate/runbook.md#vivaceservicechanged
+        summary: "{{ $labels.message }}"
+      expr: >-
+        max by (tenant, service, kind, since, message)
+        (max_over_time(vivace_change{namespace="tracing",pod=~"(main-node)-[0-9]+"}[100s]))
+      for: 0s
+      labels:
+        cluster_name: main
+        cluster_namespace: tracing
+        severity: warning
 ---
 apiVersion: grafana.integreatly.org/v1beta1
 kind: GrafanaDatasource

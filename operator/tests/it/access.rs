@@ -21,7 +21,7 @@ use vivace_operator::token::Token;
 use crate::objects::{Input, hash_of, input, validated};
 use crate::sim::converged;
 
-const CLUSTER: &str = "# pods=3 served=all sidecar=yes
+pub(crate) const CLUSTER: &str = "# pods=3 served=all sidecar=yes
 apiVersion: tracing.vivace.dev/v1alpha1
 kind: TracingCluster
 metadata: {name: main, namespace: tracing, uid: u}
@@ -39,7 +39,7 @@ spec: {clusterRef: {name: main}, tenantId: web}
 ";
 
 /// A cluster with access control, in the state after every token was published.
-fn protected(more: &str) -> (Cluster, Input) {
+pub(crate) fn protected(more: &str) -> (Cluster, Input) {
     let mut input = input(&format!("{CLUSTER}{more}"));
     let cluster = validated(&input);
     let grants = grants(&cluster, &input.lookups.candidates);
@@ -285,7 +285,7 @@ spec:
 }
 
 /// Plans a cluster's access settings, checking that nodes accept them and that the settings file has them.
-fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, AccessProblems) {
+pub(crate) fn planned(text: &str, service_accounts: Option<&str>) -> (AccessSettings, AccessProblems) {
     let input = input(text);
     let cluster = validated(&input);
     let (_, _, mut observed) = converged();

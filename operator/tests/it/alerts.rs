@@ -65,6 +65,23 @@ fn every_alert_links_to_its_runbook_section() {
     assert_eq!(alerts.iter().map(String::as_str).collect::<BTreeSet<_>>(), sections);
 }
 
+#[test]
+fn incidents_are_scraped_only_while_their_alert_is_on() {
+    let minimal = std::fs::read_to_string(testdata("objects/minimal.yaml")).unwrap();
+    for (disabled, scrapes) in [("", 1), ("VivaceServiceChanged", 0)] {
+        let mut input = input(&format!(
+            "{minimal}  observability: {{prometheusRule: {{disabledAlerts: [{disabled}]}}}}\n"
+        ));
+        input.given.served =
+            vivace_operator::objects::DiscoveredKinds(vivace_operator::objects::DiscoveredKinds::ALL.into());
+        let objects = build(&validated(&input), &input.given).foreign;
+        let paths = objects
+            .iter()
+            .map(|object| &object.data["spec"]["podMetricsEndpoints"][0]["path"]);
+        assert_eq!(paths.filter(|path| *path == "/metrics/changes").count(), scrapes);
+    }
+}
+
 /// `main-.*` would also match the pods of a cluster `main-eu`.
 #[test]
 fn alerts_and_dashboard_select_only_the_clusters_own_pods() {
@@ -164,7 +181,10 @@ fn every_queried_metric_exists() {
         .filter(|name| {
             let name = name.trim_start_matches("vivace_");
             let bare = endings.iter().filter_map(|ending| name.strip_suffix(ending));
-            !bare.chain([name]).any(|name| node.contains(&format!("\"{name}\"")))
+            let whole = format!("vivace_{name}");
+            !bare
+                .chain([name, &whole])
+                .any(|name| node.contains(&format!("\"{name}\"")))
         })
         .collect();
     assert!(of_nodes.len() > 5 && missing.is_empty(), "{missing:?}");

@@ -61,6 +61,7 @@ struct Pod {
     /// Ticks until the pod is up.
     starts_in: u32,
     ready_since: Option<Timestamp>,
+    down_since: Option<Timestamp>,
     /// The pod is partitioned from the network for this many ticks.
     down_ticks: u32,
     /// The certificates that the pod's node loaded last.
@@ -204,6 +205,8 @@ pub(crate) struct FakeCluster {
     next: u64,
     /// Templates whose pods never come up.
     pub(crate) broken_templates: BTreeSet<String>,
+    /// Templates whose nodes cannot use the bucket.
+    pub(crate) bucketless_templates: BTreeSet<String>,
     replication: usize,
     shard_count: u32,
     /// How long the operator must wait for an unavailable volume (`autoReplaceAfter`).
@@ -234,6 +237,7 @@ impl FakeCluster {
             ring: Ring::default(),
             next: 1,
             broken_templates: BTreeSet::new(),
+            bucketless_templates: BTreeSet::new(),
             replication: replication as usize,
             shard_count: 4,
             replace_after: SignedDuration::from_secs(60),
@@ -294,6 +298,12 @@ impl FakeCluster {
         self.pods.get(pod).is_some_and(|it| {
             it.starts_in == 0 && !it.is_terminating && it.down_ticks == 0 && !self.broken_templates.contains(&it.hash)
         }) && self.disk_of(pod).is_some()
+    }
+
+    fn has_bucket(&self, pod: &str) -> bool {
+        self.pods
+            .get(pod)
+            .is_none_or(|pod| !self.bucketless_templates.contains(&pod.hash))
     }
 
     fn is_alive(&self, member: &RingMember) -> bool {

@@ -109,7 +109,10 @@ impl Store {
                 "unable to create new content in namespace {} because it is being terminated",
                 key.1
             );
-            return refusal(StatusCode::FORBIDDEN, &why);
+            let details = json!({"causes": [{"reason": "NamespaceTerminating"}]});
+            let status =
+                json!({"status": "Failure", "reason": "Forbidden", "message": why, "code": 403, "details": details});
+            return (StatusCode::FORBIDDEN, status.to_string());
         }
         self.stamp(&mut object);
         let metadata = &mut object["metadata"];

@@ -11,13 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crds::TracingCluster;
-use crds::cluster::placement::VolumePolicy;
 use crds::cluster::status::{Operation, OperationKind};
 use vivace_operator::admin::MemberState;
 use vivace_operator::cluster::{Cluster, Lookups};
 use vivace_operator::names;
 use vivace_operator::observe::state::Observed;
-use vivace_operator::plan::{Decision, applied_pods, approved_rebuild, decide};
+use vivace_operator::plan::{Decision, PlannedAction, applied_pods, approved_rebuild, decide};
 use vivace_operator::validate::validate;
 
 use crate::fake_cluster::{FakeCluster, Violation};
@@ -299,6 +298,7 @@ impl Run {
             }
         }
 
+        self.fake.grow_claims(&cluster, &observed);
         let Decision { saved, action, .. } = decide(&cluster, &observed, &hashes);
         let is_saved = saved == observed.saved;
         if !is_saved || action.is_some() {
@@ -334,6 +334,9 @@ impl Run {
             return true;
         }
         if let Some(action) = action {
+            if let PlannedAction::ClearForceRemove { .. } = action {
+                self.desired.annotations.remove(names::FORCE_REMOVE);
+            }
             self.fake.perform(&action, &began);
         }
         is_written
@@ -680,40 +683,4 @@ fn a_lost_quorum_is_reported_with_its_recovery() {
     run.converge();
     assert!(run.fake.violations.is_empty(), "{}", run.fake.log.join("\n"));
     assert_eq!(run.fake.foundings(), 2, "{}", run.fake.log.join("\n"));
-}
-
-#[test]
-fn a_retained_volume_stalls_only_the_scale_up() {
-    let (mut cluster, hashes, mut observed) = converged();
-    let (group, pods) = observed.saved.groups.iter().min_by_key(|(_, pods)| **pods).unwrap();
-    let claim = names::claim(&names::pod("main", group, *pods));
-    let mut kept = observed.claims.values().next().unwrap().clone();
-    kept.retired = Some("7".to_owned());
-    observed.claims.insert(claim.clone(), kept);
-    cluster.replicas += 1;
-    cluster.spec.persistence.when_scaled = VolumePolicy::Retain;
-    let decision = decide(&cluster, &observed, &hashes);
-    let stall = decision.stalled.unwrap();
-    assert!(
-        stall.message.contains(&format!("kubectl delete pvc {claim}")),
-        "{}",
-        stall.message
-    );
-    assert_eq!(decision.saved.operation, Operation::default());
-    // The operation continues once the volume may be deleted.
-    cluster.spec.persistence.when_scaled = VolumePolicy::Delete;
-    let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.saved.operation.kind, OperationKind::ScaleUp);
-}
-
-#[test]
-fn pods_without_an_ip_are_not_polled_frequently() {
-    let (cluster, hashes, mut observed) = converged();
-    let pod = observed.pods.values_mut().next().unwrap();
-    pod.is_ready = false;
-    let without_address = decide(&cluster, &observed, &hashes).requeue_after;
-    let pod = observed.pods.values_mut().next().unwrap();
-    pod.ip = Some("192.0.2.1".to_owned());
-    let with_address = decide(&cluster, &observed, &hashes).requeue_after;
-    assert!(with_address < without_address, "{with_address:?}, {without_address:?}");
 }

@@ -107,6 +107,7 @@ impl Operator {
         let mut merged = serde_json::to_value(&self.tenant.status).unwrap();
         merge(&mut merged, &serde_json::to_value(&of_tenant).unwrap());
         self.tenant.status = serde_json::from_value(merged).unwrap();
+        self.observed.saved.progressed_at = status.progressed_at.as_ref().map(|at| at.0);
         (is_written, reasons.collect())
     }
 
@@ -159,6 +160,7 @@ pub(crate) fn check(status: &TracingClusterStatus) {
 /// The verdict of an accepted tenant.
 fn verdict() -> Verdict {
     Verdict {
+        grants: Vec::new(),
         namespace: "tracing".to_owned(),
         name: "shop".to_owned(),
         uid: String::new(),

@@ -1,6 +1,8 @@
 //! Volume resizing: the order of steps, and the capacity that nodes assume meanwhile; automatic growth.
 
 use crds::cluster::status::OperationKind;
+use k8s_openapi::api::core::v1::PersistentVolumeClaimCondition;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use vivace_operator::admin::Volume;
 use vivace_operator::apply::apply;
@@ -15,24 +17,77 @@ use crate::objects::{hash_of, input, validated};
 use crate::sim::converged;
 
 #[test]
-fn volumes_grow_before_nodes_restart() {
+fn growing_volumes_block_no_other_operation_and_their_templates_follow() {
     let (mut cluster, mut hashes, mut observed) = converged();
     cluster.volume_bytes *= 5;
+    assert_eq!(growth::due(&cluster, &observed).len(), observed.claims.len());
+    let decision = decide(&cluster, &observed, &hashes);
+    assert!(decision.is_due && decision.message.contains("grows"), "{decision:?}");
     hashes.values_mut().for_each(|hash| hash.push('x'));
-    let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.saved.operation.kind, OperationKind::Resize, "{decision:?}");
-    observed.saved = decision.saved;
-    let decision = decide(&cluster, &observed, &hashes);
-    assert!(
-        matches!(decision.action, Some(PlannedAction::GrowClaim { .. })),
-        "{decision:?}"
+    assert_eq!(
+        decide(&cluster, &observed, &hashes).saved.operation.kind,
+        OperationKind::Restart
     );
-    assert!(decision.message.contains("grows to"), "{}", decision.message);
-    // If the storage class forbids expansion, other operations proceed.
-    observed.saved.operation = Default::default();
-    observed.expandable = Some(false);
-    let decision = decide(&cluster, &observed, &hashes);
-    assert_eq!(decision.saved.operation.kind, OperationKind::Restart, "{decision:?}");
+    for claim in observed.claims.values_mut() {
+        (claim.requested_bytes, claim.capacity_bytes) = (cluster.volume_bytes, Some(cluster.volume_bytes));
+    }
+    observed.saved = decide(&cluster, &observed, &hashes).saved;
+    let action = decide(&cluster, &observed, &hashes).action;
+    assert!(matches!(action, Some(PlannedAction::OrphanSet { .. })), "{action:?}");
+}
+
+/// The claim's status is what a storage driver's resizer writes.
+#[tokio::test]
+async fn an_expansion_that_fails_or_waits_is_reported() {
+    const CLUSTER: &str = "tracing.vivace.dev/v1alpha1/a/tracingclusters/main";
+    let condition = |kind: &str| {
+        let condition = PersistentVolumeClaimCondition {
+            type_: kind.to_owned(),
+            status: "True".to_owned(),
+            message: Some("too large".to_owned()),
+            last_transition_time: Some(Time("2026-01-01T00:00:00Z".parse().unwrap())),
+            ..Default::default()
+        };
+        json!({"conditions": [condition]})
+    };
+    let infeasible = json!({"allocatedResourceStatuses": {"storage": "NodeResizeInfeasible"}});
+    for (mut status, reason, said) in [
+        (json!({}), "Growing", "grows to 30Gi"),
+        (condition("Resizing"), "GrowthDelayed", "kubectl describe pvc"),
+        (condition("ControllerResizeError"), "GrowthFailed", "too large"),
+        (condition("NodeResizeError"), "GrowthFailed", "too large"),
+        (infeasible, "GrowthFailed", "NodeResizeInfeasible"),
+    ] {
+        let kubernetes = Kubernetes::new().await;
+        let spec = json!({"size": "demo", "storage": {"type": "Filesystem"}, "persistence": {"size": "30Gi", "maxSize": "1Ti"}});
+        kubernetes.put(
+            CLUSTER,
+            json!({"apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingCluster", "spec": spec}),
+        );
+        kubernetes.runs("a", "main", 4).await;
+        kubernetes.put(
+            CLUSTER,
+            json!({"status": {"operation": null, "clusterID": "7", "bootstrapped": true}}),
+        );
+        let mut labels = names::labels("main");
+        labels.extend(names::selector("main"));
+        status["capacity"] = json!({"storage": "20Gi"});
+        let spec = json!({"volumeName": "pv", "resources": {"requests": {"storage": "30Gi"}}});
+        let claim = json!({"metadata": {"labels": labels}, "spec": spec, "status": status});
+        kubernetes.put("v1/a/persistentvolumeclaims/data-main-node-0", claim);
+        kubernetes.put("v1/a/pods/main-node-0", json!({"metadata": {"labels": labels}, "spec": {"containers": [], "nodeName": "m"}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
+        kubernetes.put(CLUSTER, json!({"spec": {"upgrade": {"strategy": "Manual"}}}));
+        kubernetes.runs("a", "main", 3).await;
+        let (_, found, message) = kubernetes.condition("a", "main", "VolumesCanGrow");
+        assert!(found == reason && message.contains(said), "{found}: {message}");
+        let is_stalled = kubernetes.condition("a", "main", "Stalled").1 == "VolumeResizeFailed";
+        assert_eq!(
+            is_stalled,
+            reason == "GrowthFailed",
+            "{:?}",
+            kubernetes.condition("a", "main", "Ready")
+        );
+    }
 }
 
 #[test]

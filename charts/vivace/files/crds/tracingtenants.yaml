@@ -59,6 +59,85 @@ spec:
               access:
                 description: Identities that have access besides the tokens in the tenant's Secrets.
                 properties:
+                  grants:
+                    description: "Grants for teams that share the tenant. Default: none. Change: live."
+                    items:
+                      description: "A team's grant within a tenant: by a token or a JWT."
+                      properties:
+                        hide:
+                          description: "Keys of the attributes that the role Read does not show; * stands for any text. Default: none. Change: live."
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 64
+                          type: array
+                        jwt:
+                          description: "Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live."
+                          properties:
+                            claims:
+                              additionalProperties:
+                                maxLength: 256
+                                minLength: 1
+                                type: string
+                              description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
+                              maxProperties: 8
+                              type: object
+                            issuer:
+                              description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
+                              maxLength: 32
+                              minLength: 1
+                              type: string
+                            subject:
+                              description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
+                              maxLength: 256
+                              minLength: 1
+                              pattern: ^[^*]*[*]?$
+                              type: string
+                          required:
+                          - issuer
+                          type: object
+                        name:
+                          description: "Names the Secret with the token: `trt-TENANT-NAME`. Letters and digits, and not read, write or ca. Required. Change: live."
+                          maxLength: 32
+                          minLength: 1
+                          pattern: ^[a-z0-9]+$
+                          type: string
+                        resource:
+                          additionalProperties:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          description: "Resource attributes that every span of the role Write gets. With jwt, {claim.NAME} stands for the value of a claim. Default: none. Change: live."
+                          maxProperties: 16
+                          type: object
+                        roles:
+                          description: "Its permissions: Read, Write or both. Required. Change: live."
+                          items:
+                            description: A permission of a token.
+                            enum:
+                            - Write
+                            - Read
+                            - Metrics
+                            - Admin
+                            type: string
+                          maxItems: 2
+                          minItems: 1
+                          type: array
+                        spans:
+                          description: "The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal \"{claim.NAME}\" stands for the values of a claim. Default: all spans. Change: live."
+                          maxLength: 4096
+                          minLength: 1
+                          type: string
+                      required:
+                      - name
+                      - roles
+                      type: object
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   readers:
                     description: "Users who may query its spans, matched by the claims of their single sign-on JWT. Default: none. Change: live."
                     items:
@@ -200,6 +279,42 @@ spec:
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
+                  redact:
+                    description: "Rules that drop, hash or replace secrets before a span is stored. The cluster's rules apply too. Default: none. Change: live."
+                    items:
+                      description: One rule of redaction. It has one of attribute, pattern and named.
+                      properties:
+                        attribute:
+                          description: "The key of the attributes whose whole value is redacted, at any depth; * stands for any text. Default: none. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        name:
+                          description: "The rule's label in metrics. Default: its attribute or named, or pattern- and its position. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                        named:
+                          description: "A built-in rule. Default: none. Change: live."
+                          enum:
+                          - header-credentials
+                          - url-credentials
+                          - card-numbers
+                          type: string
+                        pattern:
+                          description: "A regular expression whose matches are redacted in every text. Default: none. Change: live."
+                          maxLength: 1024
+                          minLength: 1
+                          type: string
+                        with:
+                          description: "drop, hash, or the text that replaces the value. Default: the word redacted in brackets. Change: live."
+                          maxLength: 256
+                          minLength: 1
+                          type: string
+                      type: object
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: atomic
                 type: object
               retention:
                 description: How long spans are kept.
@@ -581,6 +696,42 @@ spec:
                 description: Generation of the spec that this status is about.
                 format: int64
                 type: integer
+              redact:
+                description: "Its rules of redaction in effect: the last valid ones."
+                items:
+                  description: One rule of redaction. It has one of attribute, pattern and named.
+                  properties:
+                    attribute:
+                      description: "The key of the attributes whose whole value is redacted, at any depth; * stands for any text. Default: none. Change: live."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    name:
+                      description: "The rule's label in metrics. Default: its attribute or named, or pattern- and its position. Change: live."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                    named:
+                      description: "A built-in rule. Default: none. Change: live."
+                      enum:
+                      - header-credentials
+                      - url-credentials
+                      - card-numbers
+                      type: string
+                    pattern:
+                      description: "A regular expression whose matches are redacted in every text. Default: none. Change: live."
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    with:
+                      description: "drop, hash, or the text that replaces the value. Default: the word redacted in brackets. Change: live."
+                      maxLength: 256
+                      minLength: 1
+                      type: string
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-type: atomic
               rollouts:
                 description: Rollouts of applications in their first hour, and failed ones; the worst first.
                 items:

@@ -25,8 +25,12 @@ const MAY_BE_ZERO: [&str; 4] = [
     "tracingclusters.ring.unavailable",
     "tracingclusters.ring.worst.id",
 ];
-/// Needs nodes of the last release; `scenarios::upgrade` checks it.
-const SET_BY_THE_UPGRADE: &str = "tracingclusters.shards";
+/// These need nodes of the last release, or real volumes: `scenarios::upgrade` and `scenarios::reverts` check them.
+const SET_ELSEWHERE: [&str; 3] = [
+    "tracingclusters.shards",
+    "tracingclusters.storage.folder",
+    "tracingclusters.storage.copiedAt",
+];
 /// Kubernetes' own type, copied from the spec.
 const OPAQUE: &str = "tracingclusters.effective.resources";
 
@@ -83,7 +87,7 @@ async fn unset(kube: &Kube, seen: &Fields) -> Vec<String> {
         add_declared(kind, &schema["properties"]["status"], &mut declared);
     }
     assert!(
-        declared.remove(SET_BY_THE_UPGRADE) && declared.len() > 100,
+        SET_ELSEWHERE.iter().all(|field| declared.remove(*field)) && declared.len() > 100,
         "{declared:?}"
     );
     declared.difference(&seen.lock().unwrap()).cloned().collect()
@@ -119,6 +123,10 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
     tokio::spawn(axum::serve(listener, Router::new().fallback(async || StatusCode::NO_CONTENT)).into_future());
     let (mut main, mut solo) = (minimal("main", &harness.s3), minimal("solo", &harness.s3));
     solo["spec"]["rollouts"] = json!({"workloads": ["default/shop"]});
+    let viewer = json!({"name": "viewer", "roles": ["Read"], "hide": ["user.email"]});
+    solo["spec"]["auth"] = json!({"access": {"mode": "Observe", "grants": [viewer]}});
+    let rules =
+        json!([{"name": "a", "attribute": "a", "with": "drop"}, {"pattern": "a{9}"}, {"named": "card-numbers"}]);
     let options = json!({
         "size": "small",
         "topology": {"zones": ["a", "b", "c"]},
@@ -149,7 +157,7 @@ async fn manifests(harness: &Harness) -> Vec<Value> {
         solo,
         tenant(
             "shop",
-            json!({"rollouts": {"workloads": ["shop"]}, "retention": {"maxBytes": "10Gi"}}),
+            json!({"rollouts": {"workloads": ["shop"]}, "retention": {"maxBytes": "10Gi"}, "limits": {"redact": rules}}),
         ),
         tenant("twin", json!({"tenantId": "shop"})),
     ]
@@ -255,12 +263,15 @@ async fn a_volume_and_then_the_quorum_are_lost(harness: &Harness) {
     };
     harness.cordon(true).await;
     kill("main-c-0").await;
-    // The emulation has no scheduler that would write this.
-    let unscheduled = json!({"type": "PodScheduled", "status": "False", "message": "volume node affinity conflict"});
-    let patch = json!({"status": {"conditions": [unscheduled]}});
-    let path = format!("{PODS}/main-c-0/status");
-    let is_patched = async || Ok(kube.merge(&path, patch.clone()).await.is_ok());
-    kube.until(LONG_TIMEOUT, "a pending pod", is_patched).await.unwrap();
+    let elsewhere =
+        json!({"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}]});
+    let spec = json!({
+        "capacity": {"storage": "20Gi"}, "accessModes": ["ReadWriteOnce"], "local": {"path": "/data"},
+        "claimRef": {"namespace": "default", "name": "data-main-c-0"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [elsewhere]}},
+    });
+    let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "of-a-lost-machine"}, "spec": spec});
+    kube.apply(&volume).await.unwrap();
     let is_noticed = |cluster: &Value| {
         cluster["status"]["members"][2]["lostSince"].is_string() && cluster["status"]["ring"]["worst"].is_array()
     };

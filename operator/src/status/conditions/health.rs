@@ -6,8 +6,9 @@ use crds::cluster::status::OperationKind;
 use super::storage::{NOT_CHECKED, storage_condition};
 use super::{Conditions, UNSEEN, certificates, writes};
 use crate::apply::Applied;
+use crate::observe::state::ObservedClaim;
 use crate::ownership;
-use crate::plan::{ClusterView, Decision, Stall};
+use crate::plan::{ClusterView, Decision, Stall, resize};
 
 /// The facts from which these conditions follow, computed once so that they cannot contradict each other.
 pub(super) struct Health<'a> {
@@ -45,6 +46,15 @@ impl<'a> Health<'a> {
             reason: "NameTaken",
             message: ownership::advice(applied.taken()),
         });
+        let is_small =
+            |claim: &ObservedClaim| claim.retired.is_none() && claim.requested_bytes < view.cluster.volume_bytes;
+        let refusal = applied
+            .growth_refusal()
+            .filter(|_| view.observed.claims.values().any(is_small));
+        let resize_refused = refusal.map(|refusal| Stall {
+            reason: "VolumeResizeFailed",
+            message: format!("{refusal}; {}", resize::REMEDY),
+        });
         Self {
             view,
             decision,
@@ -53,7 +63,7 @@ impl<'a> Health<'a> {
             is_available,
             outage,
             unseen: view.ring_unknown_reason().filter(|_| !is_available),
-            stall: name_conflict.or_else(|| decision.stalled.clone()),
+            stall: name_conflict.or(resize_refused).or_else(|| decision.stalled.clone()),
             storage: storage_condition(view.observed, failed.as_ref().map(|(_, cause)| cause.as_str())),
             certificates: certificates::evaluate(view.cluster, view.observed, applied),
             pod_failure: failed.map(|(pod, cause)| format!("{pod}: {cause}")),

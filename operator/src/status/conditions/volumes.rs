@@ -64,6 +64,20 @@ pub(super) fn condition(
             "SharedFileSystem",
             format!("{name} is on a larger file system that is three quarters full, which a larger claim would not change: free space on it"),
         ),
+        Growth::Delayed => (
+            false,
+            "GrowthDelayed",
+            format!(
+                "{name} has waited over {} minutes to grow to {size}; kubectl describe pvc {name} shows why. Some providers change \
+                 a volume only every few hours: add nodes, or send less meanwhile",
+                growth::DELAY_MAX.as_secs() / 60
+            ),
+        ),
+        Growth::Failed => (
+            false,
+            "GrowthFailed",
+            format!("{name} does not grow to {size}: {}; correct what it names", claim.resize_error.as_deref().unwrap_or_default()),
+        ),
         Growth::AtMaximum => (
             false,
             "AtMaxSize",

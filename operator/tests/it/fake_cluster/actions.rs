@@ -1,8 +1,10 @@
 //! The effect of the operator's actions and admin commands on the fake cluster.
 
 use vivace_operator::admin::{Command, Drain, DrainMode, MemberState, Role};
-use vivace_operator::plan::PlannedAction;
+use vivace_operator::cluster::Cluster;
+use vivace_operator::observe::state::Observed;
 use vivace_operator::plan::certificates::CertificateStep;
+use vivace_operator::plan::{PlannedAction, growth};
 
 use super::{FakeCluster, RingMember, Set, Violation};
 
@@ -25,6 +27,19 @@ impl FakeCluster {
         }
     }
 
+    /// Gives the claims the size that the operator requests.
+    pub(crate) fn grow_claims(&mut self, cluster: &Cluster, observed: &Observed) {
+        for (name, (seen, bytes)) in growth::due(cluster, observed) {
+            if let Some(found) = self
+                .claims
+                .get_mut(&name)
+                .filter(|found| found.uid.to_string() == seen.uid)
+            {
+                found.bytes = found.bytes.max(bytes);
+            }
+        }
+    }
+
     /// Performs an action. `began` is the state when the operator began to observe.
     pub(crate) fn perform(&mut self, action: &PlannedAction, began: &FakeCluster) {
         self.record(format!("act {action:?}"));
@@ -38,7 +53,9 @@ impl FakeCluster {
             }
         }
         match action {
-            PlannedAction::Evict { pod, uid } | PlannedAction::DeletePod { pod, uid } => {
+            PlannedAction::Evict { pod, uid }
+            | PlannedAction::DeletePod { pod, uid }
+            | PlannedAction::ForceDeletePod { pod, uid } => {
                 let was_ready = self.is_ready(pod);
                 if let Some(found) = self.pods.get_mut(pod).filter(|found| found.uid.to_string() == *uid) {
                     found.is_terminating = true;
@@ -59,11 +76,8 @@ impl FakeCluster {
                     found.retired_at = Some(now);
                 }
             }
-            PlannedAction::GrowClaim { claim, uid, bytes } => {
-                if let Some(found) = self.claims.get_mut(claim).filter(|found| found.uid.to_string() == *uid) {
-                    found.bytes = *bytes;
-                }
-            }
+            // The annotation is the caller's.
+            PlannedAction::ClearForceRemove { .. } => {}
             PlannedAction::ShrinkSet { set, uid, pods } => {
                 if let Some(found) = self.sets.get_mut(set).filter(|found| found.uid.to_string() == *uid) {
                     let before = found.replicas;

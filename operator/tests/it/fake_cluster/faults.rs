@@ -134,6 +134,13 @@ impl FakeCluster {
         }
     }
 
+    /// A shard begins its next generation, and the last one waits for its flush.
+    pub(crate) fn move_a_shard(&mut self) {
+        let next = self.ring.generations[0].clone();
+        self.ring.generations[0].is_sealed = true;
+        self.ring.generations.push(next);
+    }
+
     /// The user requests a CA rotation.
     pub(crate) fn request_ca_rotation(&mut self) {
         self.is_rotation_requested = true;

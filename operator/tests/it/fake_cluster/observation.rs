@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use vivace_operator::admin::{AccessView, Member, NodeStatus, RaftId, RingView, StorageView};
+use vivace_operator::admin::{AccessView, Member, NodeStatus, RaftId, RingView, StorageProblem, StorageView};
 use vivace_operator::cluster::Lookups;
 use vivace_operator::names;
 use vivace_operator::observe::certificates::{CertificateSecrets, CertificateState};
@@ -26,6 +26,8 @@ impl FakeCluster {
                 is_ready: self.is_ready(name),
                 ready_since: pod.ready_since,
                 is_terminating: pod.is_terminating,
+                down_since: pod.down_since,
+                machine: (!is_volume_lost).then(|| format!("machine-of-{name}")),
                 is_volume_lost,
                 is_retire_wanted: false,
                 ip: None,
@@ -48,6 +50,8 @@ impl FakeCluster {
                 capacity_bytes: Some(claim.bytes),
                 is_lost: claim.is_lost,
                 is_resize_pending: false,
+                resize_error: None,
+                resizing_since: None,
                 is_terminating: claim.is_terminating,
                 retired: claim.retired.clone(),
                 retired_at: claim.retired_at,
@@ -75,6 +79,8 @@ impl FakeCluster {
         Observed {
             now: self.now,
             rollouts: Vec::new(),
+            is_spec_new: false,
+            is_distrusted: false,
             saved: self.saved.clone(),
             sets: sets.collect(),
             pods: pods.collect(),
@@ -110,7 +116,13 @@ impl FakeCluster {
             ready: self.is_ready(pod),
             drain: disk.drain,
             formats: 1,
-            storage: StorageView::Usable { used_bytes: None },
+            storage: match self.has_bucket(pod) {
+                true => StorageView::Usable { used_bytes: None },
+                false => StorageView::Unusable {
+                    problem: StorageProblem::Unreachable,
+                    message: "object store: it cannot be reached".to_owned(),
+                },
+            },
             view: disk.raft_id.map(|raft_id| self.view(raft_id)),
             access: AccessView::Absent,
             trust: Some(self.pods[pod].certificates.trust()),

@@ -87,6 +87,7 @@ impl FakeCluster {
                 is_terminating: false,
                 starts_in: 2,
                 ready_since: None,
+                down_since: Some(self.now),
                 down_ticks: 0,
                 certificates: self.certificates,
             };
@@ -139,6 +140,7 @@ impl FakeCluster {
             let now = self.now;
             let pod = self.pods.get_mut(&name).unwrap();
             pod.ready_since = is_ready.then(|| pod.ready_since.unwrap_or(now));
+            pod.down_since = (!is_ready).then(|| pod.down_since.unwrap_or(now));
         }
     }
 
@@ -263,6 +265,7 @@ impl FakeCluster {
     /// First every current generation with a majority accepts spans, which its unavailable replicas miss. Then replicas
     /// catch up, a sealed generation is flushed and retired, or a shard gets its next generation: one of these at a time.
     fn tick_generations(&mut self, alive: &BTreeSet<RaftId>) {
+        let can_flush = !self.is_bucket_unavailable && self.pods.keys().all(|pod| self.has_bucket(pod));
         let generations = &mut self.ring.generations;
         for generation in generations
             .iter_mut()
@@ -287,7 +290,7 @@ impl FakeCluster {
         let flushed = generations
             .iter()
             .position(|generation| generation.is_sealed && generation.has_majority(alive));
-        if let Some(index) = flushed.filter(|_| !self.is_bucket_unavailable) {
+        if let Some(index) = flushed.filter(|_| can_flush) {
             generations.remove(index);
             return;
         }

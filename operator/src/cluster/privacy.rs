@@ -1,0 +1,174 @@
+//! Redaction rules and the restrictions of grants, as the nodes' settings. Pure.
+//!
+//! The API server can parse neither patterns nor TraceQL, and nodes reject all settings if one is invalid. **Always holds:** a
+//! tenant's mistake affects no other tenant, and neither lets a secret in nor shows more: its former rules stay, and an invalid
+//! grant grants nothing.
+
+use crds::TracingClusterSpec;
+use crds::cluster::access::{AccessRole, Restriction};
+use crds::cluster::redaction::{NamedRule, RedactRule};
+use crds::tenant::{TenantGrant, TracingTenant};
+use settings::redaction::{self as written, HASH};
+use settings::{AccessSettings, Grant, JwtProof, NodeSettings, Role};
+
+use super::Problem;
+use crate::names::{READ_TOKEN, WRITE_TOKEN};
+
+pub(crate) fn role(role: AccessRole) -> Role {
+    match role {
+        AccessRole::Write => Role::Write,
+        AccessRole::Read => Role::Read,
+        AccessRole::Metrics => Role::Metrics,
+        AccessRole::Admin => Role::Admin,
+    }
+}
+
+pub(crate) fn in_settings(rules: &[RedactRule]) -> Vec<settings::RedactRule> {
+    let convert = |rule: &RedactRule| settings::RedactRule {
+        name: rule.name.clone(),
+        attribute: rule.attribute.clone(),
+        pattern: rule.pattern.clone(),
+        named: rule.named.map(|named| match named {
+            NamedRule::HeaderCredentials => written::NamedRule::HeaderCredentials,
+            NamedRule::UrlCredentials => written::NamedRule::UrlCredentials,
+            NamedRule::CardNumbers => written::NamedRule::CardNumbers,
+        }),
+        with: rule
+            .with
+            .clone()
+            .unwrap_or_else(|| settings::RedactRule::default().with),
+    };
+    rules.iter().map(convert).collect()
+}
+
+/// The first problem that nodes would find in the settings, with its field after `section`.
+fn first_problem(settings: &NodeSettings, section: &str) -> Option<(String, String)> {
+    let general = settings.validate().err().map(|error| error.problems().to_vec());
+    let mut problems = general.into_iter().flatten().chain(redaction::problems(settings));
+    problems.find_map(|problem| Some((problem.field.strip_prefix(section)?.to_owned(), problem.message)))
+}
+
+fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
+    let mut settings = NodeSettings::default();
+    (settings.limits.defaults.redact, settings.limits.redact_key_file) = (in_settings(rules), Some("key".into()));
+    let (field, message) = (!rules.is_empty()).then(|| first_problem(&settings, "limits.defaults."))??;
+    Some(Problem::new(format!("spec.limits.{field}"), message))
+}
+
+fn key_problem(rules: &[RedactRule], spec: &TracingClusterSpec) -> Option<Problem> {
+    let at = rules.iter().position(|rule| rule.with.as_deref() == Some(HASH))?;
+    let message = "hash needs a key: write spec.limits.redactKeySecretName in the TracingCluster";
+    spec.limits
+        .redact_key_secret_name
+        .is_none()
+        .then(|| Problem::new(format!("spec.limits.redact[{at}].with"), message))
+}
+
+/// A tenant's rules in effect: those of its spec, or else the last valid ones.
+pub fn valid_rules(tenant: &TracingTenant) -> &[RedactRule] {
+    let former = tenant.status.as_ref().and_then(|status| status.redact.as_deref());
+    let mut lists = [&tenant.spec.limits.redact[..]].into_iter().chain(former);
+    lists.find(|rules| rule_problem(rules).is_none()).unwrap_or_default()
+}
+
+/// [`valid_rules`] for the nodes. Without a key, a value that should be hashed is replaced.
+pub(super) fn tenant_rules(tenant: &TracingTenant, spec: &TracingClusterSpec) -> Option<Vec<settings::RedactRule>> {
+    let mut rules = in_settings(valid_rules(tenant));
+    for rule in rules
+        .iter_mut()
+        .filter(|rule| rule.with == HASH && spec.limits.redact_key_secret_name.is_none())
+    {
+        rule.with = settings::RedactRule::default().with;
+    }
+    (!rules.is_empty()).then_some(rules)
+}
+
+/// The grant with a restriction.
+pub(crate) fn restricted(grant: Grant, restriction: &Restriction) -> Grant {
+    Grant {
+        spans: restriction.spans.clone(),
+        hide: restriction.hide.clone(),
+        resource: restriction.resource.clone(),
+        ..grant
+    }
+}
+
+/// The problem of a grant's restriction; `place` is the grant's path in its resource.
+fn restriction_problem(place: &str, roles: &[AccessRole], has_jwt: bool, restriction: &Restriction) -> Option<Problem> {
+    let grant = Grant {
+        roles: roles.iter().copied().map(role).collect(),
+        jwt: has_jwt.then(JwtProof::default),
+        ..Grant::default()
+    };
+    let grants = vec![restricted(grant, restriction)];
+    let settings = NodeSettings {
+        access: Some(AccessSettings {
+            grants,
+            ..AccessSettings::default()
+        }),
+        ..NodeSettings::default()
+    };
+    let fields = ["spans", "hide", "resource"]
+        .into_iter()
+        .filter(|_| *restriction != Restriction::default());
+    let mut problems =
+        fields.filter_map(|field| Some((field, first_problem(&settings, &format!("access.grants.0.{field}"))?.1)));
+    problems
+        .next()
+        .map(|(field, message)| Problem::new(format!("{place}.{field}"), message))
+}
+
+fn grant_problem(at: usize, grant: &TenantGrant) -> Option<Problem> {
+    let place = format!("spec.access.grants[{at}]");
+    if [READ_TOKEN, WRITE_TOKEN, "ca"].contains(&grant.name.as_str()) {
+        return Some(Problem::new(
+            format!("{place}.name"),
+            "names an object that every tenant has: choose another",
+        ));
+    }
+    if grant
+        .roles
+        .iter()
+        .any(|role| !matches!(role, AccessRole::Read | AccessRole::Write))
+    {
+        return Some(Problem::new(
+            format!("{place}.roles"),
+            "a tenant may grant only Read and Write",
+        ));
+    }
+    restriction_problem(&place, &grant.roles, grant.jwt.is_some(), &grant.restriction)
+}
+
+/// The grants of a tenant that nodes accept.
+pub(crate) fn valid_grants(tenant: &TracingTenant) -> Vec<TenantGrant> {
+    let grants = tenant.spec.access.grants.iter().enumerate();
+    grants
+        .filter(|(at, grant)| grant_problem(*at, grant).is_none())
+        .map(|(_, grant)| grant.clone())
+        .collect()
+}
+
+/// The first rule or grant of a tenant that is not in effect as written.
+pub fn tenant_problem(tenant: &TracingTenant, spec: &TracingClusterSpec) -> Option<Problem> {
+    let (rules, grants) = (&tenant.spec.limits.redact, tenant.spec.access.grants.iter());
+    let of_rules = rule_problem(rules).or_else(|| key_problem(rules, spec));
+    of_rules.or_else(|| grants.enumerate().find_map(|(at, grant)| grant_problem(at, grant)))
+}
+
+/// The invalid rules and grants of a cluster.
+pub(crate) fn cluster_problems(spec: &TracingClusterSpec) -> impl Iterator<Item = Problem> {
+    let grants = spec.auth.access.iter().flat_map(|access| &access.grants).enumerate();
+    let of_grants = grants.filter_map(|(at, grant)| {
+        restriction_problem(
+            &format!("spec.auth.access.grants[{at}]"),
+            &grant.roles,
+            grant.jwt.is_some(),
+            &grant.restriction,
+        )
+    });
+    let rules = &spec.limits.redact;
+    rule_problem(rules)
+        .into_iter()
+        .chain(key_problem(rules, spec))
+        .chain(of_grants)
+}

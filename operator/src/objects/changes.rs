@@ -1,0 +1,80 @@
+//! The alert on the traced services: the scrape of `/metrics/changes`, and the rule that turns its gauges into alerts.
+
+use crds::cluster::observability::When;
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::json;
+
+use super::monitoring::Alert;
+use super::tenant_scrape::TenantScrape;
+use super::{DiscoveredKinds, ObjectInputs, OptionalObjects, client_tls};
+use crate::cluster::Cluster;
+use crate::names;
+
+pub(super) const ALERT: &str = "VivaceServiceChanged";
+
+/// Adds the PodMonitor if the alert is on. Every scrape makes the leader compare traces, so it is not there without the alert.
+pub(super) fn monitor(
+    cluster: &Cluster,
+    given: &ObjectInputs,
+    secrets: &mut Vec<Secret>,
+    optional: &mut OptionalObjects<'_>,
+) {
+    let observability = &cluster.spec.observability;
+    let rule = &observability.prometheus_rule;
+    let has_rules = rule.enabled != When::Never && given.served.has(DiscoveredKinds::PROMETHEUS_RULE);
+    if !has_rules
+        || rule.disabled_alerts.iter().any(|name| name == ALERT)
+        || !optional.wants(When::Auto, DiscoveredKinds::POD_MONITOR)
+    {
+        return;
+    }
+    // One Prometheus usually selects all kinds by the same labels, and most clusters name them only for the ServiceMonitor.
+    let labels = [&observability.pod_monitor.labels, &observability.service_monitor.labels];
+    let scrape = TenantScrape {
+        name: names::changes(&cluster.name),
+        labels: labels[usize::from(labels[0].is_empty())],
+        endpoint: json!({"port": "http-query", "path": "/metrics/changes", "interval": "30s", "scrapeTimeout": "28s"}),
+        is_scraped: &|_| true,
+    };
+    scrape.add(cluster, given, secrets, optional);
+}
+
+/// The node decides when a change has lasted. The range bridges a failed scrape and a change of the leader.
+pub(super) fn alert(cluster: &Cluster) -> Alert {
+    let of = cluster.promql_matchers();
+    Alert {
+        name: ALERT,
+        severity: "warning",
+        held: "0s",
+        expression: format!(
+            "max by (tenant, service, kind, since, message) (max_over_time(vivace_change{{{of}}}[100s]))"
+        ),
+        summary: "{{ $labels.message }}",
+        action: "The link leads to the affected traces, each beside a usual one.",
+    }
+}
+
+/// A template for the link to an incident, at the first address of the page that is exposed, or else at that of the Service.
+pub(super) fn link(cluster: &Cluster, given: &ObjectInputs) -> String {
+    let exposure = &cluster.spec.exposure;
+    let (ingress, route, gateway) = (&exposure.ingress, &exposure.route, &exposure.gateway);
+    let exposed = [
+        (
+            ingress.host.as_ref().filter(|_| ingress.enabled),
+            ingress.tls_secret_name.as_ref().map_or("http", |_| "https"),
+        ),
+        (route.query_host.as_ref().filter(|_| route.enabled), "https"),
+        (
+            gateway
+                .hostnames
+                .iter()
+                .find(|host| gateway.enabled && !host.contains('*')),
+            "https",
+        ),
+    ];
+    let url = exposed
+        .into_iter()
+        .find_map(|(host, scheme)| Some(format!("{scheme}://{}", host?)));
+    let url = url.unwrap_or_else(|| client_tls::query_url(cluster, given.client_ca.as_ref()));
+    url + "/?start={{ $labels.since }}{{ with $labels.tenant }}&tenant={{ . | urlquery }}{{ end }}"
+}

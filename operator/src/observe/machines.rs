@@ -1,0 +1,61 @@
+//! Decides from the API's fields whether a volume is lost with its machine.
+//!
+//! **Always holds:** a machine that is cordoned, not ready or cut off still counts. Only its Node's deletion, or the taint by
+//! which an administrator declares it out of service, takes it away. Whatever cannot be read is not lost.
+
+use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume};
+use kube::Client;
+use kube::api::{Api, ListParams};
+
+use crate::refusal::tolerate;
+
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// A volume that more machines can mount is not tied to those that are out of service.
+const MACHINES_MAX: u32 = 20;
+
+/// Whether the PersistentVolume `name` is tied to machines of which none is left.
+pub(super) async fn has_none_for(client: &Client, name: &str) -> Result<bool, kube::Error> {
+    let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await;
+    let volume = tolerate(&[403], volume)?.flatten();
+    let Some(affinity) = volume.and_then(|volume| volume.spec?.node_affinity?.required) else {
+        return Ok(false);
+    };
+    for term in &affinity.node_selector_terms {
+        let machines = Api::<Node>::all(client.clone()).list(&selection(term)).await;
+        let Some(machines) = tolerate(&[403], machines)? else {
+            return Ok(false);
+        };
+        let has_more = machines.metadata.continue_.is_some_and(|token| !token.is_empty());
+        if has_more || machines.items.iter().any(is_in_service) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn is_in_service(machine: &Node) -> bool {
+    let mut taints = machine.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    taints.all(|taint| taint.key != OUT_OF_SERVICE)
+}
+
+/// Selects at least the machines that match `term`.
+fn selection(term: &NodeSelectorTerm) -> ListParams {
+    let values = |wanted: &NodeSelectorRequirement| wanted.values.as_deref().unwrap_or_default().join(",");
+    let labels = term
+        .match_expressions
+        .iter()
+        .flatten()
+        .map(|wanted| match wanted.operator.as_str() {
+            "In" => format!("{} in ({})", wanted.key, values(wanted)),
+            "NotIn" => format!("{} notin ({})", wanted.key, values(wanted)),
+            "DoesNotExist" => format!("!{}", wanted.key),
+            _ => wanted.key.clone(),
+        });
+    // A requirement on a field has one value.
+    let fields = term.match_fields.iter().flatten().map(|wanted| {
+        let operator = if wanted.operator == "In" { "=" } else { "!=" };
+        format!("{}{operator}{}", wanted.key, values(wanted))
+    });
+    let params = ListParams::default().labels(&Vec::from_iter(labels).join(","));
+    params.fields(&Vec::from_iter(fields).join(",")).limit(MACHINES_MAX)
+}

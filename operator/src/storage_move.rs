@@ -1,0 +1,125 @@
+//! The change of `spec.storage` from a node's volume to a bucket.
+//!
+//! ```text
+//! a Job copies and verifies the blocks ─► status.storage.copiedAt ─► the new spec is applied ─► the node restarts, and moves the rest
+//! ```
+//! **Always holds:** until the Job has succeeded nothing of the new spec reaches the node, so a wrong bucket leaves the cluster as
+//! it was, and the API server admits another bucket or the former spec.
+
+use crds::cluster::storage::StorageType;
+use crds::{TracingCluster, TracingClusterStatus};
+use k8s_openapi::api::batch::v1::Job;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use kube::api::{Api, ListParams, PostParams};
+use kube::{Client, ResourceExt as _};
+
+use crate::apply::objects::apply_single;
+use crate::cluster::Cluster;
+use crate::objects::{account, copy};
+use crate::observe::state::Observed;
+use crate::observe::workload::observed_pod;
+use crate::ownership::advice;
+use crate::plan::deadline;
+use crate::status::held_status;
+
+const PHASE: &str = "CopyingBlocks";
+
+enum Progress {
+    Copied,
+    Copying(String),
+    Failed(String),
+}
+
+/// Whether the spec names a bucket that the blocks have not been copied into.
+pub(crate) fn is_due(resource: &TracingCluster) -> bool {
+    let storage = resource.status.as_ref().and_then(|status| status.storage.as_ref());
+    resource.spec.storage.r#type != StorageType::Filesystem
+        && storage.is_some_and(|storage| storage.folder.is_some() && storage.copied_at.is_none())
+}
+
+/// Runs the Job, and returns the status to be written.
+pub(crate) async fn step(
+    client: &Client,
+    resource: &TracingCluster,
+    cluster: &Cluster,
+    observed: &Observed,
+) -> Result<TracingClusterStatus, kube::Error> {
+    let held = |phase, kind, reason, text: &str| held_status(resource, (phase, kind), reason, text, observed.now);
+    if cluster.is_paused() {
+        return Ok(held(
+            "Paused",
+            "Paused",
+            "Asked",
+            "the blocks are copied into the bucket after the pause",
+        ));
+    }
+    Ok(match progress(client, cluster, observed).await? {
+        Progress::Copied => {
+            let mut status = held(
+                PHASE,
+                "Reconciling",
+                PHASE,
+                "the blocks are copied; the node restarts on the bucket",
+            );
+            status.storage.get_or_insert_default().copied_at = Some(Time(observed.now));
+            status
+        }
+        Progress::Copying(job) => held(
+            PHASE,
+            "Reconciling",
+            PHASE,
+            &format!("Job {job} copies the blocks into the bucket"),
+        ),
+        Progress::Failed(cause) => {
+            let text = format!(
+                "the blocks cannot be copied into the bucket: {cause}. The node runs on its volume as before: correct that, or revert \
+                 spec.storage"
+            );
+            held("Stalled", "Stalled", "CopyFailed", &text)
+        }
+    })
+}
+
+async fn progress(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Progress, kube::Error> {
+    if let Some((_, problem)) = &observed.lookups.credentials_problem {
+        return Ok(Progress::Failed(problem.clone()));
+    }
+    // The account's annotations may be the Job's cloud identity.
+    if let Some(account) = account::build(cluster)
+        && let Err(taken) = apply_single(client, cluster, &account).await?
+    {
+        return Ok(Progress::Failed(advice(&[taken])));
+    }
+    let has_pod = !observed.pods.is_empty();
+    let wanted = match apply_single(client, cluster, &copy::settings(cluster, has_pod)).await? {
+        Ok(uid) => copy::build(cluster, has_pod, &uid),
+        Err(taken) => return Ok(Progress::Failed(advice(&[taken]))),
+    };
+    let (jobs, name) = (
+        Api::<Job>::namespaced(client.clone(), &cluster.namespace),
+        wanted.name_any(),
+    );
+    let job = match jobs.get_opt(&name).await? {
+        Some(job) => job,
+        None => jobs.create(&PostParams::default(), &wanted).await?,
+    };
+    if job.status.as_ref().is_some_and(|status| status.succeeded > Some(0)) {
+        return Ok(Progress::Copied);
+    }
+    let of_job = ListParams::default().labels(&format!("batch.kubernetes.io/job-name={name}"));
+    let pods = Api::<Pod>::namespaced(client.clone(), &cluster.namespace)
+        .list(&of_job)
+        .await?;
+    let pods = Vec::from_iter(pods.iter().map(observed_pod));
+    let is_late = job
+        .creation_timestamp()
+        .is_some_and(|at| observed.since(at.0) > deadline::of(cluster));
+    Ok(match pods.iter().find_map(|pod| pod.failure_message.clone()) {
+        Some(cause) => Progress::Failed(cause),
+        None if is_late && !pods.iter().any(|pod| pod.is_ready) => Progress::Failed(format!(
+            "no pod has started; kubectl describe job,pod -l batch.kubernetes.io/job-name={name} shows why"
+        )),
+        None => Progress::Copying(name),
+    })
+}
