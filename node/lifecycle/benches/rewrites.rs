@@ -83,9 +83,8 @@ async fn merge(node: &Node) {
         metrics: Arc::default(),
     })
     .unwrap();
-    let (_running, stop) = tokio::sync::watch::channel(false);
     while let Some(claim) = compactor.next() {
-        compactor.run(claim, stop.clone()).await.unwrap();
+        compactor.merge(claim, compactor.merger()).await.unwrap();
     }
 }
 

@@ -29,6 +29,7 @@
 
 pub mod accept;
 pub mod address;
+pub mod call;
 mod codec;
 mod frames;
 pub mod hello;
@@ -345,7 +346,7 @@ impl PeerTransport {
     /// Sends a request and waits at most `timeout` for its response.
     ///
     /// Cancel: the peer may still execute the request.
-    pub async fn ask(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
+    async fn round_trip(&self, to: NodeId, request: Bytes, timeout: Duration) -> Result<Bytes, PeerError> {
         let channel = self.link(to).data.clone();
         let calling = async move {
             let mut client = client(channel, ASK_BYTES_MAX).await?;
@@ -357,9 +358,9 @@ impl PeerTransport {
         with_timeout(calling, timeout).await
     }
 
-    /// As [`Self::ask`], for a request with spans and a small response. It is compressed, and waits until `due` for
+    /// As [`Self::round_trip`], for a request with spans and a small response. It is compressed, and waits until `due` for
     /// others to the same peer.
-    pub async fn forward(
+    async fn round_trip_compressed(
         &self,
         to: NodeId,
         request: Bytes,
@@ -367,7 +368,7 @@ impl PeerTransport {
         timeout: Duration,
     ) -> Result<Bytes, PeerError> {
         if !self.may_multiplex() {
-            return self.ask(to, request, timeout).await;
+            return self.round_trip(to, request, timeout).await;
         }
         let link = self.link(to);
         let is_large = request.len() > multiplex::BATCH_BYTES_MAX;

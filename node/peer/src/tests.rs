@@ -359,7 +359,7 @@ async fn forwarded_writes_are_compressed_with_their_history() {
     let forward = async |request: Bytes| {
         let forwarding = nodes[0]
             .transport
-            .forward(NodeId(2), request.clone(), Instant::now(), TIMEOUT);
+            .round_trip_compressed(NodeId(2), request.clone(), Instant::now(), TIMEOUT);
         assert!(forwarding.await.unwrap()[8..] == request);
         nodes[0].sent.take().0
     };
@@ -374,7 +374,7 @@ async fn forwarded_writes_are_compressed_with_their_history() {
 async fn ask(from: &TestNode, to: &TestNode, text: &'static str) -> Result<Bytes, String> {
     let result = from
         .transport
-        .ask(to.id(), Bytes::from_static(text.as_bytes()), TIMEOUT)
+        .round_trip(to.id(), Bytes::from_static(text.as_bytes()), TIMEOUT)
         .await;
     result.map_err(|error| error_chain(&error))
 }
@@ -400,7 +400,7 @@ async fn messages_above_the_size_limit_are_refused() {
         (ASK_BYTES_MAX - 7, false),
     ] {
         let request = Bytes::from(vec![1; bytes]);
-        let response = nodes[0].transport.ask(NodeId(2), request, TIMEOUT).await;
+        let response = nodes[0].transport.round_trip(NodeId(2), request, TIMEOUT).await;
         assert_eq!(response.is_ok(), passes, "{bytes}: {response:?}");
         if let Err(error) = response {
             assert!(matches!(error, PeerError::Refused(_)), "{error:?}");
@@ -423,7 +423,7 @@ async fn a_message_for_a_former_node_does_not_reach_its_successor_at_the_address
     let nodes = three_nodes(|_| Security::Plaintext).await;
     // Node 9 had the address that node 2 has now.
     nodes[0].transport.address_book().record(NodeId(9), &nodes[1].address());
-    let result = nodes[0].transport.ask(NodeId(9), Bytes::new(), TIMEOUT).await;
+    let result = nodes[0].transport.round_trip(NodeId(9), Bytes::new(), TIMEOUT).await;
     let error = error_chain(&result.unwrap_err());
     let refusal = HelloRefusal::OtherNode { node: NodeId(2) };
     assert!(error.contains(&refusal.to_string()), "{error}");
@@ -579,7 +579,10 @@ async fn a_stalled_node_keeps_its_connections_despite_cancelled_calls() {
     });
     let (address, stop) = is_started.await.unwrap();
     ours.transport.address_book().record(NodeId(2), &address);
-    let ask = |request, timeout| ours.transport.ask(NodeId(2), Bytes::from_static(request), timeout);
+    let ask = |request, timeout| {
+        ours.transport
+            .round_trip(NodeId(2), Bytes::from_static(request), timeout)
+    };
     let long_call = async { ask(SLEEP.as_bytes(), TIMEOUT).await };
     let short_calls = async {
         has_slept.recv().await.unwrap();
@@ -603,7 +606,7 @@ async fn a_restarted_peer_is_reconnected() {
     a.learn_address(&b);
     assert!(ask(&a, &b, "hello").await.is_ok());
     b.stop().await;
-    let result = a.transport.ask(NodeId(2), Bytes::new(), TIMEOUT).await;
+    let result = a.transport.round_trip(NodeId(2), Bytes::new(), TIMEOUT).await;
     assert!(result.is_err());
     let b = TestNode::start(2, CLUSTER, Security::Plaintext).await;
     a.learn_address(&b);

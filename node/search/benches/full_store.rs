@@ -117,7 +117,6 @@ async fn receive(fixture: &mut Fixture, round: usize) -> Received {
     let dir = tempfile::tempdir().unwrap();
     let reads = count_reads(fixture);
     let compactor = compactor(fixture, dir.path());
-    let (_stop, stopped) = tokio::sync::watch::channel(false);
     let (mut flush_reads, mut merges) = (0, 0);
     let started = cpu_seconds();
     for flush in 0..FLUSHES {
@@ -129,7 +128,7 @@ async fn receive(fixture: &mut Fixture, round: usize) -> Received {
         fixture.flush().await;
         flush_reads = flush_reads.max(reads.load(Ordering::Relaxed) - before);
         while let Some(claim) = compactor.next() {
-            compactor.run(claim, stopped.clone()).await.unwrap();
+            compactor.merge(claim, compactor.merger()).await.unwrap();
             merges += 1;
         }
     }

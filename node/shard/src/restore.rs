@@ -91,7 +91,6 @@ mod tests {
     //! Tests that a restored cluster has the source's spans.
 
     use settings::CompactionSettings;
-    use tokio::sync::watch;
 
     use super::*;
     use crate::housekeeping::fixture::{Fixture, HOUR, START, tenant};
@@ -110,8 +109,10 @@ mod tests {
         fixture.checkpointer().run().await.unwrap();
         fixture.advance(2 * HOUR);
         let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-        let (_stop_sender, stop) = watch::channel(false);
-        compactor.run(compactor.next().unwrap(), stop).await.unwrap();
+        compactor
+            .merge(compactor.next().unwrap(), compactor.merger())
+            .await
+            .unwrap();
         fixture.checkpointer().run().await.unwrap();
         fixture.flush(&[(&a, &[(3, 1, START)])]).await;
         let before = fixture.objects();

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::{Admin, CommandError};
 use backend::api_error::{ApiError, Kind};
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{CallError, GetStatus, RunCommand};
+use peer::request::PeerResponse;
 
 /// How long a command is retried while no leader answers; it allows for an election.
 const RETRY_FOR: Duration = Duration::from_secs(10);
@@ -32,19 +33,19 @@ impl Admin {
             };
             let mut error = CommandError::NotLeader(None);
             if let (Some(peers), Some(leader)) = (&self.peers, leader.filter(|leader| *leader != self.me())) {
-                let json = serde_json::to_vec(command).expect("a command has only strings as keys");
-                let request = PeerRequest::AdminCommand(json.into()).encode();
-                let response = peers.ask(leader, request, COMMAND_TIMEOUT).await;
-                match response.map(PeerResponse::decode) {
-                    Ok(Ok(PeerResponse::Done)) => return Ok(()),
-                    Ok(Ok(PeerResponse::Refused(refusal))) => {
+                let command = command.clone();
+                match peers.ask(leader, RunCommand { command }, COMMAND_TIMEOUT).await {
+                    Ok(()) => return Ok(()),
+                    Err(CallError::Refused(refusal)) => {
                         return Err(match refusal.kind {
                             Kind::Rejected => CommandError::refused(refusal.message),
                             _ => CommandError::Unknown(refusal.message.into_owned()),
                         });
                     }
-                    Ok(Ok(PeerResponse::NotLeader { .. })) => {}
-                    Ok(_) | Err(PeerError::Refused(_)) => return Err(CommandError::NotLeader(Some(leader))),
+                    Err(CallError::NotLeader(_)) => {}
+                    Err(CallError::Malformed | CallError::Sealed | CallError::Transport(PeerError::Refused(_))) => {
+                        return Err(CommandError::NotLeader(Some(leader)));
+                    }
                     Err(_) => {
                         let why = format!("the ring's leader, {}, does not answer", self.name_of(leader));
                         error = CommandError::Unknown(why);
@@ -75,12 +76,11 @@ impl Admin {
     /// The status of the ring's leader; `None` if that is this node, or does not answer.
     pub(super) async fn status_of_leader(&self) -> Option<NodeStatus> {
         let leader = self.ring.group().leader().filter(|leader| *leader != self.me())?;
-        let request = PeerRequest::AdminStatus.encode();
-        let response = self.peers.as_ref()?.ask(leader, request, STATUS_TIMEOUT).await;
-        match PeerResponse::decode(response.ok()?) {
-            Ok(PeerResponse::AdminStatus(json)) => serde_json::from_slice(&json).ok(),
-            _ => None,
-        }
+        self.peers
+            .as_ref()?
+            .ask(leader, GetStatus {}, STATUS_TIMEOUT)
+            .await
+            .ok()
     }
 
     pub(crate) async fn serve_status(&self) -> PeerResponse {

@@ -25,7 +25,7 @@ use crate::membership::replica_lag;
 use crate::storage::{clock_watch, housekeeping};
 use backend::admin::DiskUsage;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::GetDiskUsage;
 
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(800);
 const DISK_USAGE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -179,14 +179,7 @@ impl Admin {
         if let Some(peers) = &self.peers
             && view.state.feature_level >= feature_level::SCALE_OUT
         {
-            let ask = |node: &NodeId| peers.ask(*node, PeerRequest::DiskUsage.encode(), DISK_USAGE_TIMEOUT);
-            let requests: Vec<_> = others.iter().map(ask).collect();
-            let responses = futures::future::join_all(requests).await;
-            for (node, response) in others.iter().zip(responses) {
-                if let Ok(Ok(PeerResponse::DiskUsage(usage))) = response.map(PeerResponse::decode) {
-                    usages.insert(*node, usage);
-                }
-            }
+            usages.extend(peers.ask_all(&others, GetDiskUsage {}, DISK_USAGE_TIMEOUT).await);
         }
         usages
     }

@@ -24,7 +24,7 @@ use super::placement;
 use super::ring::RingClient;
 use crate::storage::shards::Shards;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{CallError, Join};
 use process::{sleep_unless_stopped, tick_unless_stopped};
 
 const POLL: Duration = Duration::from_millis(500);
@@ -101,15 +101,15 @@ pub(crate) async fn join(
     let mut last_problem = vec![String::new(); addresses.len()];
     loop {
         for (address, last_problem) in addresses.iter().zip(&mut last_problem) {
-            let outcome = request_join(peers, address, info).await;
-            let problem = match outcome {
-                Ok(PeerResponse::Done) => return Ok(()),
-                Ok(PeerResponse::Refused(refusal)) if refusal.kind == backend::api_error::Kind::Rejected => {
-                    anyhow::bail!("the cluster refused this node: {refusal}")
-                }
-                Ok(reply) => format!("{address}: {reply:?}"),
-                Err(error) => format!("{address}: {error:#}"),
+            let Err(error) = request_join(peers, address, info).await else {
+                return Ok(());
             };
+            if let Some(CallError::Refused(refusal)) = error.downcast_ref()
+                && refusal.kind == backend::api_error::Kind::Rejected
+            {
+                anyhow::bail!("the cluster refused this node: {refusal}");
+            }
+            let problem = format!("{address}: {error:#}");
             if problem != *last_problem {
                 tracing::warn!(problem, "cannot join yet; retrying");
                 *last_problem = problem;
@@ -119,13 +119,13 @@ pub(crate) async fn join(
     }
 }
 
-async fn request_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<PeerResponse> {
+async fn request_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo) -> anyhow::Result<()> {
     let responder = peers.identify(address).await?;
     let mut at = responder.node;
     anyhow::ensure!(at != peers.identity().node, "the address is this node's own");
     peers.set_cluster(responder.cluster);
     let identity = peers.identity();
-    let request = PeerRequest::Join {
+    let request = Join {
         name: Arc::clone(&info.name),
         zone: Arc::clone(&info.zone),
         address: Arc::clone(&identity.address),
@@ -133,16 +133,10 @@ async fn request_join(peers: &PeerTransport, address: &Arc<str>, info: &NodeInfo
     };
     // Two attempts: the contacted node, then the leader that it names.
     for _ in 0..2 {
-        let reply = PeerResponse::decode(peers.ask(at, request.encode(), REQUEST_TIMEOUT).await?)?;
-        let PeerResponse::NotLeader {
-            leader: Some(leader),
-            address: Some(address),
-        } = &reply
-        else {
-            return Ok(reply);
-        };
-        peers.address_book().observe(*leader, address);
-        at = *leader;
+        match peers.ask(at, request.clone(), REQUEST_TIMEOUT).await {
+            Err(CallError::NotLeader(Some(leader))) => at = leader,
+            outcome => return Ok(outcome?),
+        }
     }
     anyhow::bail!("the ring's leader is changing")
 }

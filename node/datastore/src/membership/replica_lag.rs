@@ -10,7 +10,7 @@ use model::NodeId;
 
 use crate::storage::shards::Shards;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::GetLag;
 
 /// Entries that a replica may lack and still count as caught up: an allowance for entries in flight.
 const BEHIND_ENTRIES: u64 = 16;
@@ -47,13 +47,9 @@ pub(crate) async fn cluster_lag(
 ) -> BTreeMap<NodeId, u32> {
     let mut behind = local_lag(shards, me);
     let Some(peers) = peers else { return behind };
-    let requests = others.map(|node| peers.ask(node, PeerRequest::Behind.encode(), REQUEST_TIMEOUT));
-    for response in futures::future::join_all(requests).await.into_iter().flatten() {
-        if let Ok(PeerResponse::Behind(reported)) = PeerResponse::decode(response) {
-            for (node, count) in reported {
-                *behind.entry(node).or_default() += count;
-            }
-        }
+    let reports = peers.ask_all(&Vec::from_iter(others), GetLag {}, REQUEST_TIMEOUT).await;
+    for (node, count) in reports.into_iter().flat_map(|(_, lag)| lag) {
+        *behind.entry(node).or_default() += count;
     }
     behind
 }

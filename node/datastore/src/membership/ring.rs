@@ -25,7 +25,7 @@ use super::clocks::{Clocks, are_close};
 use crate::View;
 use backend::api_error::ApiError;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{Call, CallError, Propose, RingIndex};
 use process::sleep_unless_stopped;
 
 /// The ring's time must advance at least once a minute, or retention does not trust it. Every voter reports its own
@@ -128,8 +128,11 @@ impl RingClient {
                 } else {
                     // The leader records this as our clock's reading and restamps the command.
                     command.stamp_unix_nanos = self.clocks.own().unix_nanos();
-                    let request = PeerRequest::Propose(command.encode().into());
-                    match self.send_to_leader(hint.take(), request).await? {
+                    let call = Propose {
+                        command: command.encode().into(),
+                    };
+                    // Without a response the command may have been proposed, so it must not be sent again.
+                    match self.send_to_leader(hint.take(), call, Err(RingError::Unknown)).await? {
                         LeaderResponse::At(index) => return self.result_at(index).await,
                         LeaderResponse::Redirect(leader) => hint = leader,
                     }
@@ -141,28 +144,24 @@ impl RingClient {
         changed.map_err(|_| RingError::Unknown)?
     }
 
-    /// Sends the request to the last known leader.
-    async fn send_to_leader(&self, hint: Option<NodeId>, request: PeerRequest) -> Result<LeaderResponse, RingError> {
+    /// Asks the last known leader; returns `unanswered` if no response comes.
+    async fn send_to_leader(
+        &self,
+        hint: Option<NodeId>,
+        call: impl Call<Response = LogIndex>,
+        unanswered: Result<LeaderResponse, RingError>,
+    ) -> Result<LeaderResponse, RingError> {
         let peers = self.peers.as_ref().ok_or(RingError::NoLeader)?;
         let leader = hint.or_else(|| self.group.leader());
         let Some(leader) = leader.filter(|leader| *leader != self.node()) else {
             return Ok(LeaderResponse::Redirect(None));
         };
-        match peers.ask(leader, request.encode(), REQUEST_TIMEOUT).await {
-            // The command may have been proposed, so it must not be retried.
-            Err(_) if matches!(request, PeerRequest::Propose(_)) => Err(RingError::Unknown),
-            Err(_) => Ok(LeaderResponse::Redirect(None)),
-            Ok(bytes) => match PeerResponse::decode(bytes) {
-                Ok(PeerResponse::At(index)) => Ok(LeaderResponse::At(index)),
-                Ok(PeerResponse::NotLeader { leader, address }) => {
-                    if let (Some(leader), Some(address)) = (leader, address) {
-                        peers.address_book().observe(leader, &address);
-                    }
-                    Ok(LeaderResponse::Redirect(leader))
-                }
-                Ok(PeerResponse::Refused(refusal)) => Err(RingError::Refused(refusal)),
-                Ok(_) | Err(_) => Err(RingError::Unknown),
-            },
+        match peers.ask(leader, call, REQUEST_TIMEOUT).await {
+            Ok(index) => Ok(LeaderResponse::At(index)),
+            Err(CallError::Transport(_)) => unanswered,
+            Err(CallError::NotLeader(leader)) => Ok(LeaderResponse::Redirect(leader)),
+            Err(CallError::Refused(refusal)) => Err(RingError::Refused(refusal)),
+            Err(CallError::Sealed | CallError::Malformed) => Err(RingError::Unknown),
         }
     }
 
@@ -189,7 +188,10 @@ impl RingClient {
                     let index = self.group.read_index().await?;
                     return self.wait_applied(index).await;
                 }
-                match self.send_to_leader(hint.take(), PeerRequest::RingIndex).await? {
+                match self
+                    .send_to_leader(hint.take(), RingIndex {}, Ok(LeaderResponse::Redirect(None)))
+                    .await?
+                {
                     LeaderResponse::At(index) => return self.wait_applied(index).await,
                     LeaderResponse::Redirect(leader) => hint = leader,
                 }

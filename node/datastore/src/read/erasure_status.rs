@@ -3,12 +3,12 @@
 //! Invariant: the cluster's status has nothing pending only if the settings file is in effect, every member has the
 //! same rules and nothing pending, and one has checked the bucket.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use lifecycle::ErasureStatus;
-use model::{NodeId, TenantId};
+use model::TenantId;
 use serde::{Deserialize, Serialize};
 use settings::LimitSettings;
 use twox_hash::XxHash3_64;
@@ -16,13 +16,13 @@ use twox_hash::XxHash3_64;
 use super::reader::Reader;
 use backend::querier::Querier as _;
 use context::reload::unapplied_erase;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::GetErasure;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The key in `pending` of reasons that hold for every tenant.
 const ALL_TENANTS: &str = "*";
 
-/// One member's answer to [`PeerRequest::Erasure`].
+/// One member's answer to [`GetErasure`].
 #[derive(Debug, Serialize, Deserialize)]
 struct Report {
     /// A hash of all lists of `erase`; `None` if they are empty.
@@ -67,10 +67,23 @@ impl Reader {
         // Read before the rules, so that a reload in between is not missed.
         let mut for_all = Vec::from_iter(unapplied_erase(&self.node_context).await.map(str::to_owned));
         let (Report { rules, mut status }, view) = (self.report(), self.ring.ring_view());
-        let others = view.state.nodes.values().filter(|node| node.id != self.ring.node());
-        let asking = others.map(|node| async move { (&node.pod, self.ask(node.id).await) });
-        for (name, report) in futures::future::join_all(asking).await {
-            match report {
+        let others = Vec::from_iter(
+            view.state
+                .nodes
+                .keys()
+                .copied()
+                .filter(|node| *node != self.ring.node()),
+        );
+        let mut reports = BTreeMap::new();
+        if let Some(peers) = &self.peers {
+            reports.extend(peers.ask_all(&others, GetErasure {}, REQUEST_TIMEOUT).await);
+        }
+        for node in others {
+            let name = &view.state.nodes[&node].pod;
+            match reports
+                .get(&node)
+                .and_then(|json| serde_json::from_slice::<Report>(json).ok())
+            {
                 Some(report) if report.rules == rules => {
                     status.checks_bucket |= report.status.checks_bucket;
                     for (tenant, reason) in report.status.pending {
@@ -94,16 +107,5 @@ impl Reader {
             status.pending.insert(ALL_TENANTS.to_owned(), for_all.join("; "));
         }
         status
-    }
-
-    async fn ask(&self, node: NodeId) -> Option<Report> {
-        let asking = self
-            .peers
-            .as_ref()?
-            .ask(node, PeerRequest::Erasure.encode(), REQUEST_TIMEOUT);
-        match PeerResponse::decode(asking.await.ok()?).ok()? {
-            PeerResponse::Erasure(report) => serde_json::from_slice(&report).ok(),
-            _ => None,
-        }
     }
 }

@@ -27,7 +27,7 @@ use super::query_snapshot::{LeaderPin, Pinning};
 use super::reader::Reader;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::Consistency;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{CallError, LiveScan};
 
 /// Timeout of one live scan, which normally takes under a second.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -255,21 +255,17 @@ impl<'a> LiveScans<'a> {
         let Some(peers) = reader.peers.as_ref().filter(|_| node != reader.ring.node()) else {
             return reader.scan_tails(request).await;
         };
-        let request = PeerRequest::LiveScan(request.encode()).encode();
-        let bytes = &reader.node_context.metrics.live_scan_bytes;
-        bytes.inc_by(request.len() as u64);
-        let Ok(response) = peers.ask(node, request, 2 * SCAN_TIMEOUT).await else {
-            return Ok(LiveScanResponse::NotLeader);
-        };
-        bytes.inc_by(response.len() as u64);
-        match PeerResponse::decode(response) {
-            Ok(PeerResponse::ScanResult(response)) => {
+        let (scan, bytes) = (request.encode(), &reader.node_context.metrics.live_scan_bytes);
+        bytes.inc_by(scan.len() as u64);
+        match peers.ask(node, LiveScan { scan }, 2 * SCAN_TIMEOUT).await {
+            Ok(response) => {
+                bytes.inc_by(response.len() as u64);
                 Ok(LiveScanResponse::decode(&response).unwrap_or(LiveScanResponse::Declined))
             }
-            // The node is still opening its shards.
-            Ok(PeerResponse::NotLeader { .. }) => Ok(LiveScanResponse::NotLeader),
-            Ok(PeerResponse::Refused(refusal)) => Err(refusal),
-            Ok(_) | Err(_) => Ok(LiveScanResponse::Declined),
+            // A node that is still opening its shards leads none.
+            Err(CallError::Transport(_) | CallError::NotLeader(_)) => Ok(LiveScanResponse::NotLeader),
+            Err(CallError::Refused(refusal)) => Err(refusal),
+            Err(CallError::Sealed | CallError::Malformed) => Ok(LiveScanResponse::Declined),
         }
     }
 

@@ -44,9 +44,11 @@ pub(crate) use self::stuck_generations::SALVAGE_ADVICE;
 use super::pins::Pins;
 use crate::membership::ring::RingClient;
 use crate::storage::shards::{Replica, Shards};
+use backend::api_error::{self, ApiError};
 use backend::querier::Consistency;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse, TailEntry};
+use peer::call::{self, CallError, CopyTail, ReadTail, TailPage};
+use peer::request::{PeerResponse, TailEntry};
 use process::sleep_unless_stopped;
 use telemetry::metrics::Metrics;
 use telemetry::notice::Notices;
@@ -301,33 +303,31 @@ impl LiveTails {
     async fn fetch(
         &self,
         target: NodeId,
-        key: GroupKey,
+        group: GroupKey,
         after: LogIndex,
         upto: LogBound,
-    ) -> Result<PeerResponse, TailError> {
+    ) -> Result<TailPage, CallError> {
+        let unavailable = |reason: String| CallError::Refused(ApiError::new(api_error::Kind::Unavailable, reason));
         if target == self.ring.node() {
-            return self.serve_tail(key, after, upto).await.map_err(TailError::Transient);
+            return call::outcome::<ReadTail>(self.serve_tail(group, after, upto).await.map_err(unavailable)?);
         }
-        let tail = |upto| PeerRequest::Tail {
-            group: key,
-            after,
-            upto,
+        let peers = self
+            .peers
+            .as_ref()
+            .ok_or_else(|| unavailable(format!("node {target} does not answer")))?;
+        let read = |upto| peers.ask(target, ReadTail { group, after, upto }, REQUEST_TIMEOUT);
+        let page = match upto {
+            LogBound::Confirmed => read(None).await?,
+            LogBound::Known(upto) => read(Some(upto)).await?,
+            LogBound::Unconfirmed => {
+                peers
+                    .ask(target, CopyTail { group, after }, UNCONFIRMED_REQUEST_TIMEOUT)
+                    .await?
+            }
         };
-        let request = match upto {
-            LogBound::Confirmed => tail(None),
-            LogBound::Known(upto) => tail(Some(upto)),
-            LogBound::Unconfirmed => PeerRequest::Copy { group: key, after },
-        };
-        let unreachable = || TailError::Transient(format!("node {target} does not answer"));
-        let peers = self.peers.as_ref().ok_or_else(unreachable)?;
-        let timeout = match upto {
-            LogBound::Unconfirmed => UNCONFIRMED_REQUEST_TIMEOUT,
-            LogBound::Confirmed | LogBound::Known(_) => REQUEST_TIMEOUT,
-        };
-        let response = peers.ask(target, request.encode(), timeout).await;
-        let response = response.map_err(|_| unreachable())?;
-        self.metrics.mirrored_bytes.inc_by(response.len() as u64);
-        PeerResponse::decode(response).map_err(|_| incompatible(target))
+        let bytes = page.entries.iter().map(|entry| entry.command.len() as u64);
+        self.metrics.mirrored_bytes.inc_by(bytes.sum());
+        Ok(page)
     }
 
     /// Catches the mirror up with the log of `target`.
@@ -355,18 +355,18 @@ impl LiveTails {
         mirror.shard.head().drop_to(watermark);
         *slot.shard.lock() = Some(Arc::clone(&mirror.shard));
         loop {
-            let (entries, reached, applied) = match self.fetch(target, key, mirror.reached, upto).await? {
-                PeerResponse::Tail { entries, reached, upto } => (entries, reached, upto),
-                PeerResponse::NotLeader { leader, address } => {
-                    if let (Some(leader), Some(address), Some(peers)) = (leader, address, &self.peers) {
-                        peers.address_book().observe(leader, &address);
-                    }
+            let (entries, reached, applied) = match self.fetch(target, key, mirror.reached, upto).await {
+                Ok(TailPage { entries, reached, upto }) => (entries, reached, upto),
+                Err(CallError::NotLeader(leader)) => {
                     *slot.leader.lock() = leader;
                     return Err(TailError::Transient("the leader is unknown".to_owned()));
                 }
                 // The log purged entries that are now in blocks; a newer catalog will arrive here shortly.
-                PeerResponse::Refused(refusal) => return Err(TailError::Transient(refusal.message.to_string())),
-                _ => return Err(incompatible(target)),
+                Err(CallError::Refused(refusal)) => return Err(TailError::Transient(refusal.message.to_string())),
+                Err(CallError::Transport(_)) => {
+                    return Err(TailError::Transient(format!("node {target} does not answer")));
+                }
+                Err(CallError::Sealed | CallError::Malformed) => return Err(incompatible(target)),
             };
             if upto != LogBound::Unconfirmed {
                 *slot.leader.lock() = Some(target);

@@ -19,7 +19,7 @@ use catalog::GroupKey;
 use lifecycle::Hiding;
 use model::{NodeId, TenantId};
 use parking_lot::Mutex;
-use peer::request::PeerRequest;
+use peer::call::LiveScan;
 use search::context::QueryContext;
 use search::live_scan::{Pin, ScannedTails};
 use search::remote_plan::RemotePlan;
@@ -79,8 +79,8 @@ impl Drop for Pinning {
             match peers.zip(tokio::runtime::Handle::try_current().ok()) {
                 // Nobody waits for the answer: a pin that is not released expires.
                 Some((peers, runtime)) => drop(runtime.spawn(async move {
-                    let request = PeerRequest::LiveScan(Pin::encode_release(id)).encode();
-                    peers.ask(node, request, RELEASE_TIMEOUT).await
+                    let scan = Pin::encode_release(id);
+                    peers.ask(node, LiveScan { scan }, RELEASE_TIMEOUT).await
                 })),
                 None => self.tails.pins.release(id),
             }

@@ -22,7 +22,7 @@ use search::remote_scan::RemoteScanners;
 
 use crate::membership::members::restarting_nodes;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{CallError, RemoteScan};
 
 /// Timeout of one remote scan, which normally takes under a second.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -137,13 +137,10 @@ impl RemoteScanners for ScanPeers {
     fn send(&self, to: NodeId, remote_scan: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let (peers, clock, backoff) = (self.peers.clone(), Arc::clone(&self.clock), self.backoff.clone());
         async move {
-            let response = peers
-                .ask(to, PeerRequest::RemoteScan(remote_scan).encode(), REQUEST_TIMEOUT)
-                .await;
-            match response.map(PeerResponse::decode) {
-                Ok(Ok(PeerResponse::ScanResult(response))) => Some(response),
+            match peers.ask(to, RemoteScan { scan: remote_scan }, REQUEST_TIMEOUT).await {
+                Ok(response) => Some(response),
                 // The query exceeded a limit there; the node is healthy and gets no backoff.
-                Ok(Ok(PeerResponse::Refused(_))) => None,
+                Err(CallError::Refused(_)) => None,
                 _ => {
                     backoff.start(to, clock.monotonic());
                     None

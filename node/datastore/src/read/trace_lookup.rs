@@ -18,7 +18,7 @@ use super::trace_assembly;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::{Consistency, ScanStats, TraceAnswer, TraceQuery, TraceSources, budget_limits};
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::FindTrace;
 
 /// Timeout of one request to a peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -100,12 +100,8 @@ impl Reader {
     }
 
     async fn forward(&self, peers: &PeerTransport, node: NodeId, query: &TraceQuery) -> Option<TraceAnswer> {
-        let request = PeerRequest::Trace(query.clone()).encode();
-        let bytes = peers.ask(node, request, REQUEST_TIMEOUT).await.ok()?;
-        match PeerResponse::decode(bytes) {
-            Ok(PeerResponse::Trace(answer)) => Some(answer),
-            Ok(_) | Err(_) => None,
-        }
+        let query = query.clone();
+        peers.ask(node, FindTrace { query }, REQUEST_TIMEOUT).await.ok()
     }
 
     /// Looks the trace up in the blocks and in the live spans that this node reads, for a client or for another node.

@@ -27,7 +27,7 @@ use crate::membership::ring::RingClient;
 use backend::querier::{Consistency, UsageQuery};
 use context::NodeContext;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::GetReceived;
 
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The age up to which figures serve callers that ask for each tenant in turn.
@@ -137,6 +137,7 @@ impl Usage {
         let others = view.state.nodes.values();
         let others: Vec<_> = others
             .filter(|node| node.id != self.ring.node() && node.state != NodeState::Lost)
+            .map(|node| node.id)
             .collect();
         let Some(peers) = self.peers.as_ref().filter(|_| !others.is_empty()) else {
             return (sums, None);
@@ -145,20 +146,11 @@ impl Usage {
             let reason = "received spans are those of one node until the upgrade is finalized";
             return (sums, Some(reason.to_owned()));
         }
-        let request = PeerRequest::Received(tenants.to_vec()).encode();
-        let asked = others
-            .iter()
-            .map(|node| peers.ask(node.id, request.clone(), PEER_TIMEOUT));
-        let mut silent = 0;
-        for response in futures::future::join_all(asked).await {
-            match response.map(PeerResponse::decode) {
-                Ok(Ok(PeerResponse::Received(counts))) => {
-                    counts
-                        .into_iter()
-                        .for_each(|(tenant, more)| sums.entry(tenant).or_default().add(&more));
-                }
-                _ => silent += 1,
-            }
+        let tenants = tenants.to_vec();
+        let responses = peers.ask_all(&others, GetReceived { tenants }, PEER_TIMEOUT).await;
+        let silent = others.len() - responses.len();
+        for (tenant, more) in responses.into_iter().flat_map(|(_, counts)| counts) {
+            sums.entry(tenant).or_default().add(&more);
         }
         let nodes = others.len() + 1;
         let reason = format!("received spans lack those of {silent} of {nodes} nodes, which did not answer");

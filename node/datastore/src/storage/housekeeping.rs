@@ -37,7 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Storage;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
-use super::jobs::{ClusterWorkers, Dispatcher, JobKind, LocalJobs, Rewrites};
+use super::jobs::{ClusterWorkers, Dispatcher, LocalJobs, RewritePlanner, Rewrites};
 use super::stored_blocks::StoredBlocks;
 use crate::Background;
 use crate::membership::Membership;
@@ -145,16 +145,19 @@ pub(super) fn start(
     let scheduler = Scheduler::new(workers, Arc::clone(&catalog), new_id, jobs_max);
     background.spawn(|stop| stop.run_until_cancelled_owned(rewrites.keep_planning(scheduler.runner(None))));
     let deleting = membership.transport().map(|_| Arc::clone(&scheduler));
-    let dispatcher = Arc::new(Dispatcher {
-        jobs,
+    let replacing = Dispatcher {
         scheduler,
         is_leader: Arc::clone(&is_leader),
-        may_merge,
+        may_start: may_merge,
         interval,
-    });
-    for kind in [JobKind::Merge, JobKind::Index, JobKind::Rewrite] {
-        background.spawn(|stop| Arc::clone(&dispatcher).run(kind, stop));
-    }
+    };
+    let indexing = Dispatcher {
+        may_start: Arc::clone(&is_leader),
+        ..replacing.clone()
+    };
+    background.spawn(|stop| replacing.clone().run(Arc::clone(&jobs.compactor), stop));
+    background.spawn(|stop| indexing.run(jobs.indexer.clone(), stop));
+    background.spawn(|stop| replacing.run(RewritePlanner(jobs), stop));
     let evict_every = settings.retention.interval.duration();
     background.spawn(|stop| evict(stored.clone(), Arc::clone(&catalog), evict_every, stop));
     let checkpointer = CatalogCheckpointer {

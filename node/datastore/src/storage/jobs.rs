@@ -23,7 +23,7 @@ use super::housekeeping::IsLeader;
 use crate::membership::members::restarting_nodes;
 use crate::membership::ring::RingClient;
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::Lease;
 
 /// A claimed job; resolves to whether its result may have made more jobs of its kind due.
 pub(crate) type Running = BoxFuture<'static, bool>;
@@ -54,7 +54,7 @@ impl JobRunner for LocalJobs {
     fn run(&self, job: JobSpec) -> BoxFuture<'_, shard::Result<JobOutput>> {
         let merger = self.compactor.merger();
         match job {
-            JobSpec::Merge { inputs } => Box::pin(async move { merger.merge(&inputs).await }),
+            JobSpec::Merge { .. } => merger.run(job),
             JobSpec::Index { tenant, old, blocks } => {
                 Box::pin(async move { self.indexer.build(&tenant, old, &blocks).await })
             }
@@ -95,31 +95,32 @@ impl Workers for ClusterWorkers {
             if node == self.ring.node() {
                 return Some(self.local.handle(request).await);
             }
-            let request = PeerRequest::Job(request.encode().into()).encode();
-            let response = self.peers.as_ref()?.ask(node, request, LEASE).await.ok()?;
-            match PeerResponse::decode(response) {
-                Ok(PeerResponse::Job(response)) => LeaseResponse::decode(&response).ok(),
-                _ => None,
-            }
+            let lease = request.encode().into();
+            let response = self.peers.as_ref()?.ask(node, Lease { lease }, LEASE).await.ok()?;
+            LeaseResponse::decode(&response).ok()
         })
     }
 }
 
-/// The kinds of jobs. Each has a loop of its own, and the loops take turns at free slots.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum JobKind {
-    Merge,
-    Index,
-    Rewrite,
+/// The leader's part of one kind of job. Each kind has a loop of its own, and the loops take turns at free slots.
+pub(super) trait Planner: Send + Sync + 'static {
+    /// Lists the jobs that are due, in place of the last plan. A node that does not lead discards its plan.
+    fn plan(&self, is_leader: bool) -> impl Future<Output = ()> + Send;
+
+    /// Whether listed jobs are left.
+    fn has_planned(&self) -> bool;
+
+    /// Claims the next listed job.
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running>;
 }
 
-/// The leader's loops.
+/// The leader's loop for one kind of job.
+#[derive(Clone)]
 pub(super) struct Dispatcher {
-    pub(super) jobs: Arc<LocalJobs>,
     pub(super) scheduler: Arc<Scheduler>,
     pub(super) is_leader: IsLeader,
-    /// Whether this node leads, and the store has a catalog checkpoint.
-    pub(super) may_merge: IsLeader,
+    /// Whether jobs may start: this node leads and, for jobs that replace blocks, the store has a catalog checkpoint.
+    pub(super) may_start: IsLeader,
     /// `compaction.interval`
     pub(super) interval: Duration,
 }
@@ -127,12 +128,12 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     /// Plans once an interval, and at once when all jobs have ended and more may be due. A plan visits every
     /// block, so it is not made for each job. Jobs that are running when leadership is lost go on.
-    pub(super) async fn run(self: Arc<Self>, kind: JobKind, stop: CancellationToken) {
+    pub(super) async fn run(self, planner: impl Planner, stop: CancellationToken) {
         let (mut reserving, mut running) = (JoinSet::new(), JoinSet::new());
         let rounds = async {
             loop {
-                self.plan(kind).await;
-                let dispatching = self.dispatch(kind, &mut reserving, &mut running);
+                planner.plan((self.is_leader)()).await;
+                let dispatching = self.dispatch(&planner, &mut reserving, &mut running);
                 let _ = tokio::time::timeout(self.interval, dispatching).await;
             }
         };
@@ -143,10 +144,11 @@ impl Dispatcher {
 
     /// Starts the planned jobs as slots become free. Returns when all have ended, if more may be due. The wait for a
     /// slot is a task, so that it keeps its turn from one plan to the next.
-    async fn dispatch(&self, kind: JobKind, reserving: &mut JoinSet<Slot>, running: &mut JoinSet<bool>) {
+    async fn dispatch(&self, planner: &impl Planner, reserving: &mut JoinSet<Slot>, running: &mut JoinSet<bool>) {
+        let has_planned = || planner.has_planned() && (self.may_start)();
         let mut may_be_due = false;
-        while !may_be_due || !running.is_empty() || self.has_planned(kind) {
-            if reserving.is_empty() && self.has_planned(kind) {
+        while !may_be_due || !running.is_empty() || has_planned() {
+            if reserving.is_empty() && has_planned() {
                 let scheduler = Arc::clone(&self.scheduler);
                 reserving.spawn(async move { scheduler.reserve().await });
             }
@@ -154,7 +156,7 @@ impl Dispatcher {
                 biased;
                 Some(slot) = reserving.join_next() => {
                     let runner = self.scheduler.runner(slot.ok());
-                    if self.has_planned(kind) && let Some(job) = self.start_next(kind, runner) {
+                    if has_planned() && let Some(job) = planner.start_next(runner) {
                         running.spawn(job);
                     }
                 }
@@ -163,72 +165,85 @@ impl Dispatcher {
             }
         }
     }
+}
 
-    async fn plan(&self, kind: JobKind) {
-        let LocalJobs { compactor, indexer, .. } = &*self.jobs;
-        match (kind, (self.is_leader)()) {
-            (JobKind::Merge, true) => {
-                let compactor = Arc::clone(compactor);
-                let planning = tokio::task::spawn_blocking(move || compactor.plan());
-                planning.await.expect("planning does not panic");
-            }
-            (JobKind::Merge, false) => compactor.on_leadership_lost(),
-            (JobKind::Index, true) => {
-                if let Err(error) = indexer.plan().await {
-                    indexing_failed(indexer, &error);
+/// Thinning and erasure, which claim their blocks at the compactor.
+pub(super) struct RewritePlanner(pub(super) Arc<LocalJobs>);
+
+impl Planner for RewritePlanner {
+    /// See [`Rewrites::keep_planning`].
+    async fn plan(&self, _: bool) {}
+
+    fn has_planned(&self) -> bool {
+        self.0.rewrites.has_planned()
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        Arc::clone(&self.0.rewrites).start_next(Arc::clone(&self.0.compactor), runner)
+    }
+}
+
+impl Planner for Arc<Compactor> {
+    async fn plan(&self, is_leader: bool) {
+        if !is_leader {
+            return self.on_leadership_lost();
+        }
+        let compactor = Arc::clone(self);
+        let planning = tokio::task::spawn_blocking(move || Compactor::plan(&compactor));
+        planning.await.expect("planning does not panic");
+    }
+
+    fn has_planned(&self) -> bool {
+        Compactor::has_planned(self)
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        let compactor = Arc::clone(self);
+        let claim = compactor.next_planned()?;
+        let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
+        Some(Box::pin(async move {
+            let outcome = compactor.merge(claim, &runner).await;
+            match &outcome {
+                Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
+                Ok(_) => tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog"),
+                Err(error) => {
+                    tracing::warn!(%tenant, inputs, error = error as &dyn std::error::Error, "a merge failed")
                 }
             }
-            (JobKind::Index, false) => indexer.on_leadership_lost(),
-            (JobKind::Rewrite, _) => {}
-        }
-    }
-
-    fn has_planned(&self, kind: JobKind) -> bool {
-        match kind {
-            JobKind::Merge => self.jobs.compactor.has_planned() && (self.may_merge)(),
-            JobKind::Index => self.jobs.indexer.has_planned() && (self.is_leader)(),
-            JobKind::Rewrite => self.jobs.rewrites.has_planned() && (self.may_merge)(),
-        }
-    }
-
-    fn start_next(&self, kind: JobKind, runner: LeasedRunner) -> Option<Running> {
-        let compactor = Arc::clone(&self.jobs.compactor);
-        match kind {
-            JobKind::Merge => start_merge(compactor, runner),
-            JobKind::Index => start_index(self.jobs.indexer.clone(), runner),
-            JobKind::Rewrite => Arc::clone(&self.jobs.rewrites).start_next(compactor, runner),
-        }
+            matches!(outcome, Ok(Outcome::Merged(_)))
+        }))
     }
 }
 
-fn start_merge(compactor: Arc<Compactor>, runner: LeasedRunner) -> Option<Running> {
-    let claim = compactor.next_planned()?;
-    let (tenant, inputs) = (claim.job().tenant.clone(), claim.job().inputs.len());
-    Some(Box::pin(async move {
-        let outcome = compactor.merge(claim, &runner).await;
-        match &outcome {
-            Ok(Outcome::Merged(block)) => tracing::info!(%tenant, inputs, %block, "merged blocks"),
-            Ok(_) => tracing::info!(%tenant, inputs, "discarded a merge whose inputs had left the catalog"),
-            Err(error) => tracing::warn!(%tenant, inputs, error = error as &dyn std::error::Error, "a merge failed"),
+impl Planner for Indexer {
+    async fn plan(&self, is_leader: bool) {
+        if !is_leader {
+            self.on_leadership_lost();
+        } else if let Err(error) = Indexer::plan(self).await {
+            indexing_failed(self, &error);
         }
-        matches!(outcome, Ok(Outcome::Merged(_)))
-    }))
-}
+    }
 
-fn start_index(indexer: Indexer, runner: LeasedRunner) -> Option<Running> {
-    let claim = indexer.next_planned()?;
-    let tenant = claim.tenant.clone();
-    Some(Box::pin(async move {
-        match indexer.index(claim, &runner).await {
-            Ok(trace_index::Outcome::Indexed { blocks, replaced }) => {
-                tracing::info!(%tenant, blocks, replaced, "indexed the traces of blocks");
-                return true;
+    fn has_planned(&self) -> bool {
+        Indexer::has_planned(self)
+    }
+
+    fn start_next(&self, runner: LeasedRunner) -> Option<Running> {
+        let indexer = self.clone();
+        let claim = indexer.next_planned()?;
+        let tenant = claim.tenant.clone();
+        Some(Box::pin(async move {
+            match indexer.index(claim, &runner).await {
+                Ok(trace_index::Outcome::Indexed { blocks, replaced }) => {
+                    tracing::info!(%tenant, blocks, replaced, "indexed the traces of blocks");
+                    return true;
+                }
+                Ok(_) => {}
+                Err(error) => tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&indexer, &error)),
             }
-            Ok(_) => {}
-            Err(error) => tracing::warn_span!("index", %tenant).in_scope(|| indexing_failed(&indexer, &error)),
-        }
-        false
-    }))
+            false
+        }))
+    }
 }
 
 fn indexing_failed(indexer: &Indexer, error: &shard::Error) {

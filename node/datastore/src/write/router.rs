@@ -34,7 +34,7 @@ use crate::membership::ring::RingClient;
 use crate::storage::shards::{Replica, Shards};
 use backend::api_error::{ApiError, Kind};
 use peer::PeerTransport;
-use peer::request::{PeerRequest, PeerResponse};
+use peer::call::{CallError, Store, StoreWhole};
 
 /// Long enough for an election, shorter than the ten seconds after which exporters give up.
 const STORE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -234,42 +234,21 @@ impl Router {
             return Err(WriteError::NotLeader(None));
         };
         let (group, frame) = (key, sub_batch.frame().clone());
-        let request = PeerRequest::StoreLimited { group, frame };
-        let mut response = peers.forward(node, request.encode(), due, REQUEST_TIMEOUT).await;
-        if matches!(response, Err(PeerError::Refused(_))) && self.ring.ring_view().state.feature_level == 0 {
+        let mut response = peers.forward(node, Store { group, frame }, due, REQUEST_TIMEOUT).await;
+        if matches!(response, Err(CallError::Transport(PeerError::Refused(_))))
+            && self.ring.ring_view().state.feature_level == 0
+        {
             // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
             let (group, frame) = (key, sub_batch.frame().clone());
-            let request = PeerRequest::Store { group, frame };
-            response = peers.ask(node, request.encode(), REQUEST_TIMEOUT).await;
+            let stored = peers.ask(node, StoreWhole { group, frame }, REQUEST_TIMEOUT).await;
+            response = stored.map(|()| TraceExcess::default());
         }
-        let Ok(bytes) = response else {
-            return Err(WriteError::NotLeader(None));
-        };
-        match PeerResponse::decode(bytes) {
-            Ok(PeerResponse::Done) => Ok(TraceExcess::default()),
-            Ok(PeerResponse::Stored(left_out)) => Ok(left_out),
-            Ok(PeerResponse::NotLeader { leader, address }) => {
-                if let (Some(leader), Some(address)) = (leader, address) {
-                    peers.address_book().observe(leader, &address);
-                }
-                Err(WriteError::NotLeader(leader))
-            }
-            Ok(PeerResponse::Sealed { .. }) => Err(WriteError::Sealed),
-            Ok(PeerResponse::Refused(refusal)) => Err(WriteError::Refused(refusal)),
-            Ok(
-                PeerResponse::At(_)
-                | PeerResponse::Job(_)
-                | PeerResponse::Trace(_)
-                | PeerResponse::Tail { .. }
-                | PeerResponse::Behind(_)
-                | PeerResponse::Received(_)
-                | PeerResponse::DiskUsage(_)
-                | PeerResponse::Erasure(_)
-                | PeerResponse::AdminStatus(_)
-                | PeerResponse::ScanResult(_),
-            )
-            | Err(_) => Err(WriteError::NotLeader(None)),
-        }
+        response.map_err(|error| match error {
+            CallError::NotLeader(leader) => WriteError::NotLeader(leader),
+            CallError::Sealed => WriteError::Sealed,
+            CallError::Refused(refusal) => WriteError::Refused(refusal),
+            CallError::Transport(_) | CallError::Malformed => WriteError::NotLeader(None),
+        })
     }
 
     /// Stores a forwarded sub-batch. `support` says whether the forwarding node reports dropped spans to its client; an

@@ -285,8 +285,7 @@ impl Fixture {
     pub(crate) async fn merge(&self) -> bool {
         let compactor = self.compactor();
         let Some(claim) = compactor.next() else { return false };
-        let (_running, stop) = tokio::sync::watch::channel(false);
-        compactor.run(claim, stop).await.unwrap();
+        compactor.merge(claim, compactor.merger()).await.unwrap();
         true
     }
 

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use catalog::{Command, DeleteReason, ObjectId};
 use settings::CompactionSettings;
-use tokio::sync::watch;
 
 use super::*;
 use crate::housekeeping::fixture::faults::{Lose, Refuse};
@@ -126,8 +125,10 @@ async fn objects_needed_by_the_newest_root_are_not_deleted() {
     checkpointer.run().await.unwrap();
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_stop_sender, stop) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
+    compactor
+        .merge(compactor.next().unwrap(), compactor.merger())
+        .await
+        .unwrap();
     fixture.advance(2 * HOUR);
     assert_eq!(retention.run(&|_| Duration::MAX).await.unwrap().objects_deleted, 0);
     *fixture.inner.refuse.lock() = Refuse::Puts;

@@ -9,7 +9,6 @@ use catalog::{BlockRecord, CatalogView, Command, ObjectId};
 use model::{BlockId, Clock, TenantId};
 use parking_lot::Mutex;
 use settings::CompactionSettings;
-use tokio::sync::watch;
 
 use super::backoff::{self, Backoff};
 use super::merger::Merger;
@@ -96,8 +95,6 @@ pub enum Outcome {
     Merged(BlockId),
     /// Another merge or retention removed an input first; the result was discarded.
     Lost,
-    /// Cancelled. An orphan object may be left.
-    Stopped,
 }
 
 impl Compactor {
@@ -203,25 +200,9 @@ impl Compactor {
     /// Errors: the inputs back off, and a later plan has them again. The garbage collector deletes any upload. Cancel:
     /// the same, without the backoff.
     pub async fn merge(&self, claim: Claim, runner: &dyn JobRunner) -> Result<Outcome> {
-        let inputs = claim.job.inputs.iter().map(|input| input.id).collect();
-        let output = runner.run(JobSpec::Merge { inputs }).await;
-        self.finish_merge(&claim.job, output).await
-    }
-
-    /// [`Compactor::merge`] on this node and without a lease. It ends early when `stop` becomes true or its sender is
-    /// dropped.
-    pub async fn run(&self, claim: Claim, mut stop: watch::Receiver<bool>) -> Result<Outcome> {
-        let inputs: Vec<_> = claim.job.inputs.iter().map(|input| input.id).collect();
-        let output = tokio::select! {
-            biased;
-            _ = stop.wait_for(|stop| *stop) => return Ok(Outcome::Stopped),
-            output = Box::pin(self.merger.merge(&inputs)) => output,
-        };
-        self.finish_merge(&claim.job, output).await
-    }
-
-    async fn finish_merge(&self, job: &Job, output: Result<JobOutput>) -> Result<Outcome> {
-        let done = match output {
+        let job = &claim.job;
+        let inputs = job.inputs.iter().map(|input| input.id).collect();
+        let done = match runner.run(JobSpec::Merge { inputs }).await {
             Ok(JobOutput::Obsolete) => Ok(Outcome::Lost),
             Ok(JobOutput::Change { command, .. }) => self.replace(job, *command).await,
             Ok(JobOutput::Held(_) | JobOutput::Thinned { .. }) => Err(JobFailure::unexpected()),

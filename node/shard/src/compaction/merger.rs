@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use block::{Block, BlockSummary, MERGE_READS_IN_FLIGHT, MergeOptions, SectionSummary};
 use catalog::{BlockRecord, CatalogView, Command, DeleteReason, ObjectId, ObjectRecord};
+use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use model::{BlockId, TraceId};
 use tokio::sync::watch;
@@ -17,7 +18,7 @@ use crate::catalog_client::CatalogClient;
 use crate::error::{Error, Result};
 use crate::flush::record_of_section;
 use crate::housekeeping::{HousekeepingMetrics, count};
-use crate::jobs::JobOutput;
+use crate::jobs::{JobFailure, JobOutput, JobRunner, JobSpec};
 use crate::scratch::ScratchFile;
 use crate::store::Store;
 
@@ -70,6 +71,18 @@ struct Merged {
     file: ScratchFile,
     checksum: u64,
     summary: BlockSummary,
+}
+
+/// Runs merges, and refuses other jobs.
+impl JobRunner for Merger {
+    fn run(&self, job: JobSpec) -> BoxFuture<'_, Result<JobOutput>> {
+        Box::pin(async move {
+            match job {
+                JobSpec::Merge { inputs } => self.merge(&inputs).await,
+                _ => Err(JobFailure::unexpected()),
+            }
+        })
+    }
 }
 
 impl Merger {

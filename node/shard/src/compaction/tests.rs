@@ -9,7 +9,6 @@ use catalog::{BlockRecord, Command, DeleteReason, ObjectId, ObjectRecord, SplitT
 use model::BlockId;
 use proptest::prelude::*;
 use settings::CompactionSettings;
-use tokio::sync::watch;
 
 use super::*;
 use crate::blocks::Blocks;
@@ -17,17 +16,10 @@ use crate::catalog_client::CatalogClient;
 use crate::housekeeping::fixture::faults::{Lose, Refuse};
 use crate::housekeeping::fixture::{DAY, Fixture, HOUR, START, Span, tenant, trace};
 
-fn never_stop() -> watch::Receiver<bool> {
-    let (sender, stop) = watch::channel(false);
-    // Leak the sender, because dropping it would stop the merge.
-    std::mem::forget(sender);
-    stop
-}
-
 async fn merge_all(compactor: &Compactor) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
     while let Some(claim) = compactor.next() {
-        outcomes.push(compactor.run(claim, never_stop()).await.unwrap());
+        outcomes.push(compactor.merge(claim, compactor.merger()).await.unwrap());
     }
     outcomes
 }
@@ -211,7 +203,7 @@ async fn of_two_compactors_one_wins_and_the_other_leaves_nothing() {
     );
     let claims = (one.next().unwrap(), other.next().unwrap());
     assert_eq!(claims.0.job(), claims.1.job());
-    let outcomes = tokio::join!(one.run(claims.0, never_stop()), other.run(claims.1, never_stop()));
+    let outcomes = tokio::join!(one.merge(claims.0, one.merger()), other.merge(claims.1, other.merger()));
     let lost = [&outcomes.0, &outcomes.1].map(|outcome| matches!(outcome, Ok(Outcome::Lost)));
     assert_eq!(lost.iter().filter(|lost| **lost).count(), 1, "{outcomes:?}");
     assert_eq!(fixture.view().block_count(), 1);
@@ -232,7 +224,7 @@ async fn a_crash_between_upload_and_replace_leaves_an_orphan_that_is_collected()
     let inputs = fixture.objects();
     *fixture.catalog.lose.lock() = Lose::Command;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let failed = compactor.run(compactor.next().unwrap(), never_stop()).await;
+    let failed = compactor.merge(compactor.next().unwrap(), compactor.merger()).await;
     assert_eq!(failed.unwrap_err().kind(), crate::Kind::Unavailable);
     assert_eq!(
         fixture.objects().len(),
@@ -277,7 +269,7 @@ async fn retention_may_delete_an_input_of_a_claimed_merge() {
     let reason = DeleteReason::Retention;
     // Retention deletes an input after the merge was claimed.
     fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
-    assert_eq!(compactor.run(claim, never_stop()).await.unwrap(), Outcome::Lost);
+    assert_eq!(compactor.merge(claim, compactor.merger()).await.unwrap(), Outcome::Lost);
     assert_eq!(fixture.view().block_count(), 1, "a deleted input does not reappear");
     assert_eq!(fixture.objects().len(), 2);
 }
@@ -294,9 +286,9 @@ async fn a_result_is_deleted_only_when_provably_unreferenced() {
     let claims = (one.next().unwrap(), other.next().unwrap());
     // The second compactor has a stale view that lacks the first one's merge.
     let stale = fixture.view();
-    one.run(claims.0, never_stop()).await.unwrap();
+    one.merge(claims.0, one.merger()).await.unwrap();
     *fixture.catalog.stale.lock() = Some(stale);
-    let refused = other.run(claims.1, never_stop()).await.unwrap_err();
+    let refused = other.merge(claims.1, other.merger()).await.unwrap_err();
     assert_eq!(refused.kind(), crate::Kind::Fenced);
     assert_eq!(
         fixture.objects().len(),
@@ -310,7 +302,7 @@ fn scratch_files(compactor: &Compactor) -> usize {
 }
 
 #[tokio::test]
-async fn a_merge_stops_on_signal_or_when_its_future_is_dropped() {
+async fn a_merge_stops_when_its_future_is_dropped() {
     let fixture = Fixture::new();
     two_small_blocks(&fixture).await;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
@@ -319,29 +311,17 @@ async fn a_merge_stops_on_signal_or_when_its_future_is_dropped() {
         fixture.blocks.open(&fixture.view(), record).await.unwrap();
     }
     fixture.inner.hold_reads.send_replace(true);
-    for is_signalled in [true, false] {
-        let (sender, stop) = watch::channel(false);
-        let mut run = Box::pin(compactor.run(compactor.next().unwrap(), stop));
-        while scratch_files(&compactor) == 0 {
-            assert!(futures::poll!(run.as_mut()).is_pending());
-            tokio::task::yield_now().await;
-        }
-        assert!(compactor.next().is_none(), "the running merge holds the claim");
-        if is_signalled {
-            sender.send_replace(true);
-            assert_eq!(run.await.unwrap(), Outcome::Stopped);
-        } else {
-            drop(run);
-        }
-        while scratch_files(&compactor) > 0 {
-            tokio::task::yield_now().await;
-        }
+    let mut run = Box::pin(compactor.merge(compactor.next().unwrap(), compactor.merger()));
+    while scratch_files(&compactor) == 0 {
+        assert!(futures::poll!(run.as_mut()).is_pending());
+        tokio::task::yield_now().await;
+    }
+    assert!(compactor.next().is_none(), "the running merge holds the claim");
+    drop(run);
+    while scratch_files(&compactor) > 0 {
+        tokio::task::yield_now().await;
     }
     assert!(compactor.next().is_some(), "the claim is released");
-    let (sender, stop) = watch::channel(false);
-    drop(sender);
-    let stopped = compactor.run(compactor.next().unwrap(), stop).await.unwrap();
-    assert_eq!(stopped, Outcome::Stopped, "dropping the sender stops the merge");
     assert_eq!((fixture.view().block_count(), fixture.objects().len()), (2, 2));
 }
 
@@ -351,7 +331,12 @@ async fn a_store_that_refuses_uploads_changes_nothing() {
     two_small_blocks(&fixture).await;
     *fixture.inner.refuse.lock() = Refuse::Puts;
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    assert!(compactor.run(compactor.next().unwrap(), never_stop()).await.is_err());
+    assert!(
+        compactor
+            .merge(compactor.next().unwrap(), compactor.merger())
+            .await
+            .is_err()
+    );
     assert_eq!(fixture.metrics.merges_failed.load(Ordering::Relaxed), 1);
     assert_eq!(fixture.view().block_count(), 2);
     assert_eq!(std::fs::read_dir(compactor.scratch_dir()).unwrap().count(), 0);
@@ -378,14 +363,17 @@ async fn a_damaged_block_does_not_keep_its_neighbours_from_being_merged() {
     fixture.close_blocks();
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
     let error = compactor
-        .run(compactor.next().unwrap(), never_stop())
+        .merge(compactor.next().unwrap(), compactor.merger())
         .await
         .unwrap_err();
     assert_eq!(error.kind(), crate::Kind::Corrupt);
     // The damaged block may hold a part of any trace that its neighbours list.
     let listing = fixture.view().blocks_of(&a).nth(1).unwrap().split_traces.clone();
     assert_eq!(listing, SplitTraces::Listed([trace(1)].into()));
-    let outcome = compactor.run(compactor.next().unwrap(), never_stop()).await.unwrap();
+    let outcome = compactor
+        .merge(compactor.next().unwrap(), compactor.merger())
+        .await
+        .unwrap();
     let Outcome::Merged(merged) = outcome else {
         panic!("{outcome:?}")
     };
@@ -481,7 +469,7 @@ async fn a_merge_whose_inputs_were_replaced_meanwhile_uploads_nothing() {
     let claim = compactor.next().unwrap();
     let (ids, reason) = (vec![claim.job().inputs[0].id], DeleteReason::Operator);
     fixture.inner.hold_reads.send_replace(true);
-    let mut run = Box::pin(compactor.run(claim, never_stop()));
+    let mut run = Box::pin(compactor.merge(claim, compactor.merger()));
     assert!(futures::poll!(run.as_mut()).is_pending());
     fixture.catalog.change(Command::Delete { ids, reason }).await.unwrap();
     fixture.inner.hold_reads.send_replace(false);
@@ -608,7 +596,7 @@ async fn run_steps(steps: Vec<Step>) {
                     let compactor = &compactors[n];
                     async move {
                         if let Some(claim) = claim.flatten() {
-                            compactor.run(claim, never_stop()).await.unwrap();
+                            compactor.merge(claim, compactor.merger()).await.unwrap();
                         }
                     }
                 };

@@ -12,7 +12,6 @@ use object_store::memory::InMemory;
 use object_store::path::Path;
 use parking_lot::Mutex;
 use settings::CompactionSettings;
-use tokio::sync::watch;
 
 use super::*;
 use crate::catalog_client::LocalCatalog;
@@ -71,8 +70,10 @@ async fn record_history() -> Vec<Snapshot> {
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_stop_sender, stop) = watch::channel(false);
-    let merged = compactor.run(compactor.next().unwrap(), stop.clone()).await.unwrap();
+    let merged = compactor
+        .merge(compactor.next().unwrap(), compactor.merger())
+        .await
+        .unwrap();
     assert!(matches!(merged, crate::compaction::Outcome::Merged(_)));
     let retention = fixture.retention();
     fixture.advance(2 * HOUR);
@@ -81,7 +82,12 @@ async fn record_history() -> Vec<Snapshot> {
     flush(4).await;
     fixture.advance(2 * HOUR);
     *fixture.catalog.lose.lock() = Lose::Command;
-    assert!(compactor.run(compactor.next().unwrap(), stop).await.is_err());
+    assert!(
+        compactor
+            .merge(compactor.next().unwrap(), compactor.merger())
+            .await
+            .is_err()
+    );
     fixture.advance(2 * HOUR);
     flush(5).await;
     fixture.catalog.observer.lock().take();
@@ -209,8 +215,10 @@ async fn merges_and_indexes_announce_their_uploads() {
     }));
     fixture.indexer().run(&a).await.unwrap();
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_stop_sender, stop) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
+    compactor
+        .merge(compactor.next().unwrap(), compactor.merger())
+        .await
+        .unwrap();
     let uploads = std::mem::take(&mut *uploads.lock());
     assert_eq!(uploads, [("traces".to_owned(), true), ("blocks".to_owned(), true)]);
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use catalog::{Command, DeleteReason};
 use proptest::prelude::*;
 use settings::CompactionSettings;
-use tokio::sync::watch;
 
 use super::*;
 use crate::catalog_checkpoint::tests::dropped;
@@ -87,9 +86,8 @@ async fn run(steps: &[Step], checkpoints_at_end: bool) {
                 fixture.catalog.inner.change(command).await.unwrap();
             }
             Step::Merge => {
-                let (_stop_sender, stop) = watch::channel(false);
                 while let Some(claim) = compactor.next() {
-                    compactor.run(claim, stop.clone()).await.unwrap();
+                    compactor.merge(claim, compactor.merger()).await.unwrap();
                 }
             }
             Step::Checkpoint => {
@@ -209,8 +207,10 @@ async fn merged_blocks_without_a_root_need_an_explicit_option() {
     fixture.flush(&[(&a, &[(2, 1, START)])]).await;
     fixture.advance(2 * HOUR);
     let compactor = fixture.compactor(CompactionSettings::default(), "scratch");
-    let (_stop_sender, stop) = watch::channel(false);
-    compactor.run(compactor.next().unwrap(), stop).await.unwrap();
+    compactor
+        .merge(compactor.next().unwrap(), compactor.merger())
+        .await
+        .unwrap();
     let names = Arc::clone(&fixture.names);
     let refused = rebuild(&fixture.store, 7, RebuildOptions::default(), &|| names.next()).await;
     assert!(refused.unwrap_err().to_string().contains("merged blocks"));

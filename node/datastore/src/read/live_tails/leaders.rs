@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use super::quorum_loss::{QUORUM_WAIT, QuorumOf};
 use super::{CONFIRM_TIMEOUT, LiveTails, LogBound, PAUSE, ended, read_local};
-use peer::request::PeerResponse;
 
 /// A generation that may hold live spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,8 +91,7 @@ impl LiveTails {
 
     /// Whether `member` would send its log up to `bound`. No entry follows the requested index, so none is sent.
     pub(crate) async fn responds(&self, member: NodeId, key: GroupKey, bound: LogBound) -> bool {
-        let response = self.fetch(member, key, LogIndex(u64::MAX), bound).await;
-        matches!(response, Ok(PeerResponse::Tail { .. }))
+        self.fetch(member, key, LogIndex(u64::MAX), bound).await.is_ok()
     }
 
     /// A generation's tail and its head epoch, if this node leads it. Waits for a new leader's replay.
