@@ -91,5 +91,28 @@ section! {
         /// Default: none. Change: rolling restart; the Secret's content is reloaded live.
         #[schemars(length(min = 1, max = 253))]
         redact_key_secret_name: Option<String> = None,
+        /// Prices of language models, for llm:cost; the first whose model matches counts. Default: none. Change: live.
+        #[schemars(length(max = 200), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        prices: Vec<ModelPrice> = Vec::new(),
     }
+}
+
+/// The prices of a million tokens of some models, in any one currency.
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ModelPrice {
+    /// A value of llm:model; * stands for any text. Required. Change: live.
+    #[schemars(length(min = 1, max = 128))]
+    pub model: String,
+    /// The price of a million input tokens. Required. Change: live.
+    #[schemars(range(min = 0, max = 1000000000))]
+    pub input: f64,
+    /// The price of a million output tokens. Required. Change: live.
+    #[schemars(range(min = 0, max = 1000000000))]
+    pub output: f64,
+    /// The price of a million input tokens from the provider's cache. Default: input. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1000000000))]
+    pub cached_input: Option<f64>,
 }

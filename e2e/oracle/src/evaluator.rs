@@ -20,6 +20,7 @@ enum Spanset {
     Children,
     NoChildren,
     OfLargeTraces,
+    BelowRoots,
     EarlyAndDone,
     EarlyAndLate,
     Running,
@@ -29,12 +30,13 @@ enum Spanset {
     LinkingOrWitness,
 }
 
-const SPANSETS: [(Spanset, &str); 11] = [
+const SPANSETS: [(Spanset, &str); 12] = [
     (Spanset::All, "{ }"),
     (Spanset::Filtered, "{ W && span.k = 2 }"),
     (Spanset::Children, "{ W && span.k < 2 } > { }"),
     (Spanset::NoChildren, "{ W && span.k < 2 } !> { W }"),
     (Spanset::OfLargeTraces, "{ W } | count() > 4"),
+    (Spanset::BelowRoots, "{ W && root.k < 2 }"),
     (Spanset::EarlyAndDone, "{ W && span.early = 1 && span.done = 1 }"),
     (Spanset::EarlyAndLate, "{ W && span.early = 1 && span.late = 1 }"),
     (Spanset::Running, "{ W && span:running = true }"),
@@ -186,6 +188,7 @@ impl Oracle {
                     Spanset::Children => parent.is_some_and(|parent| is_there(parent, helping)),
                     Spanset::NoChildren => !parent.is_some_and(|parent| is_there(parent, hindering)),
                     Spanset::OfLargeTraces => spans.len() > 4,
+                    Spanset::BelowRoots => own.spans[0].k < 2 && is_there((trace, 0), helping),
                     Spanset::EarlyAndDone => has(Version::Running) && has(Version::Finished),
                     Spanset::EarlyAndLate => has(Version::Running) && has(Version::Addition),
                     Spanset::Running => is_running(*at),

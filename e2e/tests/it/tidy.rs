@@ -13,7 +13,7 @@ use serde_json::Value;
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Bugs that the simulation switches on; compiled out of everything else.
     ("vivace-seeded-bugs", &[]),
-    ("vivace-model", &[]),
+    ("vivace-model", &["conventions"]),
     ("vivace-settings", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
     // The usage report, which the operator reads too.
@@ -23,7 +23,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("vivace-wal", &["seeded-bugs"]),
     // `block` and `query` are independent of each other; `search` combines them.
     ("vivace-block", &["model", "seeded-bugs"]),
-    ("vivace-query", &["model"]),
+    ("vivace-query", &["conventions", "model"]),
     ("vivace-redaction", &["model", "query", "settings"]),
     // Protocols of other tracing systems: pure, without settings or storage.
     ("vivace-compat", &["model", "query", "wire"]),

@@ -10,6 +10,7 @@
 //! Out of scope: which queries summaries answer (`query::metrics::summary`).
 
 mod counting;
+pub mod model_usage;
 mod stored;
 pub mod totals;
 
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use hashbrown::HashSet;
 use model::cells::{Cell, CellTable};
 
+use self::model_usage::ModelUsage;
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
 use crate::error::{Error, Result};
@@ -135,26 +137,46 @@ impl Default for Summary {
     }
 }
 
-/// The two summaries of a block.
-#[derive(Debug, Clone, Default)]
+/// The two summaries of a block, and its model calls.
+#[derive(Debug, Clone)]
 pub(crate) struct Summaries {
     /// Without names.
     fine: Summary,
     hours: Summary,
+    /// `None` if there are too many cells, or if an earlier release counted or merged some of the spans.
+    usage: Option<ModelUsage>,
+}
+
+/// The summaries of no spans.
+impl Default for Summaries {
+    fn default() -> Self {
+        Self {
+            fine: Summary::default(),
+            hours: Summary::default(),
+            usage: Some(ModelUsage::default()),
+        }
+    }
 }
 
 impl From<Summary> for Summaries {
     fn from(mut fine: Summary) -> Self {
         let hours = fine.by_hour();
         fine.forget_names();
-        Self { fine, hours }
+        Self {
+            fine,
+            hours,
+            usage: None,
+        }
     }
 }
 
 impl Summaries {
     /// Counts these rows.
     pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Self> {
-        counting::count(sources, left_out).map(Self::from)
+        Ok(Self {
+            usage: ModelUsage::count(sources, left_out)?,
+            ..counting::count(sources, left_out)?.into()
+        })
     }
 
     /// The summaries stored in `block`. For a block of a release without summaries, computes them from the rows.
@@ -164,12 +186,12 @@ impl Summaries {
             let read = |grain| async move {
                 let stored = StoredSummary::read(&block.reader, object, end, grain, Detail::Durations);
                 let lost = || Error::corrupt(object, end, "summary");
-                stored.await?.ok_or_else(lost)?.decode(index.tenant())
+                stored.await?.ok_or_else(lost)?.decode_with_usage(index.tenant())
             };
-            let mut fine = read(Grain::FiveMinutes).await?;
+            let (mut fine, usage) = read(Grain::FiveMinutes).await?;
             fine.forget_names();
-            let hours = read(Grain::Hour).await?.by_hour();
-            return Ok(Self { fine, hours });
+            let hours = read(Grain::Hour).await?.0.by_hour();
+            return Ok(Self { fine, hours, usage });
         }
         let mut summaries = Self::default();
         for group in 0..index.fences().len() {
@@ -182,6 +204,7 @@ impl Summaries {
     pub(crate) fn add(&mut self, other: &Self) {
         self.fine.add(&other.fine);
         self.hours.add(&other.hours);
+        self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage.clone()?));
     }
 
     /// The operations that are listed by name.
@@ -199,6 +222,7 @@ impl Summaries {
         });
         self.hours.forget_services(is_erased);
         self.fine.forget_services(is_erased);
+        self.usage.iter_mut().for_each(|usage| usage.forget_services(is_erased));
     }
 }
 

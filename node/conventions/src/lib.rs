@@ -3,6 +3,8 @@
 //! The service graph and comparisons read these lists. The web UI has a copy in `core/conventions.js`, which a test
 //! compares with them. In each list the first attribute that is present counts.
 
+pub mod llm;
+
 use std::net::IpAddr;
 
 /// The other end of a call, by its service name or host.

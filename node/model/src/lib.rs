@@ -1,7 +1,7 @@
 //! The data model shared by all crates: identifiers, values, the OTLP span in its wire form, and the columnar table of
 //! spans.
 //!
-//! Owns no state and does no IO. Everything else in `node/` depends on this crate and this crate depends on none of them.
+//! Owns no state and does no IO. Everything else in `node/` depends on this crate and this crate depends only on `conventions`.
 //!
 //! Invariants:
 //! - Raw OTLP bytes are the lossless form of a row. A `Resource`, an `InstrumentationScope`, events and links are kept as
@@ -19,6 +19,7 @@ pub mod column;
 pub mod ids;
 pub mod key_pattern;
 pub mod limit;
+pub mod llm;
 pub mod log_buckets;
 pub mod otlp;
 pub mod parts;

@@ -21,6 +21,7 @@ use crate::limits;
 
 /// Rows between two checks of the budget: about 10 µs of work.
 pub const BATCH: usize = 4096;
+const UNPRICED_MAX: usize = 10;
 
 /// Limits, usage counters and the cancel flag of one query. Clones share all three.
 #[derive(Clone, Debug)]
@@ -40,6 +41,8 @@ struct Spent {
     /// Traces that were left out and not yet reported. `left_out_count` also counts the reported ones.
     left_out: Mutex<BTreeSet<TraceId>>,
     left_out_count: AtomicU64,
+    /// Models without a price whose cost was needed, and that were not yet reported.
+    unpriced: Mutex<BTreeSet<Arc<str>>>,
     /// Memory pools shared with other queries: per tenant and per node.
     shared: Vec<Arc<SharedMemory>>,
 }
@@ -228,6 +231,19 @@ impl Budget {
     pub fn take_left_out(&self) -> BTreeSet<TraceId> {
         let mut left_out = self.spent.left_out.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *left_out)
+    }
+
+    /// Records a model that has no price. The first few by name are kept.
+    pub fn note_unpriced(&self, model: &Arc<str>) {
+        let mut models = self.spent.unpriced.lock().unwrap_or_else(PoisonError::into_inner);
+        if models.insert(Arc::clone(model)) && models.len() > UNPRICED_MAX {
+            models.pop_last();
+        }
+    }
+
+    /// The models of [`Budget::note_unpriced`] since the last call.
+    pub fn take_unpriced(&self) -> BTreeSet<Arc<str>> {
+        std::mem::take(&mut *self.spent.unpriced.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn too_many_joins(&self) -> Error {

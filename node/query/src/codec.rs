@@ -377,6 +377,10 @@ impl Codec for Name {
                 write_text(which.scoped().or(which.bare()).unwrap_or_default(), out);
             }
             Self::Any(scope) => (2_u8, *scope).write(out),
+            Self::Root(scope, key) => {
+                (3_u8, *scope).write(out);
+                key.write(out);
+            }
         }
     }
     fn read(from: &mut &[u8]) -> Read<Self> {
@@ -389,6 +393,7 @@ impl Codec for Name {
                 Ok(Self::Intrinsic(which.ok_or(Malformed)?, spelling))
             }
             2 => Ok(Self::Any(Codec::read(from)?)),
+            3 => Ok(Self::Root(Codec::read(from)?, Codec::read(from)?)),
             _ => Err(Malformed),
         }
     }

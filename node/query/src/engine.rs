@@ -9,6 +9,7 @@ mod any_value;
 pub(crate) mod bound;
 pub(crate) mod context;
 pub(crate) mod filter;
+pub(crate) mod llm;
 pub(crate) mod physical;
 pub(crate) mod pipeline;
 mod prefetch;

@@ -1,7 +1,7 @@
 //! Fields: the attributes and intrinsics that a query can name.
 //!
 //! A [`Field`] is an attribute in a [`Scope`] (or unscoped: then the first scope that has it wins) or an [`Intrinsic`],
-//! read from the span itself or, with `parent.`, from its parent span. Reading fields from chunks is in `engine`.
+//! read from the span itself, with `parent.` from its parent, or with `root.` from its trace's root. Reading fields from chunks is in `engine`.
 //!
 //! Invariant: parsing normalises an intrinsic to one spelling ([`Field::intrinsic`]), that of Tempo's responses.
 //! Series, groups and attributes are labelled with it, also by other nodes, which receive the query as text.
@@ -130,6 +130,21 @@ intrinsics! {
     Running None, Some("span:running"), Bool;
     /// Time from the end of any linked span to the start of this one; 0 if they overlap.
     LinkWait None, Some("link:wait"), Duration;
+    /// The model of a call to a language model. This and the next five are nil in all other spans.
+    LlmModel None, Some("llm:model"), String;
+    LlmProvider None, Some("llm:provider"), String;
+    LlmInputTokens None, Some("llm:inputTokens"), Int;
+    LlmOutputTokens None, Some("llm:outputTokens"), Int;
+    /// The input tokens that the provider read from its cache.
+    LlmCachedTokens None, Some("llm:cachedTokens"), Int;
+    /// The tokens at the query's [`crate::prices`]; nil if the model has none.
+    LlmCost None, Some("llm:cost"), Float;
+    /// The tool that the span executes.
+    LlmTool None, Some("llm:tool"), String;
+    /// The conversation of the span, or of its nearest ancestor that names one.
+    LlmConversation None, Some("llm:conversation"), Unknown;
+    /// The user, inherited likewise.
+    LlmUser None, Some("llm:user"), Unknown;
 }
 
 impl Intrinsic {
@@ -143,13 +158,44 @@ impl Intrinsic {
         Intrinsic::ALL.iter().copied().find(|i| i.scoped() == Some(word))
     }
 
+    /// The span attributes that an `llm:` intrinsic takes its value from, by precedence; none for the others.
+    pub fn attribute_keys(self) -> &'static [&'static str] {
+        use conventions::llm;
+        match self {
+            Intrinsic::LlmModel => &llm::MODEL,
+            Intrinsic::LlmProvider => &llm::PROVIDER,
+            Intrinsic::LlmInputTokens => &llm::INPUT_TOKENS,
+            Intrinsic::LlmOutputTokens => &llm::OUTPUT_TOKENS,
+            Intrinsic::LlmCachedTokens => &llm::CACHED_TOKENS,
+            Intrinsic::LlmTool => &llm::TOOL,
+            Intrinsic::LlmConversation => &llm::CONVERSATION,
+            Intrinsic::LlmUser => &llm::USER,
+            _ => &[],
+        }
+    }
+
+    /// Whether the intrinsic's scope is `llm:`.
+    pub fn is_llm(self) -> bool {
+        self >= Intrinsic::LlmModel
+    }
+
+    /// Whether a span without a value takes that of its parent.
+    pub(crate) fn is_inherited(self) -> bool {
+        matches!(self, Intrinsic::LlmConversation | Intrinsic::LlmUser)
+    }
+
+    /// Whether the value is that of the span's [`model::llm::Step`].
+    pub(crate) fn reads_step(self) -> bool {
+        self.is_llm() && !self.is_inherited()
+    }
+
     /// Whether the intrinsic can be absent, so that comparing it with nil is meaningful.
     pub(crate) fn may_be_nil(self) -> bool {
         use Intrinsic::*;
         matches!(
             self,
             ParentId | Parent | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId | LinkWait
-        )
+        ) || self.is_llm()
     }
 
     /// Whether a span's value depends on other spans of its trace.
@@ -165,7 +211,7 @@ impl Intrinsic {
                 | RootName
                 | RootService
                 | TraceDuration
-        )
+        ) || self.is_inherited()
     }
 
     /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.
@@ -187,6 +233,8 @@ pub enum Name {
     Attribute(Option<Scope>, Arc<str>),
     /// `span.*`: every attribute of a scope. Without one, those of all scopes, and names and status messages.
     Any(Option<Scope>),
+    /// `root.x`: an attribute of the trace's root span, whose scope is as in [`Name::Attribute`].
+    Root(Option<Scope>, Arc<str>),
 }
 
 /// How an intrinsic is printed.
@@ -232,13 +280,32 @@ impl Field {
     pub fn ty(&self) -> Type {
         match &self.name {
             Name::Intrinsic(which, _) => which.ty(),
-            Name::Attribute(..) | Name::Any(_) => Type::Unknown,
+            Name::Attribute(..) | Name::Any(_) | Name::Root(..) => Type::Unknown,
         }
     }
 
     /// Whether a span's value depends on other spans of its trace.
     pub fn needs_whole_trace(&self) -> bool {
-        self.of_parent || matches!(self.name, Name::Intrinsic(which, _) if which.needs_whole_trace())
+        self.is_of_other_span() || matches!(self.name, Name::Intrinsic(which, _) if which.needs_whole_trace())
+    }
+
+    /// Whether the field begins with `parent.` or `root.`.
+    pub fn is_of_other_span(&self) -> bool {
+        self.of_parent || matches!(self.name, Name::Root(..))
+    }
+
+    /// See [`Intrinsic::reads_step`].
+    pub(crate) fn reads_step(&self) -> bool {
+        matches!(self.name, Name::Intrinsic(which, _) if which.reads_step())
+    }
+
+    /// Whether nodes of feature level 2 know the field.
+    pub fn is_of_level_two(&self) -> bool {
+        match self.name {
+            Name::Intrinsic(which, _) => !which.is_llm(),
+            Name::Root(..) => false,
+            Name::Attribute(..) | Name::Any(_) => true,
+        }
     }
 
     /// The field's key in results: an attribute name without its scope, or an intrinsic spelled as by
@@ -246,7 +313,7 @@ impl Field {
     pub fn key(&self) -> &str {
         match &self.name {
             Name::Intrinsic(which, _) => which.bare().or(which.scoped()).unwrap_or_default(),
-            Name::Attribute(_, key) => key,
+            Name::Attribute(_, key) | Name::Root(_, key) => key,
             Name::Any(_) => "*",
         }
     }
@@ -255,13 +322,16 @@ impl Field {
     pub(crate) fn is_added_by_parts(&self) -> bool {
         use Intrinsic::{EventName, EventTimeSinceStart, LinkSpanId, LinkTraceId, Status, StatusMessage};
         match &self.name {
-            Name::Attribute(scope, _) | Name::Any(scope) => {
+            Name::Attribute(scope, _) | Name::Any(scope) | Name::Root(scope, _) => {
                 !matches!(scope, Some(Scope::Resource | Scope::Instrumentation))
             }
-            Name::Intrinsic(which, _) => matches!(
-                which,
-                Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId
-            ),
+            Name::Intrinsic(which, _) => {
+                which.is_llm()
+                    || matches!(
+                        which,
+                        Status | StatusMessage | EventName | EventTimeSinceStart | LinkTraceId | LinkSpanId
+                    )
+            }
         }
     }
 }

@@ -308,7 +308,12 @@ impl<'a> Lexer<'a> {
                 self.at += 1;
                 self.read_parent(start)
             }
-            Some(':') if INTRINSIC_SCOPES.contains(&word) => {
+            Some('.') if word == "root" => {
+                self.at += 1;
+                self.read_root(start)
+            }
+            // Not after `parent.`, where `llm:model` has always been the key of an attribute.
+            Some(':') if INTRINSIC_SCOPES.contains(&word) || word == "llm" => {
                 Ok(Tok::Field(Field::intrinsic(self.read_scoped_intrinsic(start)?)))
             }
             Some('.' | ':') => {
@@ -341,6 +346,24 @@ impl<'a> Lexer<'a> {
             Name::Attribute(None, self.read_name(start)?.into())
         };
         Ok(Tok::Field(Field { of_parent: true, name }))
+    }
+
+    /// After `root.`: an attribute, as after `parent.`.
+    fn read_root(&mut self, start: usize) -> Result<Tok<'a>> {
+        let is_llm = self.rest().starts_with("llm:");
+        match self.read_parent(start)? {
+            Tok::Field(Field {
+                name: Name::Attribute(scope, key),
+                ..
+            }) if !is_llm && (&*key != "*" || self.text[..self.at].ends_with('"')) => Ok(Tok::Field(Field {
+                of_parent: false,
+                name: Name::Root(scope, key),
+            })),
+            _ => self.error(
+                start,
+                "root. takes one attribute, such as root.user.id; the root's name is trace:rootName",
+            ),
+        }
     }
 
     /// After the scope of a scoped intrinsic, at the colon; `start` is where the scope begins.

@@ -59,6 +59,7 @@ mod pattern;
 mod pick;
 mod plan;
 mod predicate;
+pub mod prices;
 mod print;
 mod rowset;
 mod selector;

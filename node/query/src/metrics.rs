@@ -31,6 +31,7 @@ use model::weight::ONE;
 
 use crate::ast::{Body, Expr, FirstStage, Function, MetricsExpr, Query, SecondStage};
 use crate::engine::bound::Bindings;
+use crate::engine::llm::may_have_steps;
 use crate::engine::row_expr::Program;
 use crate::error::{Error, Result};
 use crate::field::Field;
@@ -233,6 +234,7 @@ pub struct MetricsPlan {
     pub(crate) counts_running: bool,
     reads_parts: bool,
     is_in_former_syntax: bool,
+    is_of_level_two: bool,
     /// See [`MetricsPlan::within`].
     view: Option<std::sync::Arc<crate::view::View>>,
 }
@@ -251,6 +253,11 @@ pub(crate) struct Leg {
 }
 
 impl Leg {
+    /// Whether only steps have the measured field.
+    pub(crate) fn measures_steps(&self) -> bool {
+        self.first.function.measured_field().is_some_and(Field::reads_step)
+    }
+
     /// Whether a span's contribution can change when more of its trace is known.
     pub(crate) fn needs_whole_trace(&self) -> bool {
         self.spans.needs_whole_trace()
@@ -300,11 +307,12 @@ impl MetricsPlan {
             sliding_nanos: 0,
             text: query.to_string(),
             links: query.follows_links().then(Links::default),
-            bindings: Bindings::default(),
+            bindings: Bindings::new(query)?,
             collection: None,
             counts_running: query.is_hinted("running"),
             reads_parts: query.fields().iter().any(Field::is_added_by_parts),
             is_in_former_syntax: query.is_in_former_syntax(),
+            is_of_level_two: query.is_of_level_two(),
             view: None,
         })
     }
@@ -350,6 +358,11 @@ impl MetricsPlan {
     /// Whether nodes of version 0.1 read the plan's text as this version does.
     pub fn is_in_former_syntax(&self) -> bool {
         self.is_in_former_syntax
+    }
+
+    /// See [`Query::is_of_level_two`].
+    pub fn is_of_level_two(&self) -> bool {
+        self.is_of_level_two
     }
 
     /// The query as text, from which [`crate::parse()`] gives the same query.
@@ -506,6 +519,7 @@ impl MetricsPlan {
         // be joined is reported by a chunk inside.
         chunk.time_range().overlaps(&self.intervals.window())
             && !(collection.is_some_and(|collection| collection.lists_links) && !has_split && lacks_links())
+            && (has_split || !self.legs.iter().all(Leg::measures_steps) || may_have_steps(chunk))
             && self.legs.iter().any(|leg| {
                 leg.spans.may_match(chunk) || (has_split && leg.needs_whole_trace() && leg.spans.part_may_match(chunk))
             })

@@ -2,6 +2,7 @@
 
 use crate::ast::{Body, Query, SpansetExpr, Stage};
 use crate::budget::{BATCH, Budget};
+use crate::engine::bound::Bindings;
 use crate::engine::context::Context;
 use crate::engine::filter::filter;
 use crate::engine::tree::{NONE, Tree};
@@ -38,6 +39,7 @@ pub struct SpanPick {
     above: Levels,
     below: Levels,
     text: String,
+    bindings: Bindings,
 }
 
 impl PartialEq for SpanPick {
@@ -62,6 +64,7 @@ impl SpanPick {
             above,
             below,
             text: query.to_string(),
+            bindings: Bindings::new(query)?,
         })
     }
 }
@@ -74,7 +77,7 @@ fn not_a_filter() -> Error {
 ///
 /// Errors: as [`crate::search_chunk`].
 pub fn pick_spans(pick: &SpanPick, chunk: &dyn Chunk, budget: &Budget) -> Result<Vec<u32>> {
-    let ctx = Context::new(chunk, budget);
+    let ctx = Context::new(chunk, budget).with(&pick.bindings);
     if ctx.rows == 0 {
         return Ok(Vec::new());
     }

@@ -13,6 +13,7 @@ use model::{Scope, TraceId};
 use crate::ast::{Expr, LogicOp};
 use crate::check::references_span;
 use crate::engine::filter::may_satisfy;
+use crate::engine::llm::{may_have_steps, source_columns};
 use crate::engine::row_expr::{self, Program};
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, Type};
@@ -101,6 +102,7 @@ impl Predicate {
             Predicate::Nothing => false,
             Predicate::And(parts) => parts.iter().all(|part| part.may_match(chunk)),
             Predicate::Or(parts) => parts.iter().any(|part| part.may_match(chunk)),
+            Predicate::Match(field, _) | Predicate::Exists(field) if field.reads_step() => may_have_steps(chunk),
             Predicate::Match(field, matcher) => may_match_field(field, matcher, chunk),
             Predicate::Linked(_, Some(spans)) => chunk.may_hold_any(spans.traces()),
             _ => true,
@@ -131,7 +133,8 @@ impl Predicate {
                 Predicate::And(parts) => parts.iter().map(|part| list(part, conditions)).sum(),
                 Predicate::Or(parts) => parts.iter().map(|part| list(part, conditions)).max().unwrap_or(0),
                 _ => {
-                    let is_single = fields.len() == 1 && !matches!(predicate, Predicate::PerSpan(_));
+                    let is_single =
+                        fields.len() == 1 && !fields[0].reads_step() && !matches!(predicate, Predicate::PerSpan(_));
                     conditions.push(if is_single { predicate.relaxed() } else { Predicate::All });
                     if is_single { 1 } else { 2 }
                 }
@@ -141,12 +144,14 @@ impl Predicate {
         (list(self, &mut conditions) > 1).then_some(Predicate::Or(conditions))
     }
 
-    /// [`Predicate::relaxed`] for a scan that does not follow links.
+    /// [`Predicate::relaxed`] for a scan that does not follow links, and has no prices.
     pub(crate) fn relaxed_without_links(&self) -> Predicate {
         let mut fields = Vec::new();
         self.fields(&mut fields);
         match self {
-            _ if !fields.iter().any(is_wait) => self.relaxed(),
+            _ if !fields.iter().any(is_wait) && !fields.contains(&Field::intrinsic(Intrinsic::LlmCost)) => {
+                self.relaxed()
+            }
             Predicate::And(parts) => and(parts.iter().map(Predicate::relaxed_without_links).collect()),
             _ => Predicate::All,
         }
@@ -229,7 +234,9 @@ fn probed_columns(field: &Field) -> Option<Vec<ColumnRef>> {
         return None;
     }
     Some(match &field.name {
-        Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        // A trace that is whole in the chunk has its root and ancestors there; other traces get relaxed filters.
+        Name::Attribute(scope, key) | Name::Root(scope, key) => attribute_columns(*scope, key),
+        Name::Intrinsic(which, _) if which.is_inherited() => source_columns(*which),
         Name::Any(_) => return None,
         Name::Intrinsic(which, _) => match which {
             Intrinsic::Name => vec![ColumnRef::Name],

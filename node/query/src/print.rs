@@ -125,6 +125,11 @@ fn write_key(f: &mut Formatter<'_>, key: &str, quote_always: bool) -> fmt::Resul
     f.write_char('"')
 }
 
+fn begins_with_scope(key: &str) -> bool {
+    key.split_once(['.', ':'])
+        .is_some_and(|(word, _)| scope_from_word(word).is_some() || word == "trace")
+}
+
 impl Display for Field {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match &self.name {
@@ -143,9 +148,7 @@ impl Display for Field {
                 // Names that would parse differently without quotes: `.5`, `parent."span.x"`, `parent."span:name"`.
                 let misread = match (self.of_parent, scope) {
                     (false, None) => key.starts_with(|c: char| c.is_ascii_digit()),
-                    (true, None) => key
-                        .split_once(['.', ':'])
-                        .is_some_and(|(word, _)| scope_from_word(word).is_some() || word == "trace"),
+                    (true, None) => begins_with_scope(key),
                     _ => false,
                 };
                 f.write_str(if self.of_parent { "parent." } else { "" })?;
@@ -155,6 +158,12 @@ impl Display for Field {
                     None => {}
                 }
                 write_key(f, key, misread || (&**key == "*" && !self.of_parent))
+            }
+            Name::Root(scope, key) => {
+                f.write_str("root.")?;
+                scope.map_or(Ok(()), |scope| write!(f, "{}.", scope_word(scope)))?;
+                let misread = scope.is_none() && (begins_with_scope(key) || key.starts_with("llm:"));
+                write_key(f, key, misread || &**key == "*")
             }
             Name::Any(scope) => write!(f, "{}.*", scope.map_or("", scope_word)),
         }

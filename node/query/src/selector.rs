@@ -41,12 +41,22 @@ impl TraceSelector {
         if query.follows_links() {
             return Err(crate::engine::bound::links_unresolved());
         }
+        if query.reads_cost() && query.price_hints().is_empty() {
+            return Err(Error::invalid(
+                "llm:cost has no prices here: compare llm:inputTokens or llm:outputTokens instead",
+            ));
+        }
         SearchPlan::new(&query, request).map(TraceSelector)
     }
 
     /// False if a trace matches exactly when one of its spans does, each evaluated on its own.
     pub fn needs_whole_trace(&self) -> bool {
         self.0.plan.needs_whole_trace()
+    }
+
+    /// See [`crate::ast::Query::is_of_level_two`].
+    pub fn is_of_level_two(&self) -> bool {
+        self.0.is_of_level_two()
     }
 
     /// Whether the query is one filter on the name of the service alone.

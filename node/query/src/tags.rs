@@ -33,7 +33,7 @@ use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::{SpanKind, Static, Status};
 
 /// Intrinsics that are suggested as tag names, in the order clients list them.
-pub const INTRINSIC_TAGS: [&str; 28] = [
+pub const INTRINSIC_TAGS: [&str; 37] = [
     "duration",
     "event:name",
     "event:timeSinceStart",
@@ -43,6 +43,15 @@ pub const INTRINSIC_TAGS: [&str; 28] = [
     "link:spanID",
     "link:traceID",
     "link:wait",
+    "llm:cachedTokens",
+    "llm:conversation",
+    "llm:cost",
+    "llm:inputTokens",
+    "llm:model",
+    "llm:outputTokens",
+    "llm:provider",
+    "llm:tool",
+    "llm:user",
     "name",
     "rootName",
     "rootServiceName",
@@ -540,8 +549,18 @@ pub fn collect_tag_values(
     }
     let columns = match &field.name {
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Root(scope, key) => {
+            let columns = attribute_columns(*scope, key);
+            return columns
+                .iter()
+                .try_for_each(|column| collect_roots(wanted, &ctx, column, into));
+        }
         Name::Any(_) => return Ok(()),
         Name::Intrinsic(which, _) => match which {
+            Intrinsic::LlmModel | Intrinsic::LlmProvider | Intrinsic::LlmTool => {
+                return collect_columns(&ctx, &ctx.step_column(*which)?, wanted.rows(&ctx)?.as_ref(), into);
+            }
+            Intrinsic::LlmConversation | Intrinsic::LlmUser => crate::engine::llm::source_columns(*which),
             Intrinsic::Status | Intrinsic::Kind => {
                 add_keywords(*which, into);
                 return Ok(());

@@ -15,6 +15,7 @@ use crate::engine::context::{Context, TraceRun};
 use crate::engine::physical::{LogicalType, Physical, dict_value, value_at};
 use crate::engine::pipeline::Run;
 use crate::error::{Error, Result};
+use crate::field::{Field, Intrinsic};
 use crate::source::{Chunk, ColumnRef, Resources, TraceRows};
 use crate::value::Static;
 
@@ -83,6 +84,11 @@ impl<'c> TraceReader<'c> {
         self.ctx.traces()
     }
 
+    /// The model calls and tool executions.
+    pub fn steps(&self) -> Result<Arc<model::llm::Steps>> {
+        self.ctx.steps().cloned()
+    }
+
     /// Whether a span is a root. An orphan, whose parent id is set, is not.
     pub fn is_root(&self, row: u32) -> Result<bool> {
         Ok(self.ctx.roots()?.contains(row))
@@ -123,7 +129,9 @@ impl<'c> TraceReader<'c> {
         if !search.plan.may_match(self.ctx.chunk) {
             return Ok(matches);
         }
-        let run = Run::new(&self.ctx, &search.plan);
+        let ctx = Context::new(self.ctx.chunk, self.ctx.budget).with(&search.bindings);
+        let reads_cost = search.plan.fields().contains(&Field::intrinsic(Intrinsic::LlmCost));
+        let run = Run::new(if reads_cost { &ctx } else { &self.ctx }, &search.plan);
         run.evaluate_filters(None, None)?;
         if let Some(rows) = run.only_rows()? {
             rows.iter().for_each(|row| matches[row as usize] = true);

@@ -142,6 +142,11 @@ impl View {
         self.grants.iter().any(|(_, hidden)| !hidden.is_empty())
     }
 
+    /// Whether any grant hides the attribute with this key.
+    pub(crate) fn hides(&self, key: &str) -> bool {
+        (self.showing(key).count_ones() as usize) < self.grants.len()
+    }
+
     /// The grants that show the attribute with this key.
     pub fn showing(&self, key: &str) -> Grants {
         self.not_hiding(|pattern| key != SERVICE_KEY && pattern.matches(key.as_bytes()))

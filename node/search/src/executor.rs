@@ -250,6 +250,7 @@ pub(crate) async fn run<W: ScanOperator>(
         left_out
             .map(|trace| format!("trace {trace} needs more than query_join_steps_max: {join_steps_max} join steps")),
     );
+    stats.note_unpriced(&context.budget);
     stats.missing.sort();
     stats.missing.dedup();
     match state.failure.take() {

@@ -109,7 +109,20 @@ impl RemotePlan {
 
     /// Whether nodes of feature level 2 know the plan.
     pub fn is_of_level_two(&self) -> bool {
-        !matches!(self, Self::Requests(..))
+        let knows = |lookup: &TagLookup| {
+            query::parse(&lookup.filter)
+                .ok()
+                .is_none_or(|query| query.is_of_level_two())
+        };
+        match self {
+            Self::Search(plan) | Self::Lookup(plan, _) | Self::Pods(_, Some(plan)) => plan.is_of_level_two(),
+            Self::Metrics(plan) | Self::LiveMetrics(plan) => plan.is_of_level_two(),
+            Self::TagNames(lookup, _) => knows(lookup),
+            Self::TagValues(lookup, field) => knows(lookup) && field.is_of_level_two(),
+            Self::Select(selection) => selection.selectors.iter().all(TraceSelector::is_of_level_two),
+            Self::Spans(..) | Self::Pods(_, None) => true,
+            Self::Requests(..) => false,
+        }
     }
 
     /// The traces that the plan is about; `None` if it may read any.

@@ -108,6 +108,18 @@ impl ScanStats {
         })
     }
 
+    /// Reports the models whose cost the query has needed since the last call, and that have no price.
+    pub fn note_unpriced(&mut self, budget: &Budget) {
+        let notes = budget
+            .take_unpriced()
+            .into_iter()
+            .map(|model| query::prices::unpriced_note(&model));
+        self.add(ScanStats {
+            missing: notes.collect(),
+            ..ScanStats::default()
+        });
+    }
+
     /// Adds the cost of one job, and leaves [`ScanStats::missing`] unsorted.
     pub(crate) fn count(&mut self, other: ScanStats) {
         self.inspected.add(other.inspected);

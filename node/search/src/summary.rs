@@ -12,6 +12,7 @@
 
 mod day_sum;
 mod erased_services;
+mod model_usage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -110,7 +111,10 @@ pub async fn answer(
             let sum = summing.run().await?;
             let is_incomplete = (sum.lacks_names && !plan.is_long_range())
                 || (sum.lacks_details && (!plan.is_long_range() || plan.may_estimate()));
-            if (may_scan && sum.scan_is_better) || is_incomplete {
+            // A scan for model calls skips the blocks without any, so it is affordable over long ranges too.
+            let lacks_usage =
+                pipeline.usage.is_some() && sum.scan_is_better && thinned_until(snapshots, &plan).is_none();
+            if (may_scan && sum.scan_is_better) || is_incomplete || lacks_usage {
                 context
                     .budget
                     .release(context.budget.held().saturating_sub(held_before) as usize);
@@ -212,6 +216,7 @@ impl Summing<'_> {
             Ok(partial.legs.remove(0))
         });
         total.partial = series.await?;
+        total.stats.note_unpriced(&self.context.budget);
         Ok(total)
     }
 
@@ -342,6 +347,13 @@ impl Summing<'_> {
             for (record, stored) in records.into_iter().zip(fetched) {
                 budget.check()?;
                 let decoded = stored.and_then(|stored| {
+                    if let Some((stored, measure)) = stored.as_ref().zip(pipeline.usage.as_ref()) {
+                        let (_, mut usage) = stored.decode_with_usage(&record.tenant)?;
+                        usage
+                            .iter_mut()
+                            .for_each(|usage| usage.forget_services(&|name| erased.contains(name)));
+                        return Ok(usage.map(|usage| model_usage::as_summary(usage, measure)));
+                    }
                     let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= coarsest));
                     Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)
                 });

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
+use crate::prices::{self, ModelPrice};
 use crate::problem::{Problem, Problems};
 use crate::quantity::{ByteSize, Period};
 use crate::redaction::{self, RedactRule};
@@ -83,6 +84,9 @@ limits! {
         /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
         /// A tenant's list applies together with the default one.
         erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
+        /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input`. The
+        /// first whose `model` matches counts, and a tenant's list comes before the default one.
+        prices: Vec<ModelPrice> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.
         queries_concurrent_max: u32 = 20,
         /// Queries of this tenant that wait on one node before 429.
@@ -249,7 +253,7 @@ impl Limits {
         }
     }
 
-    /// These defaults with a tenant's overrides. Each replaces its default, but for the lists of rules
+    /// These defaults with a tenant's overrides. Each replaces its default, but for prices and the lists of rules
     /// ([`inherit_keep`], [`inherit_erase`], [`redaction::inherit`]).
     #[must_use]
     pub fn of_tenant(&self, patch: &LimitsPatch) -> Self {
@@ -259,6 +263,9 @@ impl Limits {
         }
         if let Some(own) = &patch.erase {
             limits.erase = inherit_erase(&self.erase, own);
+        }
+        if patch.prices.is_some() {
+            limits.prices.extend_from_slice(&self.prices);
         }
         if let Some(own) = &patch.redact {
             limits.redact = redaction::inherit(&self.redact, own);
@@ -315,6 +322,7 @@ impl Limits {
                 problems.add(field, format!("has more than {RULES_MAX} queries: join some with ||"));
             }
         }
+        prices::check(&self.prices, problems);
         problems.at_least("search_range_max", self.search_range_max, Period::minutes(1));
         problems.at_least("metrics_range_max", self.metrics_range_max, Period::minutes(1));
     }

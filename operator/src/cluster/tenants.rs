@@ -139,6 +139,12 @@ pub(crate) fn resolve(
     defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
     defaults.redact = privacy::in_settings(&spec.limits.redact);
     problems.extend(privacy::cluster_problems(spec));
+    defaults.prices = Vec::from_iter(spec.limits.prices.iter().map(|price| settings::prices::ModelPrice {
+        model: price.model.clone(),
+        input: price.input,
+        output: price.output,
+        cached_input: price.cached_input,
+    }));
     defaults.erase = spec.retention.erase.clone().unwrap_or_default();
 
     let mut oldest_first: Vec<&Candidate> = candidates

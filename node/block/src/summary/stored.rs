@@ -6,12 +6,14 @@
 //! part 1   hours: the same
 //! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans;
 //!          + extension:u8, the number of five-minute groups; per group: flags, weight, name
+//!          + extension:u8 = 2, the model calls (`model_usage`); absent if they are unknown
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
 //! second one.
 //!
-//! The fields after `+` are the extension. Version 0.1 stops before them, and adds up the groups that look equal without it.
+//! The fields after `+` are extensions, and a reader stops before the first that it does not know. Version 0.1 knows none, and adds
+//! up the groups that look equal without them.
 //! In its own summaries both grains share the groups, and hours may be omitted.
 
 use std::ops::Range;
@@ -23,6 +25,7 @@ use model::proto::{write_sized, write_varint};
 use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
+use super::model_usage::ModelUsage;
 use super::{CELLS_MAX, Details, Grain, Group, Service, Summaries, Summary};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
@@ -38,6 +41,7 @@ const COUNTS: usize = 2;
 const FIRST_READ_BYTES: u64 = 16 << 10;
 /// The version of the extension. A reader skips any other.
 const EXTENSION: u8 = 1;
+const USAGE_EXTENSION: u8 = 2;
 /// The flags of a group in the extension.
 const HAS_DETAILS: u8 = 1;
 const IS_ROOT: u8 = 2;
@@ -103,6 +107,10 @@ impl Summaries {
             durations
         });
         write_extension(&mut counts, fine_groups, &groups);
+        if let Some(usage) = &self.usage {
+            counts.push(USAGE_EXTENSION);
+            usage.write(&mut counts);
+        }
         let (mut out, mut tail) = (Vec::new(), Vec::new());
         for plain in [fine, coarse, Some(counts)] {
             let stored = plain.as_ref().map(|plain| zstd::bulk::compress(plain, ZSTD_LEVEL));
@@ -209,8 +217,11 @@ fn encode_cells(summary: &Summary, first_group: u32) -> (Vec<u8>, Vec<u8>) {
     (counts, durations)
 }
 
+/// A summary, and its model calls if it has counted them.
+type WithUsage = (Summary, Option<ModelUsage>);
+
 /// Decodes the tenant and the summary from decompressed parts.
-fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], Summary)> {
+fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], WithUsage)> {
     let from = &mut ByteReader::new(counts);
     let (tenant, mut groups, grains) = (from.bytes()?, read_groups(from)?, [from.bytes()?, from.bytes()?]);
     let (is_extended, mut first_group) = (from.u8() == Some(EXTENSION), 0);
@@ -221,6 +232,10 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
             (groups, first_group) = (of_hours, fine_groups);
         }
     }
+    let usage = match from.u8() {
+        Some(USAGE_EXTENSION) if is_extended => Some(ModelUsage::read(from)?),
+        _ => None,
+    };
     let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
     let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
     let mut durations = durations.map(ByteReader::new);
@@ -254,15 +269,13 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
             }
         }
     }
-    Some((
-        tenant,
-        Summary {
-            groups,
-            grain,
-            cells,
-            totals,
-        },
-    ))
+    let summary = Summary {
+        groups,
+        grain,
+        cells,
+        totals,
+    };
+    Some((tenant, (summary, usage)))
 }
 
 fn corrupt(object: &Arc<str>, offset: u64) -> Error {
@@ -362,6 +375,11 @@ impl StoredSummary {
     ///
     /// Errors: [`Error::WrongTenant`], [`Error::Corrupt`].
     pub fn decode(&self, tenant: &TenantId) -> Result<Summary> {
+        Ok(self.decode_with_usage(tenant)?.0)
+    }
+
+    /// [`StoredSummary::decode`], and the model calls if the summary has counted them.
+    pub fn decode_with_usage(&self, tenant: &TenantId) -> Result<WithUsage> {
         let inflate = |(stored, plain): &(Bytes, usize)| {
             let mut out = Vec::new();
             decompress_into(stored, *plain, &mut out).map(|()| out)
@@ -386,10 +404,14 @@ pub(crate) fn fuzz(data: &[u8]) {
     let _ = read_tail(&"fuzz".into(), data, data.len() as u64);
     let mut from = ByteReader::new(data);
     let counts = from.bytes().unwrap_or_default();
-    if let Some((_, mut summary)) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
+    if let Some((_, (mut summary, usage))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
         summary.add(&summary.clone());
-        summary
-            .encode(&TenantId::single())
-            .expect("encoding to memory does not fail");
+        let usage = usage.and_then(|usage| usage.clone().plus(usage));
+        Summaries {
+            usage,
+            ..summary.into()
+        }
+        .encode(&TenantId::single())
+        .expect("encoding to memory does not fail");
     }
 }

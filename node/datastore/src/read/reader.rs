@@ -255,6 +255,7 @@ impl Reader {
         }
         let page = page.finish();
         stats.add(page.stats);
+        stats.note_unpriced(&context.budget);
         stats.memory_bytes = context.budget.held_most();
         Ok(SearchAnswer {
             traces: page.traces,

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use model::TraceId;
 use query::answer::Place;
 use query::ast::Body;
+use query::prices::{Price, with_prices};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use settings::query::QuerySettings;
@@ -417,10 +418,15 @@ fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Checks a query's length, and has it also find the values that redaction has hashed.
+/// Checks a query's length, has it also find the values that redaction has hashed, and gives it the tenant's prices.
 pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
     check_length(query, rules)?;
-    context::redactors::with_hashes(rules.redactors, query)
+    let query = context::redactors::with_hashes(rules.redactors, query)?;
+    let prices = rules.limits.prices.iter();
+    Ok(with_prices(
+        query,
+        prices.map(|price| (&*price.model, Price(price.per_million()))),
+    ))
 }
 
 pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParams, ApiError> {

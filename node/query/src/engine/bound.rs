@@ -1,4 +1,4 @@
-//! Values that come from the plan and not from the chunk: the time so far of running spans, and followed links.
+//! Values that come from the plan and not from the chunk: the time so far of running spans, followed links, and prices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +8,10 @@ use model::column::{Column, ColumnCow, OwnedValues, Rows, Values};
 use super::context::{Context, Ints};
 use super::physical::Physical;
 use super::search::span_id;
+use crate::ast::Query;
 use crate::error::{Error, Result};
 use crate::links::{SpanRef, SpanSet};
+use crate::prices::Prices;
 use crate::rowset::RowSet;
 use crate::source::ColumnRef;
 
@@ -19,6 +21,17 @@ pub(crate) struct Bindings {
     pub(crate) now_unix_nanos: u64,
     /// `None` until links are resolved.
     pub(crate) waits: Option<Arc<BTreeMap<SpanRef, Vec<i64>>>>,
+    pub(crate) prices: Prices,
+}
+
+impl Bindings {
+    /// Errors: a malformed price.
+    pub(crate) fn new(query: &Query) -> Result<Self> {
+        Ok(Self {
+            prices: Prices::new(query)?,
+            ..Self::default()
+        })
+    }
 }
 
 pub(crate) fn links_unresolved() -> Error {

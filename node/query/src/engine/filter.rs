@@ -81,6 +81,12 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
                 }
                 present
             }
+            Reader::Cost(mut costs) => {
+                costs.expects_unpriced = true;
+                per_row(ctx, &ctx.step_rows(within)?, |row| {
+                    Ok(costs.read(ctx, row)? != Static::Nil)
+                })?
+            }
             reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.value != Static::Nil))?,
         },
         Predicate::PerSpan(program) => {
@@ -116,6 +122,8 @@ pub(crate) fn may_satisfy(chunk: &dyn Chunk, column: &ColumnRef, matcher: &Match
 fn cost(predicate: &Predicate) -> u8 {
     match predicate {
         Predicate::All | Predicate::Nothing => 0,
+        // Last, so that no model is reported as lacking a price whose calls another condition rules out.
+        Predicate::Match(field, _) if *field == Field::intrinsic(Intrinsic::LlmCost) => 7,
         Predicate::Match(field, _) if field.needs_whole_trace() => 5,
         Predicate::Match(field, matcher) => match (&field.name, matcher) {
             (Name::Any(_), _) => 4,
@@ -171,7 +179,7 @@ fn match_distinct_values(
             Some(found) => found,
             None => return Ok(None),
         },
-        Name::Attribute(..) | Name::Intrinsic(..) | Name::Any(_) => return Ok(None),
+        Name::Attribute(..) | Name::Intrinsic(..) | Name::Any(_) | Name::Root(..) => return Ok(None),
     };
     if column == ColumnRef::Duration && !ctx.running_rows()?.is_empty() {
         return Ok(None);
@@ -248,7 +256,11 @@ fn match_stored_values(
         }
         Reader::Computed(
             Intrinsic::TraceId | Intrinsic::TraceDuration | Intrinsic::RootName | Intrinsic::RootService,
-        ) => per_trace(ctx, field, matcher, within),
+        )
+        | Reader::OfRoot(_) => per_trace(ctx, field, matcher, within),
+        reader @ Reader::Cost(_) => per_row(ctx, &ctx.step_rows(within)?, |row| {
+            Ok(reader.read(ctx, row)?.satisfies(matcher))
+        }),
         reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.satisfies(matcher))),
     }
 }

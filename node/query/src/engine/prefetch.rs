@@ -5,6 +5,7 @@
 //! depend on the surviving rows are announced once those are known.
 
 use super::context::service_column;
+use super::llm::source_columns;
 use super::read::intrinsic_column;
 use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, attribute_columns};
@@ -34,7 +35,10 @@ impl Expected {
         for field in fields {
             self.structure |= field.of_parent;
             match &field.name {
-                Name::Attribute(scope, key) => self.columns.extend(attribute_columns(*scope, key)),
+                Name::Attribute(scope, key) | Name::Root(scope, key) => {
+                    self.columns.extend(attribute_columns(*scope, key))
+                }
+                Name::Intrinsic(which, _) if which.is_inherited() => self.columns.extend(source_columns(*which)),
                 Name::Any(_) | Name::Intrinsic(Intrinsic::LinkWait, _) => {}
                 Name::Intrinsic(which, _) => self
                     .columns

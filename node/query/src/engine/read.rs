@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::context::{Context, TraceRun, service_column, text_or_empty};
+use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
 use super::tree::{NONE, Tree};
@@ -15,11 +16,19 @@ use crate::value::Static;
 /// Where the values of one field come from.
 pub(crate) enum Reader<'c> {
     /// The value comes from the first group that has one, else it is `missing`.
-    Columns { groups: Vec<Group<'c>>, missing: Static },
+    Columns {
+        groups: Vec<Group<'c>>,
+        missing: Static,
+    },
     /// Computed from other columns.
     Computed(Intrinsic),
     /// From the parent's row.
     OfParent(Box<Reader<'c>>),
+    /// From the row of the trace's root.
+    OfRoot(Box<Reader<'c>>),
+    /// From the span's own row, or else from its nearest ancestor's that has a value.
+    Inherited(Box<Reader<'c>>, Ancestors),
+    Cost(Costs),
 }
 
 /// The physical columns of one attribute scope or intrinsic.
@@ -62,7 +71,31 @@ pub(crate) fn intrinsic_repeats(which: Intrinsic) -> bool {
     )
 }
 
+/// The groups of those attribute columns that the chunk has.
+fn attribute_groups<'c>(
+    attributes: Vec<ColumnRef>,
+    load: impl Fn(&ColumnRef) -> Result<Physical<'c>>,
+) -> Result<Vec<Group<'c>>> {
+    let mut groups = Vec::new();
+    for column in attributes {
+        let columns = load(&column)?;
+        if !columns.is_empty() {
+            groups.push(Group {
+                columns,
+                logical_type: LogicalType::Plain,
+                each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(scope)),
+            });
+        }
+    }
+    Ok(groups)
+}
+
 impl<'c> Reader<'c> {
+    fn optional(groups: Vec<Group<'c>>) -> Reader<'c> {
+        let missing = Static::Nil;
+        Reader::Columns { groups, missing }
+    }
+
     /// A reader of all rows, or only of `rows` if given.
     pub(crate) fn new(ctx: &Context<'c>, field: &Field, rows: Option<&[u32]>) -> Result<Reader<'c>> {
         if field.of_parent {
@@ -77,23 +110,30 @@ impl<'c> Reader<'c> {
             Some(rows) => ctx.columns_at(column, rows),
         };
         Ok(match &field.name {
-            Name::Attribute(scope, key) => {
-                let mut groups = Vec::new();
-                for column in attribute_columns(*scope, key) {
-                    let columns = load(&column)?;
-                    if !columns.is_empty() {
-                        groups.push(Group {
-                            columns,
-                            logical_type: LogicalType::Plain,
-                            each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(scope)),
-                        });
-                    }
+            Name::Attribute(scope, key) => Reader::optional(attribute_groups(attribute_columns(*scope, key), load)?),
+            Name::Root(scope, key) => {
+                let groups = attribute_groups(attribute_columns(*scope, key), |column| ctx.columns(column))?;
+                if groups.is_empty() {
+                    return Ok(Reader::optional(groups));
                 }
-                Reader::Columns {
-                    groups,
-                    missing: Static::Nil,
-                }
+                ctx.chunk.expect(&Expected::computed(Intrinsic::TraceDuration))?;
+                Reader::OfRoot(Reader::optional(groups).into())
             }
+            Name::Intrinsic(which, _) if which.is_inherited() => {
+                let groups = attribute_groups(source_columns(*which), |column| ctx.columns(column))?;
+                if groups.is_empty() {
+                    return Ok(Reader::optional(groups));
+                }
+                ctx.chunk.expect(&Expected::computed(*which))?;
+                let ancestors = Ancestors::new(ctx.rows, &groups);
+                Reader::Inherited(Reader::optional(groups).into(), ancestors)
+            }
+            Name::Intrinsic(Intrinsic::LlmCost, _) => Reader::Cost(Costs::default()),
+            Name::Intrinsic(which, _) if which.reads_step() => Reader::optional(vec![Group {
+                columns: ctx.step_column(*which)?,
+                logical_type: LogicalType::Plain,
+                each: false,
+            }]),
             Name::Intrinsic(which, _) => match intrinsic_column(*which) {
                 Some((column, logical_type, missing)) => {
                     let group = Group {
@@ -115,6 +155,10 @@ impl<'c> Reader<'c> {
         })
     }
 
+    fn read_at(&self, ctx: &Context<'c>, row: Option<u32>) -> Result<Cell> {
+        row.map_or(Ok(Cell::new(Static::Nil)), |row| self.read(ctx, row))
+    }
+
     pub(crate) fn read(&self, ctx: &Context<'c>, row: u32) -> Result<Cell> {
         match self {
             Reader::Columns { groups, missing } => {
@@ -130,6 +174,9 @@ impl<'c> Reader<'c> {
                 Ok(Cell::new(missing.clone()))
             }
             Reader::Computed(which) => computed(ctx, *which, row).map(Cell::new),
+            Reader::Cost(costs) => costs.read(ctx, row).map(Cell::new),
+            Reader::OfRoot(own) => own.read_at(ctx, ctx.summary(ctx.traces()?.ordinals[row as usize])?.root),
+            Reader::Inherited(own, ancestors) => own.read_at(ctx, ancestors.nearest(ctx, row)?),
             Reader::OfParent(own) => {
                 let (tree, run, position) = locate(ctx, row)?;
                 match tree.parent[position as usize] {

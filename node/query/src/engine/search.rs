@@ -471,9 +471,9 @@ fn count_services(
     services
 }
 
-/// The key of a field in results: an attribute without its scope, but a parent's field with its full name.
+/// The key of a field in results: an attribute without its scope, but a parent's or root's field with its full name.
 fn shown_key(field: &Field) -> String {
-    if field.of_parent {
+    if field.is_of_other_span() {
         field.to_string()
     } else {
         field.key().to_owned()

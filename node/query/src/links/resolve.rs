@@ -62,6 +62,7 @@ struct Target {
 }
 
 struct Resolver<F> {
+    prices: Vec<crate::ast::Hint>,
     scan: F,
     bounds: Bounds,
     near: TimeRange,
@@ -86,6 +87,7 @@ where
     let measures_only_linking = is_metrics && query.pipelines().into_iter().all(returns_linking_spans);
     let linking = if measures_only_linking { window } else { near };
     let mut resolver = Resolver {
+        prices: query.price_hints(),
         scan,
         bounds,
         near,
@@ -145,6 +147,7 @@ where
     S: Future<Output = Result<MetricsPartial, E>>,
 {
     let mut resolver = Resolver {
+        prices: Vec::new(),
         scan,
         bounds: Bounds::default(),
         near: window,
@@ -253,7 +256,7 @@ where
         });
         let query = Query {
             body: Body::Metrics(expr.unwrap_or(MetricsExpr::Scalar(0.0))),
-            hints: Vec::new(),
+            hints: self.prices.clone(),
         };
         let named = sides.first().and_then(|side| one_trace(side)).map(|trace| vec![trace]);
         let looked_up = collection.looked_up.or(named);

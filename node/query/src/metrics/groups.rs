@@ -161,7 +161,7 @@ pub(super) fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> R
     }
     let mut codes = vec![NIL; ctx.rows];
     let traces = match reader {
-        Reader::Computed(Intrinsic::RootName | Intrinsic::RootService) => Some(ctx.traces()?),
+        Reader::Computed(Intrinsic::RootName | Intrinsic::RootService) | Reader::OfRoot(_) => Some(ctx.traces()?),
         _ => None,
     };
     let mut by_trace = vec![UNSEEN; traces.map_or(0, |traces| traces.ids.len())];

@@ -152,6 +152,9 @@ fn measure_chunk(
             }
         };
         rows.intersect_with(&in_time);
+        if leg.measures_steps() && !rows.is_empty() {
+            rows = ctx.step_rows(&rows)?;
+        }
         if let Some(collection) = plan.collection.as_ref().filter(|_| !rows.is_empty()) {
             partial.collected = collection.collect(&ctx, &rows)?;
         } else if !rows.is_empty() {

@@ -21,9 +21,11 @@ use crate::ast::Function;
 use crate::budget::Budget;
 use crate::engine::context::Context;
 use crate::engine::filter::filter;
+use crate::engine::llm::token_position;
 use crate::error::Result;
-use crate::field::{Field, Intrinsic};
+use crate::field::{Field, Intrinsic, Name};
 use crate::predicate::{Predicate, and};
+use crate::prices::Prices;
 use crate::rowset::RowSet;
 use crate::source::Chunk;
 use crate::view::View;
@@ -70,9 +72,14 @@ impl MetricsPlan {
         if self.sampling.is_some() || self.links.is_some() || self.counts_running || self.collection.is_some() {
             return None;
         }
-        let of = |leg| match &self.view {
-            Some(view) => SummaryPipeline::of(leg, self.extrapolates)?.within(view),
-            None => SummaryPipeline::of(leg, self.extrapolates),
+        let of = |leg| {
+            let pipeline = SummaryPipeline::of(leg, self.extrapolates).or_else(|| {
+                SummaryPipeline::for_model_calls(leg, &self.bindings.prices).filter(|_| !self.extrapolates)
+            })?;
+            match &self.view {
+                Some(view) => pipeline.within(view),
+                None => Some(pipeline),
+            }
         };
         self.legs.iter().map(of).collect()
     }
@@ -159,6 +166,17 @@ pub struct SummaryPipeline {
     pub needs_totals: bool,
     /// Whether spans count by their sampling weight.
     pub needs_weights: bool,
+    /// Set if the pipeline adds up model calls, whose groups have a model in place of a name.
+    pub usage: Option<UsageMeasure>,
+}
+
+/// The quantity that a pipeline adds up over model calls.
+#[derive(Clone, Debug)]
+pub enum UsageMeasure {
+    Calls,
+    /// The count at this position of [`model::llm::Tokens`].
+    Tokens(usize),
+    Cost(Prices),
 }
 
 impl SummaryPipeline {
@@ -199,10 +217,50 @@ impl SummaryPipeline {
             needs_roots: filter.needs_roots(),
             needs_totals,
             needs_weights,
+            usage: None,
         })
     }
 
+    fn for_model_calls(leg: &Leg, prices: &Prices) -> Option<Self> {
+        let filter = leg.spans.only_filter().filter(|filter| !filter.needs_roots())?;
+        let usage = match &leg.first.function {
+            Function::Rate | Function::CountOverTime if needs_model(filter) => UsageMeasure::Calls,
+            Function::SumOverTime(field) | Function::AvgOverTime(field) => match field.name {
+                Name::Intrinsic(Intrinsic::LlmCost, _) => UsageMeasure::Cost(prices.clone()),
+                Name::Intrinsic(which, _) => UsageMeasure::Tokens(token_position(which)?),
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let (by, service) = (
+            leg.first.by.clone(),
+            Field::attribute(Some(Scope::Resource), "service.name"),
+        );
+        let mut fields = by.clone();
+        filter.fields(&mut fields);
+        let others = [Intrinsic::LlmModel, Intrinsic::Status].map(Field::intrinsic);
+        fields
+            .iter()
+            .all(|field| *field == service || others.contains(field))
+            .then(|| Self {
+                cache_key: format!("{usage:?} {by:?} {}", leg.spans_text),
+                filter: filter.clone(),
+                by,
+                needs_durations: false,
+                needs_services: fields.contains(&service),
+                needs_unscoped_services: false,
+                needs_names: false,
+                needs_roots: false,
+                needs_totals: !matches!(usage, UsageMeasure::Calls),
+                needs_weights: false,
+                usage: Some(usage),
+            })
+    }
+
     fn within(self, view: &View) -> Option<Self> {
+        if self.usage.is_some() && model::llm::keys().any(|key| view.hides(key)) {
+            return None;
+        }
         Some(Self {
             filter: and(vec![self.filter, view.services()?]),
             cache_key: format!("{} {}", self.cache_key, view.cache_key()),
@@ -226,6 +284,15 @@ impl SummaryPipeline {
     }
 }
 
+/// Whether only model calls can match.
+fn needs_model(filter: &Predicate) -> bool {
+    match filter {
+        Predicate::Match(field, _) | Predicate::Exists(field) => *field == Field::intrinsic(Intrinsic::LlmModel),
+        Predicate::And(parts) => parts.iter().any(needs_model),
+        _ => false,
+    }
+}
+
 /// A summary knows roots, which are not quite the spans without a parent id.
 fn reads_parent_ids(filter: &Predicate) -> bool {
     match filter {
@@ -237,6 +304,20 @@ fn reads_parent_ids(filter: &Predicate) -> bool {
 }
 
 impl Bucket {
+    /// The bucket of `count` values with these sums.
+    pub fn with_sums(count: u64, sum_ints: u64, sum_floats: f64) -> Bucket {
+        let measured = Measured {
+            sum_ints: i128::from(sum_ints) * i128::from(ONE),
+            sum_floats,
+            ..Measured::new()
+        };
+        Bucket {
+            count: count.saturating_mul(ONE),
+            measured: Some(Box::new(measured)),
+            exemplar: None,
+        }
+    }
+
     /// The bucket of spans with this sum of durations, given also by the exponent of their [`Log2Bucket`].
     pub fn of_totals(spans: u64, sum_nanos: u128, by_exponent: impl Iterator<Item = (Option<i32>, u64)>) -> Bucket {
         let powers = by_exponent.map(|(exponent, count)| {

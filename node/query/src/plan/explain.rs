@@ -91,6 +91,8 @@ fn access_paths(field: &Field, matcher: Option<&Matcher>) -> String {
     let columns: Vec<ColumnRef> = match &field.name {
         _ if field.of_parent => return "per span".to_owned(),
         Name::Attribute(scope, key) => attribute_columns(*scope, key),
+        Name::Root(..) => return "per trace".to_owned(),
+        Name::Intrinsic(which, _) if which.reads_step() => return "index, per step".to_owned(),
         Name::Any(_) if is_one_text => return "every key: index, bloom, dictionary".to_owned(),
         Name::Any(_) => return "every key: index, dictionary".to_owned(),
         Name::Intrinsic(which, _) => match (intrinsic_column(*which), which) {

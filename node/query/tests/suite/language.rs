@@ -16,18 +16,23 @@ pub(crate) fn any_field() -> impl Strategy<Value = Field> {
         1 => Just("a b".to_owned()),
         1 => Just("5x".to_owned()),
         1 => Just("span.x".to_owned()),
+        1 => Just("llm:model".to_owned()),
         1 => Just("a\"b\\c".to_owned()),
         1 => Just("-/*+%:".to_owned()),
         1 => Just("ü".to_owned()),
     ];
     let scope = prop_oneof![Just(None), proptest::sample::select(PRECEDENCE.to_vec()).prop_map(Some)];
-    let attribute = (scope, key, any::<bool>()).prop_map(|(scope, key, of_parent)| Field {
-        of_parent,
-        name: Name::Attribute(scope, key.into()),
+    let attribute = (scope, key, 0..3).prop_map(|(scope, key, owner)| Field {
+        of_parent: owner == 1,
+        name: if owner == 2 {
+            Name::Root(scope, key.into())
+        } else {
+            Name::Attribute(scope, key.into())
+        },
     });
     let intrinsic =
         (proptest::sample::select(Intrinsic::ALL.to_vec()), any::<bool>()).prop_map(|(which, of_parent)| {
-            if of_parent && which.scoped().is_some() {
+            if of_parent && which.scoped().is_some() && !which.is_llm() {
                 return Field {
                     of_parent,
                     name: Name::Intrinsic(which, Spelling::Scoped),
@@ -43,7 +48,8 @@ pub(crate) fn any_field() -> impl Strategy<Value = Field> {
 fn every_intrinsic_has_tempos_name() {
     let names = "duration name status statusMessage kind span:childCount span:id span:parentID parent nestedSetLeft \
         nestedSetRight nestedSetParent rootName rootServiceName traceDuration trace:id event:name event:timeSinceStart \
-        link:traceID link:spanID instrumentation:name instrumentation:version span:running link:wait";
+        link:traceID link:spanID instrumentation:name instrumentation:version span:running link:wait llm:model \
+        llm:provider llm:inputTokens llm:outputTokens llm:cachedTokens llm:cost llm:tool llm:conversation llm:user";
     let names: Vec<&str> = names.split_whitespace().collect();
     assert_eq!(names.len(), Intrinsic::ALL.len());
     for (which, name) in Intrinsic::ALL.iter().zip(names) {
@@ -51,6 +57,23 @@ fn every_intrinsic_has_tempos_name() {
             let field = query::parse_field(spelling).unwrap();
             assert_eq!((field.to_string().as_str(), field.key()), (name, name), "{spelling}");
         }
+    }
+}
+
+#[test]
+fn root_takes_only_attributes_and_former_spellings_keep_their_meaning() {
+    for text in ["root.*", "root.span:name", "root.llm:model", "root.", "llm:tokens"] {
+        assert!(query::parse(&format!("{{ {text} = 1 }}")).is_err(), "{text}");
+    }
+    for (text, key) in [
+        (".root.x", "root.x"),
+        ("parent.root.x", "root.x"),
+        ("parent.llm:model", "llm:model"),
+    ] {
+        assert_eq!(
+            query::parse_field(text).unwrap().name,
+            Name::Attribute(None, key.into())
+        );
     }
 }
 

@@ -3,6 +3,8 @@
 
 #[path = "naive_links.rs"]
 mod links;
+#[path = "naive_llm.rs"]
+mod llm;
 #[path = "naive_mentioned.rs"]
 mod mentioned;
 #[path = "naive_values.rs"]
@@ -494,6 +496,9 @@ impl Trace {
                 (vec![], false)
             }
             Name::Any(_) => (vec![], false),
+            Name::Root(scope, key) => self
+                .root()
+                .map_or((vec![], false), |root| self.field(&Field::attribute(*scope, key), root)),
             Name::Intrinsic(which, _) => self.intrinsic(*which, at),
         }
     }
@@ -544,6 +549,12 @@ impl Trace {
             Intrinsic::LinkWait => return (self.waits(span), true),
             Intrinsic::InstrumentationName => text(&span.library.0),
             Intrinsic::InstrumentationVersion => text(&span.library.1),
+            Intrinsic::LlmConversation | Intrinsic::LlmUser => {
+                let line = std::iter::successors(Some(at), |at| self.parents[*at]);
+                let mut values = line.map(|at| llm::own(which, &self.spans[at]));
+                values.find(|values| !values.is_empty()).unwrap_or_default()
+            }
+            _ => Vec::from_iter(llm::of_step(which, span)),
         };
         let each = matches!(
             which,
@@ -588,7 +599,7 @@ impl Trace {
             let mut attributes: Vec<(String, Static)> = Vec::new();
             for field in &shown {
                 let value = list(self.field(field, at).0);
-                let key = if field.of_parent {
+                let key = if field.is_of_other_span() {
                     field.to_string()
                 } else {
                     field.key().to_owned()

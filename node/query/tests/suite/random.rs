@@ -34,6 +34,29 @@ fn any_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
         .prop_map(|map| map.into_iter().map(|(k, v)| (k.to_owned(), v)).collect())
 }
 
+/// A third of the spans are steps of agents, or nearly.
+fn any_span_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
+    let keys = "gen_ai.request.model llm.model_name gen_ai.system gen_ai.usage.input_tokens llm.token_count.prompt \
+        ai.usage.outputTokens ai.usage.cachedInputTokens tool.name gen_ai.conversation.id session.id user.id";
+    let key = proptest::sample::select(Vec::from_iter(keys.split_whitespace()));
+    let kind = proptest::sample::select(vec![None, Some("chat"), Some("chat"), Some("invoke_agent")]);
+    let step = proptest::option::weighted(0.33, (kind, proptest::collection::btree_map(key, any_value(), 2..7)));
+    let all = (any_attributes(), step).prop_map(|(mut all, step)| {
+        let (kind, mut values) = step.unwrap_or_default();
+        // A list is no name or count. Storage keeps lists whole, but the chunks of these tests may spread them over rows.
+        values.retain(|_, value| !matches!(value, Value::Array(_)));
+        let kind = kind.map(|kind| ("gen_ai.operation.name", Value::String(kind.to_owned())));
+        all.extend(
+            values
+                .into_iter()
+                .chain(kind)
+                .map(|(key, value)| (key.to_owned(), value)),
+        );
+        all
+    });
+    all.prop_shuffle()
+}
+
 fn any_span() -> impl Strategy<Value = Span> {
     let ids = (1..5u8, 0..9u8);
     let time = (0..6u64, -1..5i64);
@@ -60,7 +83,7 @@ fn any_span() -> impl Strategy<Value = Span> {
         proptest::collection::vec(event, 0..3),
         proptest::collection::vec(link, 0..2),
     );
-    (ids, time, core, any_attributes(), owners, lists).prop_map(
+    (ids, time, core, any_span_attributes(), owners, lists).prop_map(
         |((trace, parent), (start, duration), (name, kind, status, message), attributes, owners, (events, links))| {
             let (resource, library, library_attributes) = owners;
             let service = |name: &str| ("service.name".to_owned(), Value::String(name.to_owned()));
@@ -144,6 +167,9 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
         "instrumentation.x",
         "parent.x",
         "parent.span.yy",
+        "root.x",
+        "root.span.yy",
+        "llm:conversation",
         ".z",
     ]);
     let literal = proptest::sample::select(vec![
@@ -223,6 +249,14 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
         "(.x = 1) = (.yy = 1)",
         "resource.service.name = \"a\" || resource.service.name = \"b\"",
         "1 < .x",
+        "llm:model != nil",
+        "llm:model =~ \"a|unknown\"",
+        "llm:provider != \"a\"",
+        "llm:tool = nil",
+        "llm:inputTokens > 0",
+        "llm:outputTokens >= llm:cachedTokens",
+        "llm:user != nil",
+        "root.resource.x = nil",
         "kind = 2",
         "status > 0 || status = 2",
     ]);
@@ -284,6 +318,7 @@ pub(crate) fn any_query() -> impl Strategy<Value = String> {
         "by(status)",
         "by(duration + 1ns)",
         "by(parent.x)",
+        "by(root.x)",
         "by(event.x)",
     ]);
     let stage = prop_oneof![
@@ -324,6 +359,7 @@ pub(crate) fn any_metrics() -> impl Strategy<Value = String> {
         "quantile_over_time(duration, 0.5, 0.9)",
         "quantile_over_time(.x, 0, 1)",
         "max_over_time(parent.x)",
+        "sum_over_time(llm:inputTokens)",
         "min_over_time(traceDuration)",
     ]);
     let by = proptest::sample::select(vec![
@@ -336,6 +372,8 @@ pub(crate) fn any_metrics() -> impl Strategy<Value = String> {
         "by(rootName)",
         "by(event.x)",
         "by(parent.name)",
+        "by(root.yy, llm:model)",
+        "by(llm:user)",
         "by(.yy, name, span.z)",
     ]);
     // Mostly all spans, so that chunks have something to merge.

@@ -262,7 +262,13 @@ impl<W: ScanOperator> Shared<W> {
             found,
             stats,
             unknown_blocks,
-        }) = response.filter(|response| response.stats.missing.is_empty())
+        }) = response.filter(|response| {
+            response
+                .stats
+                .missing
+                .iter()
+                .all(|reason| query::prices::is_unpriced_note(reason))
+        })
         else {
             self.requeue(taken);
             return false;

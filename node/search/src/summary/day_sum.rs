@@ -11,16 +11,19 @@ use hashbrown::HashMap;
 use model::cells::{Cell, CellTable, interval_of};
 use model::otlp::{SpanParts, write_span};
 use model::proto::write_bytes;
+use model::table::write_attribute;
 use model::weight::ONE;
 use model::{BlockId, SpanTable, TenantId, ValueRef};
 use parking_lot::Mutex;
 use query::budget::Budget;
+use query::field::Intrinsic;
 use query::metrics::partial::{Bucket, GroupKey, LegPartial};
-use query::metrics::summary::SummaryPipeline;
+use query::metrics::summary::{SummaryPipeline, UsageMeasure};
 use query::metrics::{Intervals, MetricsPartial};
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
+use super::model_usage::{cost_bucket, tokens_bucket};
 use crate::chunk::{TableChunk, corrupt};
 
 /// The most spans, in fixed point, that the weights of one sum may add up to: four trillion. Sums of sums then fit 64 bits.
@@ -82,6 +85,8 @@ pub(super) struct DaySum {
     pub(super) unnamed: BTreeSet<BlockId>,
     /// Blocks with spans that are not counted, because their summaries lack a property that the pipeline needs.
     pub(super) lacking: BTreeSet<BlockId>,
+    /// The models without a price that the pipeline's filter accepts, each with the bins in which it was called.
+    unpriced: BTreeSet<(Arc<[u8]>, u32)>,
     /// Numbers the series, once for each sampling weight. A series' number is the `group` of its cells.
     series: BTreeMap<(u64, GroupKey), u32>,
     cells: CellTable<Bytes>,
@@ -106,6 +111,7 @@ impl DaySum {
             overflowing: self.overflowing.clone(),
             unnamed: self.unnamed.clone(),
             lacking: self.lacking.clone(),
+            unpriced: self.unpriced.clone(),
             series: self.series.clone(),
             cells: CellTable::default(),
             groups: Arc::clone(&self.groups),
@@ -143,7 +149,8 @@ impl DaySum {
                 let new = groups.iter().flatten().filter(|group| !series_of.contains_key(*group));
                 let new = Vec::from_iter(BTreeSet::from_iter(new));
                 if !new.is_empty() {
-                    let keys = pipeline.series_of(&TableChunk::new(&table_of(&new)?), budget)?;
+                    let keys =
+                        pipeline.series_of(&TableChunk::new(&table_of(&new, pipeline.usage.as_ref())?), budget)?;
                     for (group, key) in new.into_iter().zip(keys) {
                         let weight = group.details.and_then(|details| details.weight).unwrap_or(ONE);
                         series_of.insert(group.clone(), key.map(|key| number(&mut sum.series, (weight, key))));
@@ -154,6 +161,15 @@ impl DaySum {
             }
             let numbers = &sum.series_of_groups;
             let unit = summary.grain.map_or(1, Grain::intervals);
+            if matches!(pipeline.usage, Some(UsageMeasure::Cost(_))) {
+                let cells = summary
+                    .cells
+                    .iter()
+                    .filter(|cell| numbers[cell.group as usize].is_some());
+                let model = |cell: Cell<'_>| summary.groups[cell.group as usize].name.clone();
+                sum.unpriced
+                    .extend(cells.filter_map(|cell| model(cell).zip(binning.bin(cell.interval))));
+            }
             let table = if pipeline.needs_totals {
                 &summary.totals
             } else {
@@ -178,7 +194,10 @@ impl DaySum {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.cells.heap_bytes() + 32 * self.blocks.len() + 192 * self.series.len() + 128 * self.groups.len()
+        self.cells.heap_bytes()
+            + 32 * (self.blocks.len() + self.unpriced.len())
+            + 192 * self.series.len()
+            + 128 * self.groups.len()
     }
 }
 
@@ -211,7 +230,11 @@ fn projected(group: &Group, pipeline: &SummaryPipeline) -> Group {
             has_own_service: false,
             weight: details.weight.filter(|_| pipeline.needs_weights),
         }),
-        name: group.name.as_ref().filter(|_| pipeline.needs_names).cloned(),
+        name: group
+            .name
+            .as_ref()
+            .filter(|_| pipeline.needs_names || pipeline.usage.is_some())
+            .cloned(),
         ..Group::new(group.service.clone(), group.kind, group.status)
     }
 }
@@ -221,8 +244,9 @@ fn number(series: &mut BTreeMap<(u64, GroupKey), u32>, key: (u64, GroupKey)) -> 
     *series.entry(key).or_insert(next)
 }
 
-/// Builds a table with one synthetic span per group, on which the query's filter and grouping can run.
-pub(super) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
+/// Builds a table with one synthetic span per group, on which the query's filter and grouping can run. With `usage`, the
+/// spans are calls to the models that the groups are named by.
+pub(super) fn table_of(groups: &[&Group], usage: Option<&UsageMeasure>) -> query::Result<SpanTable> {
     let mut table = SpanTable::new();
     let scope = table.intern_scope(None, b"");
     for (id, group) in (1_u64..).zip(groups) {
@@ -246,7 +270,15 @@ pub(super) fn table_of(groups: &[&Group]) -> query::Result<SpanTable> {
             status: group.status.saturating_add(1),
             ..SpanParts::default()
         };
-        write_span(&mut span, &parts, |_| {});
+        write_span(&mut span, &parts, |out| {
+            if usage.is_some() {
+                write_attribute(
+                    out,
+                    Intrinsic::LlmModel.attribute_keys()[0].as_bytes(),
+                    ValueRef::String(parts.name),
+                );
+            }
+        });
         let resource = table.intern_resource(Some(&resource), b"");
         table
             .append(resource, scope, &span)
@@ -271,6 +303,10 @@ pub(super) fn series(
     let mut cells = Vec::new();
     for day in days {
         budget.check()?;
+        let is_shown = |bin: u32| bin.checked_sub(first).is_some_and(|sample| sample < intervals.count());
+        for (model, _) in day.unpriced.iter().filter(|(_, bin)| is_shown(*bin)) {
+            budget.note_unpriced(&String::from_utf8_lossy(model).into());
+        }
         let mut numbers = vec![0; day.series.len()];
         for (key, own) in &day.series {
             numbers[*own as usize] = keys.partition_point(|other| *other < key) as u32;
@@ -315,11 +351,16 @@ pub(super) fn series(
         });
     }
     cells.sort_by_key(weight);
+    let bucket = match pipeline.usage {
+        Some(UsageMeasure::Cost(_)) => cost_bucket,
+        Some(UsageMeasure::Tokens(_)) => tokens_bucket,
+        Some(UsageMeasure::Calls) | None => bucket_of_totals,
+    };
     let (mut sum, series_max) = (LegPartial::default(), budget.limits().series_max);
     for (at, cells) in cells.chunk_by(|a, b| weight(a) == weight(b)).enumerate() {
         budget.check()?;
         let leg = match pipeline.needs_totals {
-            true => LegPartial::of_packed_cells(&keys, cells.to_vec(), series_max, totals::sum, bucket_of_totals),
+            true => LegPartial::of_packed_cells(&keys, cells.to_vec(), series_max, totals::sum, bucket),
             false => LegPartial::of_cells(&keys, cells.to_vec(), series_max),
         };
         let mut partial = MetricsPartial { legs: vec![leg] };

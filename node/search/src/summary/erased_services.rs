@@ -23,7 +23,7 @@ impl ErasedServices {
 
     pub fn contains(&self, name: &[u8]) -> bool {
         self.0.iter().any(|selector| {
-            let found = table_of(&[&Group::new(Service::Named(name.into()), 0, 0)])
+            let found = table_of(&[&Group::new(Service::Named(name.into()), 0, 0)], None)
                 .and_then(|table| selector.select(&TableChunk::new(&table), &|_| false, &Budget::default()));
             found.is_ok_and(|found| !found.is_empty())
         })

@@ -26,6 +26,7 @@ mod late_spans;
 mod leadership;
 mod live_scans;
 mod long_searches;
+mod model_usage;
 mod module_graph;
 #[path = "../../../query/tests/suite/naive.rs"]
 mod naive;

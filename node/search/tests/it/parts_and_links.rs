@@ -21,6 +21,8 @@ use crate::{naive, series};
 
 /// Soon after the random spans, because the reference averages in floating point.
 const SEARCHED_AT: u64 = 1_010;
+/// The prices of the naive evaluator.
+const PRICES: &str = r#"with(price="* 1000000 2000000 500000")"#;
 const HOUR: u64 = 3_600_000_000_000;
 
 /// Removes the last item if no other equals it.
@@ -77,6 +79,8 @@ fn any_new_filter() -> impl Strategy<Value = String> {
         "span:running = false",
         "link:wait > 0ns",
         "link:wait = 0ns",
+        "llm:cost > 1",
+        "llm:cost != nil",
         ".* = \"ab\"",
         ".* =~ \"a.*\"",
         "span.* = 2",
@@ -106,10 +110,11 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
     let function = proptest::sample::select(vec![
         "count_over_time() by (status)",
         "rate()",
+        "sum_over_time(llm:cost) by (llm:conversation)",
         "max_over_time(link:wait) by (name)",
         "sum_over_time(.x) by (event:name)",
     ]);
-    let metrics = (any_new_query(), function).prop_map(|(spans, function)| format!("{spans} | {function}"));
+    let metrics = (any_new_query(), function).prop_map(|(spans, function)| format!("{spans} | {function} {PRICES}"));
     let texts = (
         proptest::collection::vec(search, 6),
         proptest::collection::vec(metrics, 4),
@@ -127,7 +132,7 @@ fn any_case_in_parts() -> impl Strategy<Value = (Case, Vec<Span>)> {
             case.spans.extend(parts_of(span, form));
         }
         for (search, text) in case.searches.iter_mut().zip(searches) {
-            (search.text, search.window) = (text, TimeRange::ALWAYS);
+            (search.text, search.window) = (format!("{text} {PRICES}"), TimeRange::ALWAYS);
         }
         case.metrics.extend(metrics.into_iter().map(|text| (text, 2)));
         let resent = std::mem::take(&mut case.resent).into_iter();

@@ -1,0 +1,289 @@
+//! The model calls and tool executions among some rows, resolved from their attributes by [`conventions::llm`].
+//!
+//! Queries, summaries, comparisons and metrics from spans all feed a [`Resolver`], so they count the same tokens.
+//!
+//! Invariant: a row's step depends only on its own attributes, and not on their order.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use conventions::llm::{self, Step as Kind};
+use hashbrown::HashMap;
+
+use crate::column::{ColumnView, DictView, Rows, Values, slice_at};
+use crate::otlp::{self, span_field};
+use crate::{SpanTable, Value, ValueRef};
+
+/// The model of a call that names none.
+pub const UNKNOWN_MODEL: &str = "unknown";
+/// Longer names of models, providers and tools are cut.
+const NAME_BYTES_MAX: usize = 256;
+/// The keys by slot: four texts, then the counts in the order of [`Tokens`].
+const KEYS: [&[&str]; 7] = [
+    &llm::KIND,
+    &llm::MODEL,
+    &llm::TOOL,
+    &llm::PROVIDER,
+    &llm::INPUT_TOKENS,
+    &llm::OUTPUT_TOKENS,
+    &llm::CACHED_TOKENS,
+];
+const TEXTS: usize = 4;
+
+/// Every attribute that a step is resolved from.
+pub fn keys() -> impl Iterator<Item = &'static str> {
+    KEYS.into_iter().flatten().copied()
+}
+
+/// The first of [`keys`]. A span without any of them is no step.
+pub fn marking_keys() -> impl Iterator<Item = &'static str> {
+    KEYS.into_iter().take(3).flatten().copied()
+}
+
+/// Input, output and cached tokens, as far as a call reports them.
+pub type Tokens = [Option<u32>; 3];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    Call(Call),
+    /// The execution of the tool with this name.
+    Tool(Arc<str>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Call {
+    pub model: Arc<str>,
+    pub provider: Option<Arc<str>>,
+    pub tokens: Tokens,
+}
+
+impl Call {
+    /// The tokens by price: input that was not cached, output, and cached input. `None` if the call reports none.
+    pub fn billed(&self) -> Option<[u64; 3]> {
+        let [input, output, cached] = self.tokens.map(|count| u64::from(count.unwrap_or(0)));
+        // Some instrumentations pass on a provider's count of input tokens that leaves the cached ones out.
+        let fresh = input.checked_sub(cached).unwrap_or(input);
+        (self.tokens != [None; 3]).then_some([fresh, output, cached])
+    }
+}
+
+/// Steps by ascending row.
+#[derive(Debug, Default)]
+pub struct Steps(Vec<(u32, Step)>);
+
+impl Steps {
+    /// The steps in a range of a table's rows.
+    pub fn in_table(table: &SpanTable, rows: &Range<u32>) -> Self {
+        let mut resolver = Resolver::default();
+        for column in table.attributes() {
+            resolver.add_column(column.key(), || column.view(), rows);
+        }
+        let tail = table.tail();
+        for at in positions(tail.rows(), rows) {
+            resolver.add_fields(tail.rows()[at], slice_at(tail.offsets(), tail.bytes(), at));
+        }
+        resolver.finish()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (u32, &Step)> {
+        self.0.iter().map(|(row, step)| (*row, step))
+    }
+
+    pub fn calls(&self) -> impl Iterator<Item = (u32, &Call)> {
+        self.iter().filter_map(|(row, step)| match step {
+            Step::Call(call) => Some((row, call)),
+            Step::Tool(_) => None,
+        })
+    }
+
+    #[inline]
+    pub fn at(&self, row: u32) -> Option<&Step> {
+        let at = self.0.binary_search_by_key(&row, |(row, _)| *row).ok()?;
+        Some(&self.0[at].1)
+    }
+
+    /// Without the names, which steps share.
+    pub fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+}
+
+/// The best value so far of each slot of a row, with the position of its key in the slot's list.
+#[derive(Debug, Default)]
+struct Candidates<'a> {
+    texts: [Option<(usize, &'a [u8])>; TEXTS],
+    counts: [Option<(usize, u32)>; 3],
+}
+
+/// Takes span attributes in any order, and ignores those that say nothing about steps.
+#[derive(Debug, Default)]
+pub struct Resolver<'a>(HashMap<u32, Candidates<'a>>);
+
+impl<'a> Resolver<'a> {
+    /// Adds the values of an attribute at `rows`. `column` is called only if the key matters.
+    pub fn add_column(&mut self, key: &[u8], column: impl FnOnce() -> ColumnView<'a>, rows: &Range<u32>) {
+        let Some(slot) = slot(key) else { return };
+        let ColumnView { rows: present, values } = column();
+        let mut add = |row, at| value_at(&values, at).map_or((), |value| self.add(row, slot, value));
+        match present {
+            Rows::All => rows.clone().for_each(|row| add(row, row as usize)),
+            Rows::Sparse(present) => positions(present, rows).for_each(|at| add(present[at], at)),
+        }
+    }
+
+    /// Adds a span's raw `attributes` fields.
+    pub fn add_fields(&mut self, row: u32, fields: &'a [u8]) {
+        for (key, value) in otlp::attributes(fields, span_field::ATTRIBUTES).map_while(Result::ok) {
+            if let Some(slot) = slot(key)
+                && let Ok(value) = ValueRef::from_any_value(value)
+            {
+                self.add(row, slot, value);
+            }
+        }
+    }
+
+    fn add(&mut self, row: u32, (slot, rank): (usize, usize), value: ValueRef<'a>) {
+        fn offer<T: Ord + Copy>(best: &mut Option<T>, new: T) {
+            *best = Some(best.map_or(new, |best| best.min(new)));
+        }
+        match (slot.checked_sub(TEXTS), value) {
+            (None, ValueRef::String(text)) if !text.is_empty() => {
+                offer(&mut self.0.entry(row).or_default().texts[slot], (rank, text));
+            }
+            (Some(slot), _) if let Some(count) = count(value) => {
+                offer(&mut self.0.entry(row).or_default().counts[slot], (rank, count));
+            }
+            _ => {}
+        }
+    }
+
+    pub fn finish(self) -> Steps {
+        let (mut names, mut kinds) = (HashMap::new(), HashMap::new());
+        let mut name = |bytes: &'a [u8]| -> Arc<str> {
+            Arc::clone(names.entry(bytes).or_insert_with(|| {
+                let text = String::from_utf8_lossy(bytes);
+                text[..text.floor_char_boundary(NAME_BYTES_MAX)].into()
+            }))
+        };
+        let mut steps = Vec::new();
+        for (row, Candidates { texts, counts }) in self.0 {
+            let [kind, model, tool, _] = texts.map(|text| text.map(|(_, text)| text));
+            let kind = kind.map(|kind| *kinds.entry(kind).or_insert_with(|| Kind::new(kind)));
+            let step = match (kind.unwrap_or_default(), model, tool) {
+                (Kind::ModelCall, ..) | (Kind::Unknown, Some(_), _) => Step::Call(Call {
+                    model: name(model.unwrap_or(UNKNOWN_MODEL.as_bytes())),
+                    provider: texts[3].map(without_api).map(&mut name),
+                    tokens: counts.map(|count| count.map(|(_, count)| count)),
+                }),
+                (.., Some(tool)) => Step::Tool(name(tool)),
+                _ => continue,
+            };
+            steps.push((row, step));
+        }
+        steps.sort_unstable_by_key(|(row, _)| *row);
+        Steps(steps)
+    }
+}
+
+fn without_api((rank, provider): (usize, &[u8])) -> &[u8] {
+    let is_end = |byte: &u8| *byte == b'.' && llm::PROVIDER[rank] == llm::VERCEL_PROVIDER;
+    provider.split(is_end).next().unwrap_or(provider)
+}
+
+/// The slot of a key, and its position in that slot's list.
+fn slot(key: &[u8]) -> Option<(usize, usize)> {
+    // Most keys are ruled out by their first two bytes.
+    if !matches!(
+        key.first_chunk()?,
+        b"ge" | b"ll" | b"ai" | b"op" | b"tr" | b"to" | b"em" | b"sp"
+    ) {
+        return None;
+    }
+    let rank = |keys: &[&str]| keys.iter().position(|known| known.as_bytes() == key);
+    (0..).zip(KEYS).find_map(|(slot, keys)| Some((slot, rank(keys)?)))
+}
+
+/// Java's Micrometer sends counts as text, and JavaScript may send them as doubles.
+fn count(value: ValueRef<'_>) -> Option<u32> {
+    match value {
+        ValueRef::Int(count) => count.try_into().ok(),
+        ValueRef::Double(count) => Some(count as u32).filter(|whole| f64::from(*whole) == count),
+        ValueRef::String(text) => std::str::from_utf8(text).ok()?.parse().ok(),
+        ValueRef::Bool(_) | ValueRef::Raw(_) => None,
+    }
+}
+
+fn positions(present: &[u32], rows: &Range<u32>) -> Range<usize> {
+    present.partition_point(|row| *row < rows.start)..present.partition_point(|row| *row < rows.end)
+}
+
+/// The text or number at a position.
+fn value_at<'a>(values: &Values<'a>, at: usize) -> Option<ValueRef<'a>> {
+    Some(match *values {
+        Values::Dict { ids, dict } => match (dict, *ids.get(at)? as usize) {
+            (DictView::Bytes { offsets, bytes }, id) => ValueRef::String(slice_at(offsets, bytes, id)),
+            (DictView::Values(values), id) => match values.get(id)?.as_ref()? {
+                Value::String(text) => ValueRef::String(text.as_bytes()),
+                Value::Int(number) => ValueRef::Int(*number),
+                Value::Double(number) => ValueRef::Double(*number),
+                _ => return None,
+            },
+        },
+        Values::Bytes { offsets, bytes } => ValueRef::String(slice_at(offsets, bytes, at)),
+        Values::Raw { offsets, bytes } => ValueRef::from_any_value(slice_at(offsets, bytes, at)).ok()?,
+        Values::Int(values) => ValueRef::Int(*values.get(at)?),
+        Values::Double(values) => ValueRef::Double(*values.get(at)?),
+        Values::Bool(_) | Values::Fixed8(_) | Values::Fixed16(_) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::write_attribute;
+
+    /// Resolves `key=value` pairs, all sent as text.
+    fn resolved(attributes: &str) -> String {
+        let mut fields = Vec::new();
+        for (key, value) in attributes.split(' ').filter_map(|pair| pair.split_once('=')) {
+            write_attribute(&mut fields, key.as_bytes(), ValueRef::String(value.as_bytes()));
+        }
+        let mut resolver = Resolver::default();
+        resolver.add_fields(7, &fields);
+        match resolver.finish().at(7) {
+            Some(Step::Call(call)) => {
+                let provider = call.provider.as_deref().unwrap_or("-");
+                format!("{} {provider} {:?}", call.model, call.billed().unwrap_or_default())
+            }
+            Some(Step::Tool(name)) => format!("tool {name}"),
+            None => String::new(),
+        }
+    }
+
+    #[test]
+    fn tokens_count_on_model_calls_alone() {
+        let cases = "
+            gen_ai.operation.name=chat gen_ai.response.model=m-1 gen_ai.request.model=m gen_ai.usage.input_tokens=9 > m - [9, 0, 0]
+            gen_ai.operation.name=invoke_agent gen_ai.request.model=m gen_ai.usage.input_tokens=9 >
+            gen_ai.operation.name=other gen_ai.request.model=m gen_ai.system=aws.bedrock > m aws.bedrock [0, 0, 0]
+            gen_ai.usage.input_tokens=9 >
+            openinference.span.kind=LLM llm.token_count.prompt=9 llm.token_count.prompt_details.cache_read=4 > unknown - [5, 0, 4]
+            llm.model_name=m llm.token_count.prompt=2 llm.token_count.prompt_details.cache_read=40 > m - [2, 0, 40]
+            llm.model_name=m gen_ai.usage.output_tokens=-1 llm.token_count.completion=3 > m - [0, 3, 0]
+            ai.operationId=ai.generateText ai.model.id=m ai.usage.inputTokens=9 >
+            ai.operationId=ai.streamText.doStream ai.model.id=m ai.model.provider=openai.chat ai.usage.inputTokens=9 > m openai [9, 0, 0]
+            ai.operationId=ai.toolCall ai.toolCall.name=refund > tool refund";
+        for (attributes, expected) in cases.lines().filter_map(|line| line.split_once('>')) {
+            assert_eq!(resolved(attributes), expected.trim(), "{attributes}");
+        }
+    }
+
+    #[test]
+    fn every_key_has_a_slot() {
+        assert_eq!(keys().find(|key| slot(key.as_bytes()).is_none()), None);
+    }
+}

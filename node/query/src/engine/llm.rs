@@ -1,0 +1,195 @@
+//! Reads the `llm:` intrinsics: the steps of a chunk as columns, their cost, and values that spans inherit.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use model::column::{Column, ColumnCow, Dict, OwnedValues};
+use model::llm::{self, Resolver, Step, Steps};
+use model::{Scope, Value};
+
+use super::context::Context;
+use super::filter::present_rows;
+use super::physical::Physical;
+use super::read::Group;
+use super::tree::NONE;
+use crate::error::Result;
+use crate::field::Intrinsic;
+use crate::prices::Price;
+use crate::rowset::RowSet;
+use crate::source::{Chunk, ColumnRef, Expected};
+use crate::value::Static;
+
+const CACHE_NAME: &str = "llm steps";
+
+fn span_column(key: &str) -> ColumnRef {
+    ColumnRef::Attribute(Scope::Span, key.into())
+}
+
+/// The columns of [`Intrinsic::attribute_keys`].
+pub(crate) fn source_columns(which: Intrinsic) -> Vec<ColumnRef> {
+    which.attribute_keys().iter().copied().map(span_column).collect()
+}
+
+/// False only if the chunk has neither a step nor a part of one. Reads no columns.
+pub(crate) fn may_have_steps(chunk: &dyn Chunk) -> bool {
+    llm::keys().any(|key| chunk.may_contain(&span_column(key), &Static::Nil))
+}
+
+impl<'c> Context<'c> {
+    pub(crate) fn steps(&self) -> Result<&Arc<Steps>> {
+        if let Some(known) = self.steps.get() {
+            return Ok(known);
+        }
+        let steps = match self.chunk.recall(CACHE_NAME)?.and_then(|note| note.downcast().ok()) {
+            Some(cached) => cached,
+            None => self.resolve_steps()?,
+        };
+        Ok(self.steps.get_or_init(|| steps))
+    }
+
+    fn resolve_steps(&self) -> Result<Arc<Steps>> {
+        let may_be_there = |key: &&str| self.chunk.may_contain(&span_column(key), &Static::Nil);
+        if !llm::marking_keys().any(|key| may_be_there(&key)) {
+            return Ok(Arc::default());
+        }
+        let keys = Vec::from_iter(llm::keys().filter(may_be_there));
+        self.chunk.expect(&Expected {
+            columns: keys.iter().copied().map(span_column).collect(),
+            ..Expected::default()
+        })?;
+        let read = |key: &&str| {
+            self.budget.check()?;
+            self.checked(self.chunk.columns_uncached(&span_column(key))?)
+        };
+        let columns = keys.iter().map(read).collect::<Result<Vec<_>>>()?;
+        let mut resolver = Resolver::default();
+        for (key, columns) in keys.iter().zip(&columns) {
+            for column in columns.iter() {
+                resolver.add_column(key.as_bytes(), || column.view(), &(0..self.rows as u32));
+            }
+        }
+        let steps = Arc::new(resolver.finish());
+        self.chunk
+            .remember(CACHE_NAME, Arc::clone(&steps) as _, steps.heap_bytes());
+        Ok(steps)
+    }
+
+    /// The steps among `within`.
+    pub(crate) fn step_rows(&self, within: &RowSet) -> Result<RowSet> {
+        let mut rows = RowSet::empty(self.rows);
+        self.steps()?.iter().for_each(|(row, _)| rows.insert(row));
+        rows.intersect_with(within);
+        Ok(rows)
+    }
+
+    /// The names or tokens of the steps as a sparse column.
+    pub(crate) fn step_column(&self, which: Intrinsic) -> Result<Physical<'c>> {
+        let steps = self.steps()?;
+        let (rows, values) = if let Some(at) = token_position(which) {
+            let counts = steps
+                .calls()
+                .filter_map(|(row, call)| Some((row, i64::from(call.tokens[at]?))));
+            let (rows, counts) = counts.unzip();
+            (rows, OwnedValues::Int(counts))
+        } else {
+            let (mut rows, mut ids, mut names, mut known) = (Vec::new(), Vec::new(), Vec::new(), HashMap::new());
+            for (row, step) in steps.iter() {
+                let name = match (which, step) {
+                    (Intrinsic::LlmModel, Step::Call(call)) => &call.model,
+                    (Intrinsic::LlmProvider, Step::Call(call)) if let Some(provider) = &call.provider => provider,
+                    (Intrinsic::LlmTool, Step::Tool(tool)) => tool,
+                    _ => continue,
+                };
+                rows.push(row);
+                ids.push(*known.entry(name).or_insert_with(|| {
+                    names.push(Some(Value::String(name.to_string())));
+                    names.len() as u32 - 1
+                }));
+            }
+            let dict = Arc::new(Dict::Values(names));
+            (rows, OwnedValues::Dict { ids, dict })
+        };
+        let rows = Some(rows);
+        Ok(vec![ColumnCow::Owned(Arc::new(Column { rows, values }))].into())
+    }
+}
+
+/// The position of a count in [`llm::Tokens`].
+pub(crate) fn token_position(which: Intrinsic) -> Option<usize> {
+    use Intrinsic::{LlmCachedTokens, LlmInputTokens, LlmOutputTokens};
+    [LlmInputTokens, LlmOutputTokens, LlmCachedTokens]
+        .iter()
+        .position(|one| *one == which)
+}
+
+/// Reads `llm:cost` row by row, so that only the models whose cost the query needs are reported as lacking a price.
+#[derive(Default)]
+pub(crate) struct Costs {
+    prices: RefCell<HashMap<Arc<str>, Option<Price>>>,
+    /// Set where the query asks which calls have a cost.
+    pub(crate) expects_unpriced: bool,
+}
+
+impl Costs {
+    pub(crate) fn read(&self, ctx: &Context<'_>, row: u32) -> Result<Static> {
+        let Some(Step::Call(call)) = ctx.steps()?.at(row) else {
+            return Ok(Static::Nil);
+        };
+        let Some(tokens) = call.billed() else {
+            return Ok(Static::Nil);
+        };
+        let mut prices = self.prices.borrow_mut();
+        let price = prices.entry(Arc::clone(&call.model)).or_insert_with(|| {
+            let price = ctx.bindings.prices.get(&call.model);
+            if price.is_none() && !self.expects_unpriced {
+                ctx.budget.note_unpriced(&call.model);
+            }
+            price
+        });
+        Ok(price.map_or(Static::Nil, |price| Static::Float(price.cost(tokens))))
+    }
+}
+
+/// Finds a row's nearest ancestor with a value, the row included. Each trace is walked once.
+pub(crate) struct Ancestors {
+    with_value: RowSet,
+    /// By row: the row found, [`NONE`] or [`UNSEEN`].
+    nearest: RefCell<Vec<u32>>,
+}
+
+const UNSEEN: u32 = NONE - 1;
+
+impl Ancestors {
+    pub(crate) fn new(rows: usize, groups: &[Group<'_>]) -> Self {
+        let mut with_value = RowSet::empty(rows);
+        groups
+            .iter()
+            .for_each(|group| with_value.add_all(&present_rows(rows, group)));
+        Self {
+            with_value,
+            nearest: vec![UNSEEN; rows].into(),
+        }
+    }
+
+    pub(crate) fn nearest(&self, ctx: &Context<'_>, row: u32) -> Result<Option<u32>> {
+        let mut nearest = self.nearest.borrow_mut();
+        if nearest[row as usize] == UNSEEN {
+            let ordinal = ctx.traces()?.ordinals[row as usize];
+            let run = ctx.run(ordinal)?;
+            run.iter().for_each(|row| nearest[row as usize] = NONE);
+            if run.iter().any(|row| self.with_value.contains(row)) {
+                let tree = ctx.tree(ordinal)?;
+                for position in &tree.order {
+                    let row = run.row(*position);
+                    nearest[row as usize] = match tree.parent[*position as usize] {
+                        _ if self.with_value.contains(row) => row,
+                        NONE => NONE,
+                        parent => nearest[run.row(parent) as usize],
+                    };
+                }
+            }
+        }
+        Ok(Some(nearest[row as usize]).filter(|row| *row < UNSEEN))
+    }
+}
