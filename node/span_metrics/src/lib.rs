@@ -41,6 +41,7 @@ mod span_sets;
 mod tenant;
 #[cfg(test)]
 mod tests;
+mod token_sets;
 mod weights;
 
 pub use self::label_sets::Now;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::llm::Steps;
 use settings::span_metrics::processors::Processor;
 
 use crate::histogram::{Durations, HistogramForm};
@@ -14,6 +15,7 @@ use crate::page_text::PageText;
 use crate::series::{Series, Value};
 use crate::slice::Slice;
 use crate::span_labels::{SERVICE, SpanLabels};
+use crate::token_sets::TokenSets;
 use crate::weights::{Weights, spans};
 
 /// The counters of one label set.
@@ -43,6 +45,7 @@ pub(crate) struct SpanSets {
     form_since: Option<SeriesStart>,
     sets: LabelSets<Totals>,
     infos: LabelSets<()>,
+    tokens: TokenSets,
     /// The label cache entries used by the slice that is being counted.
     counted: Vec<u32>,
     names: Names,
@@ -81,6 +84,7 @@ impl SpanSets {
             form_since: None,
             sets: LabelSets::new(SERVICE, operations),
             infos: LabelSets::new("job", others),
+            tokens: LabelSets::new(SERVICE, others),
             counted: Vec::new(),
             names,
         })
@@ -89,6 +93,7 @@ impl SpanSets {
     /// Inherits the counts from before a change of options. Histograms whose form changed restart at 0.
     pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.infos, self.form_since) = (before.sets, before.infos, before.form_since);
+        self.tokens = before.tokens;
         if before.form != self.form {
             let form = &self.form;
             self.sets
@@ -130,6 +135,8 @@ impl SpanSets {
         now: Now,
     ) {
         let mut values = label_cache.begin_slice(slice, operations);
+        let steps = Steps::in_table(slice.table, &(slice.start..slice.end));
+        let (has_steps, mut accepted) = (!steps.is_empty(), Vec::new());
         let sizes = slice.rows_of(slice.table.span_bytes()).iter().zip(operations.of_rows());
         for (offset, (bytes, operation)) in sizes.enumerate() {
             let row = slice.start + offset as u32;
@@ -145,6 +152,9 @@ impl SpanSets {
             let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
             };
+            if has_steps {
+                accepted.push(row);
+            }
             if target.last_row.replace(row).is_none() {
                 self.counted.push(combination);
             }
@@ -156,6 +166,8 @@ impl SpanSets {
             totals.size = totals.size.saturating_add(u64::from(*bytes));
             totals.latency.observe(&self.form, timing.nanos, parts);
         }
+        self.tokens
+            .count_tokens(slice, (&steps, &accepted), weights, options, now);
         for combination in self.counted.drain(..) {
             let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
@@ -209,12 +221,14 @@ impl SpanSets {
                 out.push(series(name, &set.start, counter(totals.size as f64)));
             }
         }
+        self.tokens.collect_tokens(options, now, is_last, out);
         self.infos.collect_info(&names.info, now, out);
     }
 
     pub(crate) fn expire(&mut self, options: &Options, now: Now) {
         let stale_after = options.generator.stale_after.duration();
         self.sets.expire(now, stale_after);
+        self.tokens.expire(now, stale_after);
         self.infos.expire(now, stale_after);
     }
 
@@ -224,13 +238,13 @@ impl SpanSets {
     }
 
     pub(crate) fn admitted(&self) -> usize {
-        self.sets.admitted()
+        self.sets.admitted() + self.tokens.admitted()
     }
 
     /// How many label sets are in overflow, by service.
     pub(crate) fn overflowed(&self) -> impl Iterator<Item = (Option<&Arc<str>>, usize)> {
         // The job label cannot serve as the service: it may include the namespace.
         let infos = self.infos.overflowed().map(|(_, sets)| (None, sets));
-        self.sets.overflowed().chain(infos)
+        self.sets.overflowed().chain(infos).chain(self.tokens.overflowed())
     }
 }

@@ -3,6 +3,7 @@
 mod edges;
 mod queues;
 mod rows;
+mod tokens;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,0 +1,27 @@
+//! Tests the tokens of model calls.
+
+use super::{Attribute, CLIENT, Fixture, Span, at, by_key, span, span_options, text};
+
+#[test]
+fn tokens_count_once_by_service_and_model() {
+    let step = |id, operation, model, tokens| Span {
+        attributes: vec![
+            ("gen_ai.operation.name", text(operation)),
+            ("gen_ai.request.model", text(model)),
+            ("gen_ai.usage.input_tokens", Attribute::Int(tokens)),
+        ],
+        ..span(id, 0, "support", operation, CLIENT, 0, 10)
+    };
+    let mut fixture = Fixture::new(span_options());
+    fixture.send(&[step(1, "chat", "large", 700), step(2, "chat", "small", 20)], at(2));
+    fixture.send(
+        &[step(3, "chat", "large", 300), step(4, "invoke_agent", "large", 1020)],
+        at(2),
+    );
+    let mut tokens = |seconds| fixture.counters("traces_llm_input_tokens_total", &["service", "model"], at(seconds));
+    assert_eq!(tokens(2), by_key([("support | large", 0.0), ("support | small", 0.0)]));
+    assert_eq!(
+        tokens(17),
+        by_key([("support | large", 1000.0), ("support | small", 20.0)])
+    );
+}
