@@ -215,14 +215,19 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         "--connections must be at least the number of endpoints"
     );
     let scenario = args.rollout.rollout.or(args.rollout.incident);
+    let mut agents = args
+        .rollout
+        .agents
+        .map(|change| traffic::agents::Agents::new(args.seed, change));
     anyhow::ensure!(
-        (scenario.is_none() && !args.rollout.queues) || (plans.len() == 1 && args.sender.is_none()),
-        "--rollout, --incident and --queues take one endpoint, and no --sender"
+        (scenario.is_none() && !args.rollout.queues && agents.is_none()) || (plans.len() == 1 && args.sender.is_none()),
+        "--rollout, --incident, --queues and --agents take one endpoint, and no --sender"
     );
     let reporter = tokio::spawn(report_first_retry(plans.clone(), Arc::clone(&tally)));
     let report = match scenario {
         Some(scenario) => rollout::run(scenario, &args, plans.remove(0), &tally).await,
         None if args.rollout.queues => rollout::run_queues(&args, plans.remove(0), &tally).await,
+        None if let Some(agents) = &mut agents => rollout::run_agents(agents, &args, plans.remove(0), &tally).await,
         None => run_copies(&args, plans, &tally).await,
     };
     reporter.abort();
@@ -230,6 +235,9 @@ pub async fn command(args: LoadArgs, out: &mut dyn std::io::Write) -> anyhow::Re
         writeln!(out, "{}", serde_json::to_string(&report)?)?;
     } else {
         writeln!(out, "{report}")?;
+        if let Some(agents) = agents.filter(|_| report.spans_failed == 0) {
+            writeln!(out, "{}", agents.totals)?;
+        }
     }
     anyhow::ensure!(
         report.spans_failed == 0,

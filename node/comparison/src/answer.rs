@@ -134,6 +134,7 @@ pub enum Kind {
     #[default]
     Time,
     Attribute,
+    Tokens,
 }
 
 impl Kind {
@@ -143,6 +144,7 @@ impl Kind {
             Self::Errors => "errors",
             Self::Calls => "calls",
             Self::Time => "time",
+            Self::Tokens => "tokens",
             Self::Attribute => "attribute",
         }
     }

@@ -30,6 +30,8 @@ const MEASURES: [Measure; Measure::COUNT] = [
     Measure::Place,
     Measure::Weight,
     Measure::Lag,
+    Measure::Steps,
+    Measure::Tokens,
     Measure::Queued,
     Measure::RoundTrip,
     Measure::Failure,

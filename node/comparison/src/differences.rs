@@ -19,10 +19,11 @@ pub(crate) const NEW_MIN: usize = 5;
 pub(crate) const TIMED_MIN: usize = 20;
 pub(crate) const MEDIAN: f64 = 0.5;
 const QUANTILES: [f64; 2] = [MEDIAN, 0.95];
-/// The smallest increases that matter, in calls and in milliseconds.
+/// The smallest increases that matter, in calls, milliseconds and tokens.
 const MORE_CALLS: f32 = 0.5;
 const MORE_AWAITED: f32 = 2.0;
 const MORE_TIME: f32 = 2.0;
+const MORE_TOKENS: f32 = 100.0;
 /// The share of an attribute's value has to double, with the required increase clamped to this range. Traces of one
 /// user or batch share values, so small differences would pass a test that assumes independence.
 const MORE_OFTEN: (f64, f64) = (0.25, 0.4);
@@ -123,7 +124,8 @@ pub(crate) fn differences<'a>(tables: impl Iterator<Item = &'a Table<'a>>, rules
             .iter()
             .filter_map(|column| Test::new(table, column, rules))
         {
-            let quantiles = if test.measure.is_binary() {
+            // The turns of one long conversation would pass for a tail of many requests with many tokens.
+            let quantiles = if test.measure.is_binary() || test.measure == Measure::Tokens {
                 &QUANTILES[..1]
             } else {
                 &QUANTILES
@@ -168,7 +170,7 @@ impl<'a, 'r> Test<'a, 'r> {
                 table.rows(Period::NewLate, Period::NewLate),
             ),
         };
-        let is_new_name = rules.is_rollout() && column.old == 0;
+        let is_new_name = rules.is_rollout() && column.old == 0 && measure != Measure::Attribute;
         let is_untimed = measure.is_time() && (is_new_name || new.len() < rules.timed_min);
         if measure.is_descriptive() || new.len() < rules.subject.requests_min().1 || is_untimed {
             return None;
@@ -197,7 +199,8 @@ impl<'a, 'r> Test<'a, 'r> {
 
     fn least_increase(&self) -> f32 {
         match self.measure {
-            Measure::Calls => MORE_CALLS,
+            Measure::Calls | Measure::Steps => MORE_CALLS,
+            Measure::Tokens => MORE_TOKENS,
             Measure::Awaited => MORE_AWAITED,
             _ => MORE_TIME,
         }

@@ -9,6 +9,7 @@ mod arrivals;
 mod errors;
 mod labels;
 mod measure;
+mod model_calls;
 mod services;
 mod targets;
 

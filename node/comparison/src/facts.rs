@@ -55,6 +55,10 @@ pub enum Measure {
     Weight,
     /// Milliseconds that a message waited for its consumer. `detail` is the queue.
     Lag,
+    /// The number of calls to language models.
+    Steps,
+    /// Their tokens of the kind `detail`: input or output.
+    Tokens,
     /// Milliseconds from the start of a call to that of its callee, with the offset between their clocks.
     Queued,
     /// Milliseconds of the longest successful call of this `name` to the peer `detail`. `service` is [`DATABASE`], [`REMOTE`]

@@ -125,6 +125,9 @@ impl<'a> Effect<'a> {
             // A call without a target that took no time with it may only have lost its instrumentation.
             Measure::Missing => !fact.detail.is_empty() || after < before * 0.9,
             Measure::Duration => rules.together,
+            // The first calls to a model are a feature, or new instrumentation.
+            Measure::Steps | Measure::Tokens => column.old > 0,
+            Measure::Attribute => false,
             _ => true,
         };
         // A slow tail is compared with the old tail, not with the old median.
@@ -209,7 +212,10 @@ impl<'a> Effect<'a> {
         );
         let (kind, filter) = match self.measure {
             Measure::Failed | Measure::Error => (Kind::Errors, format!("{spans} && status = error")),
-            Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing => (Kind::Calls, spans),
+            Measure::Calls | Measure::Retries | Measure::Awaited | Measure::Missing | Measure::Steps => {
+                (Kind::Calls, spans)
+            }
+            Measure::Tokens => (Kind::Tokens, spans),
             Measure::Transit => {
                 let [caller, callee] = [caller, service].map(Static::str);
                 let link = format!("resource.service.name = {callee} && parent.resource.service.name = {caller}");
@@ -321,6 +327,8 @@ impl<'a> Effect<'a> {
             Measure::Attribute | Measure::Route | Measure::Place => format!("{} = {} {shares}", fact.name, fact.detail),
             Measure::Calls if self.is_retry => format!("retries {span}, {new} calls instead of {old}"),
             Measure::Calls | Measure::Retries => format!("{new} {calls} of {span} instead of {old}"),
+            Measure::Steps => format!("{new} model {calls} instead of {old}"),
+            Measure::Tokens => format!("{new} {} tokens instead of {old}", fact.detail),
             Measure::Awaited => format!("waits for {new} calls one after the other instead of {old}"),
             Measure::Own => format!("{new} ms outside other services instead of {old}"),
             Measure::Lag => format!("its messages wait {new} ms in the queue instead of {old}"),

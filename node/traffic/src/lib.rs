@@ -2,6 +2,7 @@
 //!
 //! The traffic is a deterministic function of a seed. Sending is out of scope (`commands::load`).
 
+pub mod agents;
 mod assortment;
 mod calls;
 mod exceptions;
@@ -12,6 +13,7 @@ mod recorder;
 mod requests;
 pub mod rollout;
 pub mod scenarios;
+mod scripted;
 mod seeded_rng;
 mod shop;
 mod statements;

@@ -8,12 +8,12 @@
 
 use std::ops::Range;
 
-use model::otlp::{SpanParts, span_field, write_span};
+use model::Value;
+use model::otlp::span_field;
 use model::proto::{write_bytes, write_fixed64};
-use model::{Value, value};
 
-use crate::piece::mix;
 use crate::recorder::{Kind, MILLIS, SECONDS};
+use crate::scripted::{ERROR, Request, Span, text};
 use crate::template::Templates;
 
 const ORDERS_PER_BATCH: u64 = 10;
@@ -23,18 +23,10 @@ const SHIPMENT_WAIT_NANOS: u64 = 2 * SECONDS;
 const JOB_INTERVAL_NANOS: u64 = 120 * SECONDS;
 const STEP_NANOS: u64 = 60 * SECONDS;
 const JOB_STEPS: u64 = 5;
-/// `SpanParts::status`
-const ERROR: u8 = 3;
 
 /// The spans and parts that are sent within `sent`, in nanoseconds after `start_unix_nanos`; `None` if there are none.
 pub fn record(seed: u64, start_unix_nanos: u64, sent: Range<u64>) -> Option<Templates> {
-    let mut request = Request {
-        salt: mix(seed ^ mix(start_unix_nanos)),
-        start_unix_nanos,
-        sent,
-        bytes: Vec::new(),
-        spans: 0,
-    };
+    let mut request = Request::new(seed, start_unix_nanos, sent);
     let batch_nanos = ORDERS_PER_BATCH * SECONDS;
     for batch in request.begun(batch_nanos, 2 * batch_nanos) {
         request.batch(batch);
@@ -50,96 +42,10 @@ pub fn record(seed: u64, start_unix_nanos: u64, sent: Range<u64>) -> Option<Temp
         0..0,
     );
     request.push_part(&abandoned, 0);
-    (request.spans > 0).then(|| Templates::of_request(&request.bytes, request.spans, start_unix_nanos))
-}
-
-/// A trace id and a span id.
-type Id = ([u8; 16], [u8; 8]);
-
-#[derive(Clone)]
-struct Span {
-    id: Id,
-    parent: [u8; 8],
-    service: &'static str,
-    name: &'static str,
-    kind: u8,
-    /// Nanoseconds after the start of the traffic.
-    times: Range<u64>,
-    status: u8,
-    /// Attributes, events and links, as fields of `Span`.
-    fields: Vec<u8>,
-}
-
-impl Span {
-    fn new(id: Id, service: &'static str, name: &'static str, kind: Kind, times: Range<u64>) -> Self {
-        Self {
-            id,
-            parent: [0; 8],
-            service,
-            name,
-            kind: kind as u8,
-            times,
-            status: 0,
-            fields: Vec::new(),
-        }
-    }
-
-    /// `number` tells the children of one span apart.
-    fn child(&self, number: u64, name: &'static str, kind: Kind, times: Range<u64>) -> Self {
-        let own = mix(u64::from_be_bytes(self.id.1) ^ (number + 1)).to_be_bytes();
-        Self {
-            parent: self.id.1,
-            ..Self::new((self.id.0, own), self.service, name, kind, times)
-        }
-    }
-
-    fn with(mut self, key: &str, value: Value) -> Self {
-        let pair = value::key_value(key.as_bytes(), &value);
-        write_bytes(&mut self.fields, span_field::ATTRIBUTES, &pair);
-        self
-    }
-
-    fn on_queue(self, queue: &str) -> Self {
-        self.with("messaging.system", text("kafka"))
-            .with("messaging.destination.name", text(queue))
-    }
-
-    fn linked(mut self, (trace, span): Id) -> Self {
-        let mut link = Vec::new();
-        write_bytes(&mut link, 1, &trace);
-        write_bytes(&mut link, 2, &span);
-        write_bytes(&mut self.fields, span_field::LINKS, &link);
-        self
-    }
-}
-
-fn text(text: &str) -> Value {
-    Value::String(text.to_owned())
-}
-
-/// An export request under construction.
-struct Request {
-    salt: u64,
-    start_unix_nanos: u64,
-    sent: Range<u64>,
-    bytes: Vec<u8>,
-    spans: u32,
+    request.finish()
 }
 
 impl Request {
-    /// The numbers of the workflows that begin every `interval` and, lasting `length`, may send within the request's time.
-    fn begun(&self, interval: u64, length: u64) -> Range<u64> {
-        self.sent.start.saturating_sub(length) / interval..self.sent.end.div_ceil(interval)
-    }
-
-    fn id(&self, workflow: &str, number: u64) -> Id {
-        let high = workflow
-            .bytes()
-            .fold(mix(self.salt ^ number), |hash, byte| mix(hash ^ u64::from(byte)));
-        let trace = u128::from(high) << 64 | u128::from(mix(high));
-        (trace.to_be_bytes(), mix(!high).to_be_bytes())
-    }
-
     fn batch(&mut self, batch: u64) {
         let orders = batch * ORDERS_PER_BATCH..(batch + 1) * ORDERS_PER_BATCH;
         let start = (orders.end - 1) * SECONDS + 30 * MILLIS + LAST_ORDER_WAIT_NANOS;
@@ -216,45 +122,6 @@ impl Request {
         }
         job.status = if number % 3 == 2 { ERROR } else { 0 };
         self.push(&job);
-    }
-
-    fn push(&mut self, span: &Span) {
-        self.write(span, span.times.end, self.start_unix_nanos + span.times.end);
-    }
-
-    /// Adds the span without its end, if `sent` is within the request's time.
-    fn push_part(&mut self, span: &Span, sent: u64) {
-        self.write(span, sent, 0);
-    }
-
-    fn write(&mut self, span: &Span, sent: u64, end_unix_nanos: u64) {
-        if !self.sent.contains(&sent) {
-            return;
-        }
-        let start_unix_nanos = self.start_unix_nanos + span.times.start;
-        let parts = SpanParts {
-            trace_id: span.id.0,
-            span_id: span.id.1,
-            parent_span_id: span.parent,
-            name: span.name.as_bytes(),
-            kind: span.kind,
-            start_unix_nanos,
-            duration_nanos: end_unix_nanos.wrapping_sub(start_unix_nanos).cast_signed(),
-            status: span.status,
-            ..SpanParts::default()
-        };
-        let [mut message, mut scope, mut resource, mut both] = [const { Vec::new() }; 4];
-        write_span(&mut message, &parts, |out| out.extend_from_slice(&span.fields));
-        write_bytes(&mut scope, 2, &message);
-        write_bytes(
-            &mut resource,
-            1,
-            &value::key_value(b"service.name", &text(span.service)),
-        );
-        write_bytes(&mut both, 1, &resource);
-        write_bytes(&mut both, 2, &scope);
-        write_bytes(&mut self.bytes, 1, &both);
-        self.spans += 1;
     }
 }
 

@@ -1,4 +1,4 @@
-//! `vivace load --rollout`, `--incident` and `--queues`: send the history of a scenario at once, and with `--duration` continue in
+//! `vivace load --rollout`, `--incident`, `--queues` and `--agents`: send the history of a scenario at once, and with `--duration` continue in
 //! real time.
 
 use std::ffi::OsStr;
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use clap::builder::TypedValueParser;
 use clap::{Arg, Args, Command};
 use settings::Period;
+use traffic::agents::{Agents, Change};
 use traffic::rollout::{BASELINE_NANOS, Rollout};
 use traffic::scenarios::Scenario;
 use traffic::template::Templates;
@@ -34,6 +35,11 @@ pub struct RolloutArgs {
     /// Send ten minutes of messages that cross two queues by span links, and of long jobs that are sent in parts
     #[arg(long, conflicts_with_all = ["scenario", "rate", "spans", "dry_run"])]
     pub queues: bool,
+    /// Send ten minutes of runs of LLM agents, and print their totals; the last four may have a change: release, more-tokens,
+    /// more-steps, failing-tool or other-model
+    #[arg(long, value_name = "CHANGE", num_args = 0..=1, default_missing_value = "none")]
+    #[arg(conflicts_with_all = ["scenario", "queues", "rate", "spans", "dry_run"])]
+    pub agents: Option<Change>,
     /// Traces per second that reach the service of --rollout [default: 50], or the shop of --incident [default: 10]
     #[arg(long, requires = "scenario", value_parser = clap::value_parser!(u32).range(1..=5_000))]
     pub requests: Option<u32>,
@@ -60,6 +66,11 @@ pub(super) async fn run(mut scenario: Scenario, args: &LoadArgs, plan: Plan, tal
 
 pub(super) async fn run_queues(args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
     let record = |start, slice| traffic::queues::record(args.seed, start, slice);
+    send_slices(BASELINE_NANOS, record, args, plan, tally).await
+}
+
+pub(super) async fn run_agents(agents: &mut Agents, args: &LoadArgs, plan: Plan, tally: &Arc<Tally>) -> Report {
+    let record = |start, slice| agents.record(start, slice);
     send_slices(BASELINE_NANOS, record, args, plan, tally).await
 }
 

@@ -53,7 +53,7 @@ pub struct Cause {
     pub message: String,
     /// The operation in which it shows most.
     pub operation: String,
-    /// The numbers of the message: time or calls per request, shares of the requests, or requests per second.
+    /// The numbers of the message: time, calls or tokens per request, shares of the requests, or requests per second.
     pub old: f64,
     pub new: f64,
     /// The start of the first affected trace.
@@ -126,4 +126,6 @@ pub enum NoteKind {
     Traffic,
     /// A service works, but its spans have stopped.
     Spans,
+    /// A service asks another language model.
+    Model,
 }

@@ -41,6 +41,8 @@ const DOUBT: f64 = 0.5;
 const LAG_MIN: f64 = 5_000.0;
 /// A message that waits counts as this part of a request that fails.
 const LAG_WEIGHT: f64 = 0.25;
+/// A request with more tokens counts as this part of one that fails, and one with more model calls, which explain them, twice.
+const TOKENS_WEIGHT: f64 = 0.1;
 const CAUSES_MAX: usize = 10;
 
 /// The traces of both sides.
@@ -202,7 +204,7 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
     let of = |measure| effects.iter().filter(move |effect| effect.measure == measure);
     let mut add = |effect: &'a Effect<'a>, impact, other: &'a str| {
         let [old, new] = match effect.measure {
-            Measure::Calls => effect.durations,
+            Measure::Calls | Measure::Steps => effect.durations,
             measure if measure.is_time() => [effect.old, effect.new],
             _ => [0.0; 2],
         };
@@ -225,7 +227,9 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
     };
     let timed = |effect: &'a Effect<'a>| added_time(effect, [effect.old, effect.new]);
     let is_longer = |effect: &&Effect<'_>| effect.durations[1] >= effect.durations[0] * LONGER;
-    let more_calls = of(Measure::Calls).filter(is_longer);
+    // An agent's further steps bring its other calls with them.
+    let steps = of(Measure::Steps).find(|effect| effect.is_harmful);
+    let more_calls = of(steps.map_or(Measure::Calls, |steps| steps.measure)).filter(is_longer);
     let more_calls = more_calls.filter_map(|effect| added_time(effect, effect.durations));
     let spans: Vec<_> = of(Measure::Time)
         .filter(|one| one.is_harmful)
@@ -239,9 +243,11 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
         time.map_or(0.0, Effect::growth)
     };
     let more_calls = more_calls.max_by(|a, b| time_in(a.0).total_cmp(&time_in(b.0)).then(a.1.total_cmp(&b.1)));
+    let mut untimed_steps = steps;
     match (more_calls, own) {
         (Some((effect, impact)), _) if impact >= in_spans.max(own.map_or(0.0, |(_, impact)| impact)) / 2.0 => {
             add(effect, impact, "");
+            untimed_steps = None;
         }
         // The time is spread over the request's spans, as under contention for the CPU.
         (_, Some((effect, impact))) if impact > 2.0 * in_spans => add(effect, impact, ""),
@@ -258,6 +264,12 @@ fn add_evidence<'a>(observed: &'a Observed, effects: &'a [Effect<'a>], totals: &
         |effect: &Effect<'_>| effect.affected() * effect.difference.new.of as f64 / totals.traces.new as f64;
     for effect in of(Measure::Error) {
         add(effect, of_traces(effect), &effect.fact.service);
+    }
+    if let Some(effect) = untimed_steps {
+        add(effect, 2.0 * TOKENS_WEIGHT * of_traces(effect), "");
+    }
+    for effect in of(Measure::Tokens).filter(|effect| effect.is_harmful) {
+        add(effect, TOKENS_WEIGHT * of_traces(effect), "");
     }
     for effect in of(Measure::Lag).filter(|effect| longest_lag(requests, effect) - effect.old >= LAG_MIN) {
         // Only some of the links are followed.

@@ -53,11 +53,23 @@ pub(super) fn causes(
             .effects
             .splice(..0, callers.filter_map(of_service).collect::<Vec<_>>());
         cause.effects.truncate(EFFECTS_MAX);
+        let is_own = |effect: &&Effect<'_>| {
+            cause.path.contains(&effect.difference.table.operation.service)
+                && effect.difference.table.operation.name == cause.operation
+        };
+        if let Some(model) = other_models(effects).find(is_own) {
+            cause.message += &format!("; the model is now {}", model.fact.detail);
+        }
     }
     causes
 }
 
-/// A note for each service that saves calls or is a little slower, as long as that lasts.
+/// Models are the only attributes among the facts of a service's requests.
+fn other_models<'e, 'a>(effects: &'e [Effect<'a>]) -> impl Iterator<Item = &'e Effect<'a>> {
+    effects.iter().filter(|effect| effect.measure == Measure::Attribute)
+}
+
+/// A note for each service that saves calls, is a little slower or asks another model, as long as that lasts.
 pub(super) fn notes(
     observed: &Observed,
     suspects: &[Suspect<'_>],
@@ -73,8 +85,9 @@ pub(super) fn notes(
         .iter()
         .filter(|suspect| !suspect.is_felt)
         .map(|suspect| (NoteKind::Time, suspect.evidence[0].effect));
+    let models = other_models(effects).map(|effect| (NoteKind::Model, effect));
     let mut notes = Vec::new();
-    for (kind, effect) in savings.chain(slower) {
+    for (kind, effect) in savings.chain(slower).chain(models) {
         let course = Timeline::of(&observed.requests, effect, [windows.old, windows.new]).course(windows.new);
         let (Symptom { service, message }, since) = (symptom(effect, rules), course.since / SECOND);
         notes.extend(course.until.is_none().then_some(Note {
@@ -264,6 +277,11 @@ fn message(requests: &Requests, lead: &Evidence<'_>, service: &str) -> (String, 
             Some(peer) => format!("calls from {own} to {peer} fail in {shares}{reason}"),
             None => format!("{service} fails in {shares} for {operation}{reason}"),
         },
+        Measure::Steps => format!("{service} calls a model {new} times instead of {old} for {operation}"),
+        Measure::Tokens => format!(
+            "{service} uses {new} {} tokens instead of {old} for {operation}",
+            fact.detail
+        ),
         Measure::Calls => {
             let [before, after] = effect.durations.map(number);
             let (span, calls) = (effect.span(), if effect.new == 1.0 { "call" } else { "calls" });

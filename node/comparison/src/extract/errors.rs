@@ -6,6 +6,7 @@
 
 use conventions::{ERROR_MESSAGE, ERROR_TYPE, STATEMENT, STATUS, has_given_up, is_timeout, status_name};
 use model::Scope;
+use model::llm::Step;
 use query::Result;
 use query::source::ColumnRef;
 use query::trace_reader::{Groups, TreeNode};
@@ -102,6 +103,7 @@ impl Extraction<'_> {
                 && is_call(self.kinds[row as usize])
                 && errors.of(row).is_some_and(|error| error.has_given_up)
         };
+        let steps = self.reader.steps()?;
         let mut is_abandoned = vec![false; statuses.len()];
         for spans in self.extents.iter().map(|extent| &self.spans[extent.clone()]) {
             for (span, parent) in spans
@@ -150,11 +152,21 @@ impl Extraction<'_> {
                         (Grain::Rollout, _) => String::new(),
                     };
                     let name = text(&group[1]);
-                    facts.push((request, Fact::new(Measure::Error, &service, &name, &error.template)));
+                    // In some dialects the spans of all tools have one name.
+                    let with_tool = |error: &str| match steps.at(row) {
+                        Some(Step::Tool(tool)) => {
+                            format!("tool {tool}: {error}").trim_end_matches([':', ' ']).to_owned()
+                        }
+                        _ => error.to_owned(),
+                    };
+                    facts.push((
+                        request,
+                        Fact::new(Measure::Error, &service, &name, &with_tool(&error.template)),
+                    ));
                     if !error.example.is_empty() {
                         facts.push((
                             request,
-                            Fact::new(Measure::Example, &error.statement, &name, &error.example),
+                            Fact::new(Measure::Example, &error.statement, &name, &with_tool(&error.example)),
                         ));
                     }
                 }

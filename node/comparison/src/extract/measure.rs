@@ -186,6 +186,7 @@ impl Extraction<'_> {
             Grain::Rollout | Grain::Trace => Vec::new(),
         };
         let mut arrivals = arrivals.into_iter().peekable();
+        let mut model_calls = self.model_calls(grain, &mut binary)?.into_iter().peekable();
         let mut statements = Vec::new();
         if self.details_of.is_some() {
             self.add_inputs(&request_of_row, &mut binary)?;
@@ -244,6 +245,9 @@ impl Extraction<'_> {
             binary[at].iter().for_each(|fact| *sums.of(*fact) = 1.0);
             while let Some((_, fact, value)) = arrivals.next_if(|(request, ..)| *request == at) {
                 *sums.of(fact) = value;
+            }
+            while let Some((_, fact, value)) = model_calls.next_if(|(request, ..)| *request == at) {
+                *sums.of(fact) += value;
             }
             if let Some(call) = self.call_of(at) {
                 *sums.of(transit_in) = millis(durations[call as usize].saturating_sub(durations[first as usize]));

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod absences;
+mod agents;
 mod caching;
 mod changes;
 mod everyday;

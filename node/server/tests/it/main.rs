@@ -5,6 +5,7 @@
 
 mod access;
 mod admin;
+mod agents;
 mod api;
 mod client_certificates;
 mod clocks;

@@ -344,12 +344,19 @@ impl Running {
     }
 
     async fn send_spans(&self, seed: u64) {
-        let templates = Arc::new(Templates::new(seed));
+        self.send_first(1_000, Arc::new(Templates::new(seed))).await;
+    }
+
+    pub(crate) async fn send_templates(&self, templates: Templates) {
+        self.send_first(templates.spans(), Arc::new(templates)).await;
+    }
+
+    async fn send_first(&self, spans: u64, templates: Arc<Templates>) {
         let plan = Plan {
             endpoint: self.otlp_grpc,
             protocol: Protocol::Grpc,
             rate: None,
-            until: LoadEnd::Spans(1_000),
+            until: LoadEnd::Spans(spans),
             connections: 1,
             in_flight: 1,
             tenant: None,

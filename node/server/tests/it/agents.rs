@@ -1,0 +1,64 @@
+//! Tests the totals of `vivace load --agents` on a real node, with prices from its settings.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use traffic::agents::{Agents, Change};
+
+use crate::parts_and_links::{found, get, now_unix_nanos, search, send};
+use crate::single_node::{Running, start_with};
+
+const MINUTE: u64 = 60_000_000_000;
+
+/// The values by their first label, and the answer's message.
+async fn instant(node: &Running, query: &str, since: &str) -> (BTreeMap<String, f64>, String) {
+    let mut url = reqwest::Url::parse("http://node/api/metrics/query").unwrap();
+    url.query_pairs_mut().extend_pairs([("q", query), ("since", since)]);
+    let answer = send(get(node.http, &format!("{}?{}", url.path(), url.query().unwrap()))).await;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let series = answer["series"].as_array().unwrap().iter();
+    let values = series.map(|one| {
+        (
+            text(&one["labels"][0]["value"]["stringValue"]),
+            one["value"].as_f64().unwrap(),
+        )
+    });
+    (values.collect(), text(&answer["message"]))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_add_up_and_a_model_without_a_price_is_named() {
+    let data = tempfile::tempdir().unwrap();
+    let settings =
+        "flush: {tail_age: 2s}\nlimits: {defaults: {prices: [{model: 'large-*', input: 1000000, output: 0}]}}\n";
+    let (node, mut agents) = (start_with(data.path(), settings).await, Agents::new(1, Change::None));
+    node.send_templates(agents.record(now_unix_nanos() - 2 * MINUTE, 0..MINUTE).unwrap())
+        .await;
+    // The second round reads summaries where it can.
+    for since in ["1h", "720h"] {
+        for (field, total) in ["input", "output", "cached"].into_iter().zip(agents.totals.tokens) {
+            let query = format!("{{ }} | sum_over_time(llm:{field}Tokens) by (llm:user)");
+            let (by_user, message) = instant(&node, &query, since).await;
+            assert_eq!(
+                (by_user.len(), by_user.values().sum(), &*message),
+                (4, total as f64, ""),
+                "{query}"
+            );
+        }
+        let (mut tokens, _) = instant(&node, "{ } | sum_over_time(llm:inputTokens) by (llm:model)", since).await;
+        let (costs, message) = instant(&node, "{ } | sum_over_time(llm:cost) by (llm:model)", since).await;
+        assert!(message.contains(r#"no price for the model "small-1""#), "{message}");
+        tokens.remove("small-1").unwrap();
+        assert_eq!(format!("{costs:.3?}"), format!("{tokens:.3?}"));
+        let query = r#"{ llm:model = "large-1" } | sum_over_time(llm:cost) by (root.user.id)"#;
+        let (by_root, message) = instant(&node, query, since).await;
+        assert_eq!(
+            (by_root.len(), by_root.values().sum(), &*message),
+            (4, tokens["large-1"], "")
+        );
+        let conversation = r#"{ llm:conversation = "concierge-1" && span.db.system.name != nil }"#;
+        assert_eq!(found(&send(search(&node, conversation)).await), 3);
+        node.wait_until_flushed().await;
+    }
+    node.stop().await;
+}
