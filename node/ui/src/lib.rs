@@ -42,6 +42,7 @@ files![
     "components/plot.js",
     "components/query_input.js",
     "components/sign_in_form.js",
+    "components/tables.js",
     "components/virtual_list.js",
     "core/api_client.js",
     "core/comparison.js",

@@ -3,13 +3,15 @@
 /** @import { State, Window } from './url_state.js' */
 import { fetchJson } from './api_client.js';
 import { inSeconds } from './format.js';
-import { queryMetrics } from './metrics.js';
+import { queryMetrics, stepOf } from './metrics.js';
 import { settings } from './settings.js';
 import { edges, windowOf } from './url_state.js';
 
 /** A window with spans in its first five minutes is not fitted. */
 const PROBE_SECONDS = 300;
 const FIT_STEP_SECONDS = 2;
+/** Long ranges are answered in multiples of five minutes. */
+export const SUMMARY_STEP = 300;
 
 /**
  * The newest part of a window that the node scans for this kind of query; the same object if all of it is allowed.
@@ -23,6 +25,9 @@ export function allowed(window, kind = 'metrics') {
   const end = Number(window.params.end);
   return { ...window, seconds, params: window.isLive ? { since: `${seconds}s` } : { start: end - seconds, end } };
 }
+
+/** The step of a chart, in seconds. @param {Window} range */
+export const stepIn = (range) => (allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP));
 
 /**
  * A note on the part of the window that `allowed` keeps; empty if it keeps all.

@@ -6,7 +6,6 @@
  * else; the other parts cover the newest allowed part of the window.
  */
 
-/** @import { Child } from '../core/dom.js' */
 /** @import { Series } from '../core/metrics.js' */
 /** @import { Window } from '../core/url_state.js' */
 import { changesView, loadChanges, unknown } from '../components/changes.js';
@@ -14,13 +13,14 @@ import { serviceLabel } from '../components/colour.js';
 import { commands, nearest, nothingIn } from '../components/empty_state.js';
 import { attempt, partialNotice } from '../components/error_view.js';
 import { lineChart, sparkline } from '../components/line_chart.js';
+import { failedShare, pagedTable, refresh } from '../components/tables.js';
 import { fetchJson, pause } from '../core/api_client.js';
-import { button, el, replace, table } from '../core/dom.js';
-import { clock, inSeconds, percent, perSecond } from '../core/format.js';
-import { countOf, failedOf, keyOf, queryMetrics, SERVICE, stepOf, sum, total, trimmed, valuesBy } from '../core/metrics.js';
+import { el, replace } from '../core/dom.js';
+import { clock, inSeconds, perSecond } from '../core/format.js';
+import { countOf, failedOf, keyOf, queryMetrics, SERVICE, sum, total, trimmed, valuesBy } from '../core/metrics.js';
 import { loadSettings, settings } from '../core/settings.js';
 import { thinningNote } from '../core/thinning.js';
-import { allowed, fitted, rangeNote } from '../core/time_range.js';
+import { allowed, fitted, rangeNote, stepIn, SUMMARY_STEP } from '../core/time_range.js';
 import { atLeast, equals, FAILED, serviceIs, slowestFirst, withFilter } from '../core/traceql.js';
 import { between, edges, go, href, windowOf } from '../core/url_state.js';
 import { neighbours } from '../map/calls.js';
@@ -33,8 +33,6 @@ const REFRESH_MS = 10_000;
 const REFRESHES_PER_WINDOW = 1440;
 /** Poll interval while the window is empty. */
 const WAIT_MS = 2000;
-/** Long ranges are answered in multiples of five minutes. */
-const SUMMARY_STEP = 300;
 /** Changes are looked for at most this often. */
 const CHANGES_MS = 30_000;
 const INCOMING = ['server', 'consumer'];
@@ -45,12 +43,6 @@ const ROOTS = '{ nestedSetParent < 0 }';
 const withKinds = (filter, kinds) => withFilter(filter, `(${kinds.map((kind) => `kind = ${kind}`).join(' || ')})`);
 /** @param {Series[]} series @param {string[]} kinds */
 const ofKinds = (series, kinds) => series.filter(({ labels }) => kinds.includes(labels.kind));
-
-/** The share of failed spans, as a link to them. @param {Series[]} series By status @param {string} filter */
-function failedShare(series, filter) {
-  const share = total(failedOf(series)) / total(series);
-  return share > 0 ? el('a.error', { href: href({ q: withFilter(filter, FAILED) }) }, percent(share)) : share === 0 ? percent(0) : '–';
-}
 
 /** @param {Series[]} series By kind and status @param {string} filter @param {string[]} kinds */
 const errorShare = (series, filter, kinds) => failedShare(ofKinds(series, kinds), withKinds(filter, kinds));
@@ -126,9 +118,6 @@ export function open(root, state, context) {
   );
   replace(root, problems, nothing, note, content);
   context.title(service ?? '');
-
-  /** @param {Window} range */
-  const stepIn = (range) => (allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP));
 
   /** @param {string} filter @param {string} label @param {Window} range */
   async function ratesBy(filter, label, range) {
@@ -296,45 +285,4 @@ export function open(root, state, context) {
       while (document.hidden) await pause(WAIT_MS);
     }
   });
-}
-
-/**
- * A table that shows its first rows, and three times as many per click. Rows are built one after the other, and only if shown.
- * @param {string} name
- * @param {Record<string, string>} heads
- * @param {number} limit
- * @param {string} empty Shown without rows
- */
-function pagedTable(name, heads, limit, empty) {
-  const element = el('div');
-  /** @param {(() => Child[] | Promise<Child[]>)[]} rows */
-  async function show(rows) {
-    const cells = [];
-    // One more row takes no more space than the button.
-    for (const row of rows.length > limit + 1 ? rows.slice(0, limit) : rows) cells.push(await row());
-    const more = () => {
-      limit *= 3;
-      attempt(element, () => show(rows));
-    };
-    refresh(
-      element,
-      rows.length > 0 ? table(name, heads, cells) : el('p.soft', empty),
-      rows.length > cells.length && el('p.soft', `${cells.length} of ${rows.length}, `, button('more', more, { class: 'link' })),
-    );
-  }
-  return { element, show };
-}
-
-/**
- * Redraws a part and restores the keyboard focus in it.
- * @param {HTMLElement} part with one button at most
- * @param {...Child} children
- */
-function refresh(part, ...children) {
-  /** @returns {any[]} */
-  const controls = () => [...part.querySelectorAll('a, button')];
-  const active = document.activeElement;
-  const at = controls().indexOf(active);
-  replace(part, children);
-  if (at >= 0) (controls().find((each) => each.getAttribute('href') === active?.getAttribute('href')) ?? controls()[at])?.focus();
 }
