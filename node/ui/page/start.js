@@ -6,8 +6,9 @@
  */
 
 import { between, edges, go, href, parse, read, windowOf } from './core/url_state.js';
-import { endRequests } from './core/api_client.js';
-import { loadSettings, settings } from './core/settings.js';
+import { endRequests, fetchJson } from './core/api_client.js';
+import { acceptedReader, loadSettings, settings } from './core/settings.js';
+import { allowed } from './core/time_range.js';
 import { loadThinning } from './core/thinning.js';
 import { finishSignIn, takeTokenFromUrl } from './core/sign_in.js';
 import { claimsOf, sessionToken, shareToken, signOut } from './core/token.js';
@@ -18,6 +19,7 @@ import { el, hasModifier, replace, set, table } from './core/dom.js';
 import { clock, iso, isUtc, store, stored, zoneName } from './core/format.js';
 import { errorView } from './components/error_view.js';
 import { idIn, queryOf } from './core/traceql.js';
+import { MODEL_CALLS } from './agents/model_calls.js';
 
 /** @import { State } from './core/url_state.js' */
 
@@ -44,6 +46,8 @@ const MODULES = {
   file: () => import('./trace/file.js'),
   compare: () => import('./compare/compare.js'),
   map: () => import('./map/map.js'),
+  agents: () => import('./agents/agents.js'),
+  conversation: () => import('./agents/conversation.js'),
   versions: () => import('./versions/versions.js'),
   status: () => import('./status/status.js'),
   usage: () => import('./usage/usage.js'),
@@ -53,6 +57,8 @@ const MODULES = {
 const WINDOWS = { '15m': '15 min', '1h': '1 h', '6h': '6 h', '24h': '24 h', '7d': '7 days', '30d': '30 days' };
 /** Longer or fixed windows wait for the tenant's range limits and thinned time. */
 const SHORT_WINDOW_SECONDS = 3600;
+/** A window without model calls is searched for them at most this often. */
+const AGENTS_PROBE_MS = 60_000;
 
 /** @param {string} screen */
 const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
@@ -62,11 +68,13 @@ const defaultWindow = (screen) => (screen === 'map' ? '15m' : '1h');
  * @param {State} state
  * @returns {[name: string, ...about: (string | undefined)[]]}
  */
-function screenOf({ trace, file, with: other, map, status, usage, q, service, versions, old, new: next, since, start, end }) {
+function screenOf({ trace, file, with: other, map, agents, conversation, status, usage, q, service, versions, old, new: next, since, start, end }) {
   if (file !== undefined) return ['file', file];
   if (trace !== undefined) return other === undefined ? ['trace', trace] : ['compare', trace, other];
   if (status !== undefined) return ['status'];
   if (usage !== undefined) return ['usage'];
+  if (agents !== undefined) return ['agents', since, start, end];
+  if (conversation !== undefined) return ['conversation', conversation, since, start, end];
   if (versions !== undefined) return ['versions', versions, old, next, since, start, end];
   return map !== undefined
     ? ['map', map, since, start, end]
@@ -147,8 +155,8 @@ function frame({ trace, q = '', tenant, start, end, since }, name) {
   /** @type {NodeListOf<HTMLAnchorElement>} */
   const links = document.querySelectorAll('[data-screen]');
   for (const link of links) {
-    const { q, map, status, usage } = parse(link.search);
-    set(link, { href: href({ q, map, status, usage }), 'aria-current': link.dataset.screen === name ? 'page' : null });
+    const { q, map, agents, status, usage } = parse(link.search);
+    set(link, { href: href({ q, map, agents, status, usage }), 'aria-current': link.dataset.screen === name ? 'page' : null });
   }
   queryBox.set(trace ?? q);
   byId('share').hidden = trace !== undefined || ['status', 'usage', 'file'].includes(name);
@@ -175,6 +183,26 @@ async function showView() {
   const names = view.map(({ grant }) => grant.replace(/.*[/:]/, ''));
   replace(set(byId('view'), { hidden: view.length === 0, onclick }), `View: ${names.join(', ')}`);
   for (const link of document.querySelectorAll('[data-screen=usage], [data-screen=status]')) link.toggleAttribute('hidden', view.length > 0);
+  showAgentsLink();
+}
+
+/** Readers who have model calls. @type {Set<string | undefined>} */
+const withAgents = new Set();
+/** The reader, window and minute of the last search for model calls. */
+let probed = '';
+
+/** Shows the link to the screen of agents once a window has had a model call. A failure is ignored, and the next screen asks again. */
+async function showAgentsLink() {
+  const show = () => document.querySelector('[data-screen=agents]')?.toggleAttribute('hidden', !withAgents.has(acceptedReader()));
+  show();
+  const reader = acceptedReader();
+  const { params } = allowed(allowed(windowOf(read())), 'search');
+  const probe = JSON.stringify([reader, params, Math.floor(Date.now() / AGENTS_PROBE_MS)]);
+  if (!reader || withAgents.has(reader) || probe === probed) return;
+  const answer = await fetchJson('/api/search', { q: MODEL_CALLS, limit: 1, spss: 1, ...params }).catch(() => undefined);
+  if (answer) probed = probe;
+  if (answer?.traces?.length) withAgents.add(reader);
+  show();
 }
 
 function chooseWindow() {

@@ -28,6 +28,13 @@ macro_rules! files {
 }
 
 files![
+    "agents/agents.js",
+    "agents/chat.js",
+    "agents/conventions.js",
+    "agents/conversation.js",
+    "agents/messages.js",
+    "agents/model_calls.js",
+    "agents/steps.js",
     "compare/compare.js",
     "compare/span_pairs.js",
     "compare/volatile.js",
@@ -221,7 +228,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 260_000;
+    const BYTES_MAX: usize = 290_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

@@ -1,4 +1,4 @@
-/** The node's settings for the page: the link to logs, the longest ranges that the tenant may query, and the reader's view. */
+/** The node's settings for the page: the link to logs, the longest ranges that the tenant may query, prices, and the reader's view. */
 
 import { fetchJson } from './api_client.js';
 import { sessionToken } from './token.js';
@@ -11,20 +11,26 @@ export const settings = {
   metrics_range_max_seconds: 86_400,
   /** Empty if the reader sees all spans. @type {{ grant: string, spans: string, hide: string[] }[]} */
   view: [],
+  /** @type {import('../agents/model_calls.js').Price[]} */
+  prices: [],
 };
 
 /** @type {string | undefined} */
 let loadedFor;
+const currentReader = () => `${read().tenant} ${sessionToken()}`;
 
 /** Fetches the settings once per tenant and token. A failure is ignored: the screen's own requests report its cause. */
 export async function loadSettings() {
-  const reader = `${read().tenant} ${sessionToken()}`;
+  const reader = currentReader();
   if (reader === loadedFor) return;
   const answer = await fetchJson('/api/status/ui').catch(() => undefined);
   if (!answer) return;
   Object.assign(settings, answer);
   loadedFor = reader;
 }
+
+/** The tenant and token whose settings are loaded; `undefined` while the node refuses the current ones. */
+export const acceptedReader = () => (loadedFor === currentReader() ? loadedFor : undefined);
 
 /** The label of a listed trace without a root. */
 export const noRoot = () => (settings.view.length > 0 ? 'no root span in your view' : 'root span not yet received');

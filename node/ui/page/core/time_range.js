@@ -27,7 +27,8 @@ export function allowed(window, kind = 'metrics') {
 }
 
 /** The step of a chart, in seconds. @param {Window} range */
-export const stepIn = (range) => (allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP));
+export const stepIn = (range) =>
+  allowed(range) === range ? stepOf(range.seconds, 40) : Math.max(stepOf(range.seconds, 180), SUMMARY_STEP);
 
 /**
  * A note on the part of the window that `allowed` keeps; empty if it keeps all.

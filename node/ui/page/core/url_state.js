@@ -4,7 +4,7 @@
  */
 
 /**
- * One optional field per URL parameter; `map`, `status` and `usage` may be empty.
+ * One optional field per URL parameter; `map`, `agents`, `status` and `usage` may be empty.
  * @typedef {object} State
  * @property {string} [since] Window until now: `15m`, `1h`
  * @property {string} [start] Window from, in Unix seconds
@@ -16,12 +16,14 @@
  * @property {string} [file] The dropped file; a trace id selects one of its traces
  * @property {string} [span] Selected span
  * @property {string} [find] Text to find in the trace
- * @property {string} [view] `flame`, `events`, `statistics` or `linked`
+ * @property {string} [view] `chat`, `flame`, `events`, `statistics` or `linked`
  * @property {string} [from] Zoom, nanoseconds since the trace's start
  * @property {string} [to]
  * @property {string} [closed] Comma-separated span ids of collapsed rows
  * @property {string} [with] The other trace of a comparison
  * @property {string} [map] Filter of the map
+ * @property {string} [agents]
+ * @property {string} [conversation] Conversation id
  * @property {string} [status]
  * @property {string} [usage]
  * @property {string} [versions] Service whose versions are compared
@@ -43,6 +45,8 @@ const FIELDS = [
   'span',
   'q',
   'map',
+  'agents',
+  'conversation',
   'status',
   'usage',
   'service',

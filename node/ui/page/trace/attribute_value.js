@@ -29,7 +29,7 @@ export function plainText(value) {
  * @param {AnyValue | undefined} value
  * @returns {unknown} Numbers of 64 bits are strings of digits in a list, where JSON would round them.
  */
-function toPlain(value = {}) {
+export function toPlain(value = {}) {
   const { arrayValue, kvlistValue } = value;
   if (arrayValue) return (arrayValue.values ?? []).map((each) => toPlain(each));
   if (kvlistValue) return Object.fromEntries((kvlistValue.values ?? []).map(({ key, value }) => [key, toPlain(value)]));

@@ -7,6 +7,7 @@
 
 /** @import { Row } from './tree.js' */
 /** @import { View, ViewEvents } from './view_state.js' */
+import { tokensText, totalUsage } from '../agents/model_calls.js';
 import { spanColour } from '../components/colour.js';
 import { el, replace, svg } from '../core/dom.js';
 import { count, duration, times } from '../core/format.js';
@@ -102,11 +103,15 @@ export function timeline(view, on) {
     const onPath = isGroup ? children.flatMap((child) => whole.get(child) ?? []) : (size > 1 && isClosed(view, row) ? whole : own).get(row);
     const critical = (view.showsPath && onPath) || [];
     const events = kind === SPAN ? (span.sent.events ?? []).map(({ timeUnixNano }) => since(timeUnixNano ?? '')) : [];
+    // A collapsed row has the tokens of the model calls that it hides.
+    const covered = view.calls.size > 0 && isClosed(view, row) ? view.rows.slice(row.at, row.at + size) : [row];
+    const tokens = tokensText(totalUsage(covered.flatMap((each) => view.calls.get(each) ?? [])));
     const spoken = [
       service,
       label,
       soFar === undefined ? inWords(took) || 'no duration' : runningText(soFar),
       isFailed && 'failed',
+      tokens && `tokens ${tokens}`,
       factor && `${isGroup ? 'up to ' : ''}${Math.round(factor)} times the usual`,
       critical.length > 0 && 'critical',
       isMatched && 'matched by the search',
@@ -133,6 +138,7 @@ export function timeline(view, on) {
         el('span.tone'),
         !isMissing && parentOf(row)?.span.service !== service && el('span.service', service || '(no service)'),
         el('span.name', { title: `${service} ${label}`.slice(0, 2000) }, label),
+        !!tokens && el('span.aside.tokens', { title: 'Tokens' }, tokens),
         el('span.note', factor ? `${isGroup ? 'up to ' : ''}${times(factor)}` : skew > 0 && `clock −${duration(skew)}`),
         openEnd && el(`span.badge.${openEnd === 'running' ? 'running' : 'warning'}`, openEnd),
       ),

@@ -8,6 +8,8 @@
 /** @import { Trace } from './spans.js' */
 /** @import { Row } from './tree.js' */
 /** @import { View } from './view_state.js' */
+import { chat, droppedNotice, runFacts } from '../agents/chat.js';
+import { isStep, modelOf, usageOf } from '../agents/model_calls.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
@@ -44,9 +46,10 @@ const FOLDS_MAX = 100;
 /** Debounce of URL updates, because browsers rate-limit history changes. */
 const WRITE_AFTER_MS = 200;
 /** The views by their name in the URL. */
-/** @type {[string, string, typeof timeline | typeof flame | typeof events | typeof linked][]} */
+/** @type {[string, string, typeof timeline | typeof chat | typeof flame | typeof events | typeof linked][]} */
 const VIEWS = [
   ['', 'Timeline', timeline],
+  ['chat', 'Chat', chat],
   ['flame', 'Flame', flame],
   ['events', 'Events', events],
   ['statistics', 'Statistics', statistics],
@@ -140,6 +143,8 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   const begin = rootOf(rows);
   // Without a root span, the first received span is used.
   const top = begin ?? spans[0];
+  const calls = spans.filter(({ span }) => isStep(span) && modelOf(span));
+  const views = VIEWS.filter(([name]) => name !== 'chat' || calls.length > 0);
   /** @type {View} */
   const view = {
     trace,
@@ -148,6 +153,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     showsPath: true,
     usual: new Map(),
     unusual: new Map(),
+    calls: new Map(calls.map((row) => [row, usageOf(row.span, settings.prices)])),
     failed: spans.filter(({ span }) => span.isFailed),
     found: [],
     matched: [],
@@ -157,7 +163,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     to: length,
   };
 
-  /** @type {ReturnType<typeof timeline> | ReturnType<typeof flame> | ReturnType<typeof events> | ReturnType<typeof linked> | undefined} */
+  /** @type {ReturnType<(typeof VIEWS)[number][2]> | undefined} */
   let current;
   /** The state that was last drawn. @type {Record<string, any>} */
   let drawn = { view: 'none' };
@@ -191,7 +197,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
     write();
     return location.href;
   }, 'Copy link');
-  const viewButtons = VIEWS.map(([name, text]) => button(text, () => change({ view: name || null })));
+  const viewButtons = views.map(([name, text]) => button(text, () => change({ view: name || null })));
   const map = minimap(view, zoom);
   const place = el('div.view');
   const pane = details(view, { select, filter, close: endReading });
@@ -229,13 +235,13 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
       view.found = findText(rows, text ?? '');
     }
     if (differs('view')) {
-      const chosen = VIEWS.find((each) => each[0] === name) ?? VIEWS[0];
+      const chosen = views.find((each) => each[0] === name) ?? views[0];
       current?.close();
       current = chosen[2](view, { select, fold, zoom, enter: startReading });
       replace(place, current.element);
       current.draw();
       current.select();
-      viewButtons.forEach((each, at) => set(each, { 'aria-pressed': VIEWS[at] === chosen }));
+      viewButtons.forEach((each, at) => set(each, { 'aria-pressed': views[at] === chosen }));
     } else if (differs('closed', 'from', 'to', 'find')) current?.draw();
     if (differs('span') && span && span !== rowId(view.selected)) rowsOf(rows, span).forEach(show);
     showFound();
@@ -367,8 +373,10 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
       errors > 0 && el('span.error', `! ${counted(errors, 'error')}`),
       el('span.soft', `${moment(msOf(trace.base))} ${zoneName()}`),
       neighbours,
+      calls.length > 0 && runFacts(view, !origin),
     ),
     lack && el('p.partial', { role: 'status' }, `This trace is not whole: ${lack}`),
+    droppedNotice(calls),
     map.element,
     el(
       'div.tools',

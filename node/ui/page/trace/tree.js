@@ -9,6 +9,7 @@
  */
 
 /** @import { Span } from './spans.js' */
+import { isStep } from '../agents/model_calls.js';
 
 /**
  * @typedef {object} Row
@@ -57,9 +58,13 @@ export function toRows(spans, { isPlain = false } = {}) {
   /** Moves similar leaves below a group row, at the position of the first. @param {Row[]} children */
   function grouped(children) {
     if (isPlain || children.length < ALIKE_MIN) return children;
-    const alike = Map.groupBy(children, ({ span, children: { length } }) =>
-      length > 0 || span.soFar !== undefined ? '' : `${span.service}\n${span.name}\n${span.sent.status?.code}`,
-    );
+    // An agent's steps keep their order: no group contains one or reaches across one.
+    let steps = 0;
+    const alike = Map.groupBy(children, ({ span, children: { length } }) => {
+      if (isStep(span)) steps += 1;
+      else if (length === 0 && span.soFar === undefined) return `${steps}\n${span.service}\n${span.name}\n${span.sent.status?.code}`;
+      return '';
+    });
     const group = new Map(
       [...alike].flatMap(([key, all]) => {
         const leaves = key && all.length >= ALIKE_MIN ? withoutOutliers(all) : [];

@@ -3,6 +3,7 @@
  * only the screen changes. Pure.
  */
 
+/** @import { Usage } from '../agents/model_calls.js' */
 /** @import { CriticalPath } from './critical_path.js' */
 /** @import { Trace } from './spans.js' */
 /** @import { Row } from './tree.js' */
@@ -18,6 +19,7 @@ import { ALIKE, MISSING, SPAN } from './tree.js';
  * @property {boolean} showsPath
  * @property {Map<string, Usual>} usual By operation.
  * @property {Map<Row, number>} unusual How many times its usual duration.
+ * @property {Map<Row, Usage>} calls Model calls.
  * @property {Row[]} failed
  * @property {Row[]} found Rows that contain the text to find.
  * @property {Row[]} matched Rows that the search matched.

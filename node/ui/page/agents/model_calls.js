@@ -1,0 +1,78 @@
+/** Recognises model calls and tool calls, and sums their tokens and cost by the rules of the node's `llm:` intrinsics. Pure. */
+
+/** @import { Span } from '../trace/spans.js' */
+/** @import { Row } from '../trace/tree.js' */
+import { count } from '../core/format.js';
+import { escapeRegex } from '../core/traceql.js';
+import { plainText } from '../trace/attribute_value.js';
+import * as names from './conventions.js';
+
+/** @typedef {{ model: string, input: number, output: number, cached_input?: number | null }} Price Per million tokens. */
+/** @typedef {{ input: number, output: number, cached: number, cost: number, unpriced: string[] }} Usage `cost` omits the `unpriced` models. */
+
+export const MODEL_CALLS = '{ llm:model != nil }';
+
+/** The first of these attributes that a span has, as text; empty without one. @param {Span} span @param {string[]} keys */
+export function firstOf({ sent: { attributes = [] } }, keys) {
+  for (const key of keys) for (const pair of attributes) if (pair.key === key) return plainText(pair.value);
+  return '';
+}
+
+/** Like `firstOf`, but falls back to the nearest ancestor's value. @param {Row | undefined} row @param {string[]} keys */
+export function inherited(row, keys) {
+  let value = '';
+  for (; row && !value; row = row.parent) value = firstOf(row.span, keys);
+  return value;
+}
+
+/** The model that a span calls; empty if it is no model call. @param {Span} span */
+export function modelOf(span) {
+  const kind = firstOf(span, names.LLM_KIND);
+  const model = firstOf(span, names.LLM_MODEL);
+  if (!kind) return model;
+  /** @param {string} word */
+  const has = (word) => kind.toLowerCase().includes(word);
+  // Vercel's `ai.generateText` is the run, and `ai.generateText.doGenerate` one of its calls.
+  if (kind.startsWith('ai.')) return has('.do') ? model || 'unknown' : '';
+  if (names.LLM_OTHER_STEPS.some(has)) return '';
+  return model || (names.LLM_MODEL_CALLS.some(has) ? 'unknown' : '');
+}
+
+const STEP_KEYS = new Set([...names.LLM_KIND, ...names.LLM_MODEL, ...names.LLM_TOOL]);
+
+/** Whether a span is any step of an agent: a model call, a tool call, or a span that wraps them. @param {Span} span */
+export const isStep = ({ sent }) => !!sent.attributes?.some(({ key }) => STEP_KEYS.has(key));
+
+/** @param {string} model @param {Price[]} prices */
+export const priceOf = (model, prices) =>
+  prices.find((price) => new RegExp(`^${price.model.split('*').map(escapeRegex).join('.*')}$`, 's').test(model));
+
+/** @param {Span} call @param {Price[]} prices @returns {Usage} */
+export function usageOf(call, prices) {
+  const [input, output, cached] = [names.LLM_INPUT_TOKENS, names.LLM_OUTPUT_TOKENS, names.LLM_CACHED_TOKENS].map((keys) =>
+    Number(/^\d+$/.exec(firstOf(call, keys))?.[0] ?? 0),
+  );
+  const model = modelOf(call);
+  const price = priceOf(model, prices);
+  if (!price) return { input, output, cached, cost: 0, unpriced: input + output > 0 ? [model] : [] };
+  const millionths = Math.max(input - cached, 0) * price.input + cached * (price.cached_input ?? price.input) + output * price.output;
+  return { input, output, cached, cost: millionths / 1e6, unpriced: [] };
+}
+
+/** @param {Usage[]} all @returns {Usage} */
+export function totalUsage(all) {
+  /** @param {Exclude<keyof Usage, 'unpriced'>} field */
+  const sum = (field) => all.reduce((total, one) => total + one[field], 0);
+  const unpriced = [...new Set(all.flatMap((one) => one.unpriced))];
+  return { input: sum('input'), output: sum('output'), cached: sum('cached'), cost: sum('cost'), unpriced };
+}
+
+/** An amount without a currency: `1,204.50`, `0.00421`. @param {number} value */
+export const amount = (value) =>
+  value.toLocaleString('en-US', value < 1 ? { maximumSignificantDigits: 3 } : { minimumFractionDigits: 2, maximumFractionDigits: 2 });
+
+/** A cost is a lower bound if a model has no price. @param {Pick<Usage, 'cost' | 'unpriced'>} usage */
+export const costText = ({ cost, unpriced }) => (unpriced.length === 0 ? amount(cost) : cost > 0 ? `≥ ${amount(cost)}` : 'unknown');
+
+/** `1,200 in, 80 out`; empty without tokens. @param {Usage} usage */
+export const tokensText = ({ input, output }) => (input + output > 0 ? `${count(input)} in, ${count(output)} out` : '');
