@@ -63,6 +63,7 @@ mod tempo_clients;
 mod tidy;
 mod tutorial;
 mod ui;
+mod ui_agents;
 mod ui_async;
 mod ui_causes;
 mod ui_sign_in;
