@@ -32,8 +32,9 @@ const ROWS = 10;
 /** The newest traces in which conversations are looked for. */
 const TRACES_MAX = 100;
 
-/** The models without a price. @param {Series[]} calls By model */
-const unpricedOf = (calls) => [...new Set(calls.map(keyOf(MODEL)))].filter((model) => !priceOf(model, settings.prices));
+/** The models that have tokens and no price. A failed call often has neither tokens nor a model. @param {Series[]} tokens By model */
+const unpricedOf = (tokens) =>
+  [...new Set(tokens.filter(({ value }) => value).map(keyOf(MODEL)))].filter((model) => !priceOf(model, settings.prices));
 
 /** @type {import('../start.js').Module['open']} */
 export function open(root, state, context) {
@@ -68,7 +69,7 @@ export function open(root, state, context) {
     const curves = await Promise.all(stages.map((stage) => measure(`${MODEL_CALLS} | ${stage}`, window, stepIn(window))));
     const totals = [
       ...[calls, input, output].map((one) => count(total(one))),
-      costText({ cost: total(cost), unpriced: unpricedOf(calls) }),
+      costText({ cost: total(cost), unpriced: unpricedOf([...input, ...output]) }),
     ];
     const { ends } = curves[0];
     return ['Model calls', 'Input tokens', 'Output tokens', 'Cost'].map((label, at) => {
@@ -97,17 +98,19 @@ export function open(root, state, context) {
     const spans = isTools ? TOOL_CALLS : MODEL_CALLS;
     if (usage[0].every(({ labels }) => (labels[field] ?? 'nil') === 'nil')) return '';
     const { series } = await measure(`${spans} | quantile_over_time(duration, 0.5, 0.95) by (${field})`, allowed(window));
-    const [latencies, byName, ...sums] = [series, ...usage].map((some) => Map.groupBy(some, keyOf(field)));
+    const [latencies, byName, ...sums] = [series, ...usage].map((some) =>
+      Map.groupBy(some, ({ labels }) => String(labels[field] ?? 'nil')),
+    );
     const groups = Array.from(byName, ([name, calls]) => {
       const [input = 0, cached = 0, output = 0, cost = 0] = sums.map((one) => total(one.get(name) ?? []));
-      return { name, calls, tokens: [input, cached, output], cost };
+      return { name, calls, tokens: [input, cached, output], cost, unpriced: unpricedOf(sums.flatMap((one) => one.get(name) ?? [])) };
     });
     groups.sort((a, b) => b.cost - a.cost || b.tokens[0] - a.tokens[0] || total(b.calls) - total(a.calls));
     const columns = ['Calls', 'Failed', 'p50', 'p95', ...(isTools ? [] : ['Input', 'Cached', 'Output', 'Cost'])];
     const heads = { [title]: '', ...Object.fromEntries(columns.map((name) => [name, 'number'])) };
     const { element, show } = pagedTable(`by-${title.toLowerCase()}`, heads, ROWS, '');
     await show(
-      groups.map(({ name, calls, tokens, cost }) => () => {
+      groups.map(({ name, calls, tokens, cost, unpriced }) => () => {
         const value = calls[0].labels[field] ?? 'nil';
         const q = withFilter(spans, value === 'nil' ? `!(${field} != nil)` : equals(field, value));
         return [
@@ -115,7 +118,7 @@ export function open(root, state, context) {
           count(total(calls)),
           failedShare(calls, q),
           ...[0.5, 0.95].map((p) => inSeconds(latencies.get(name)?.find(({ labels }) => Number(labels.p) === p)?.value ?? NaN) || '–'),
-          ...(isTools ? [] : [...tokens.map(count), costText({ cost, unpriced: unpricedOf(calls) })]),
+          ...(isTools ? [] : [...tokens.map(count), tokens.some(Boolean) ? costText({ cost, unpriced }) : '–']),
         ];
       }),
     );
@@ -147,7 +150,7 @@ export function open(root, state, context) {
   /** Parts are loaded in turn, so that a scan that fails leaves those before it. @param {Series[][]} usage By service and model */
   async function drawAll(usage) {
     const note = thinningNote(window) + rangeNote('Latency, users, tools and conversations', window);
-    replace(content, !!note && el('p.soft', note), unpricedNotice(unpricedOf(usage[0])), el('div.cards', await cards(usage)));
+    replace(content, !!note && el('p.soft', note), unpricedNotice(unpricedOf(usage.slice(1).flat())), el('div.cards', await cards(usage)));
     content.append(...(await Promise.all([breakdown('Model', MODEL, usage), breakdown('Service', SERVICE, usage)])));
     content.append(await breakdown('User', USER, await usageBy(USER, allowed(window))));
     const tools = await measure(`${TOOL_CALLS} | count_over_time() by (${TOOL}, status)`, allowed(window));
