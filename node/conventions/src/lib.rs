@@ -143,7 +143,10 @@ mod tests {
 
     #[test]
     fn the_web_ui_has_the_same_lists() {
-        let script = include_str!("../../ui/page/core/conventions.js");
+        let script = concat!(
+            include_str!("../../ui/page/core/conventions.js"),
+            include_str!("../../ui/page/agents/conventions.js")
+        );
         for (name, keys) in [
             ("PEER", &PEER[..]),
             ("URL", &URL),
@@ -152,6 +155,16 @@ mod tests {
             ("QUEUE", &QUEUE),
             ("DATABASE", &DATABASE),
             ("ERROR_MESSAGE", &ERROR_MESSAGE),
+            ("LLM_KIND", &llm::KIND),
+            ("LLM_MODEL", &llm::MODEL),
+            ("LLM_INPUT_TOKENS", &llm::INPUT_TOKENS),
+            ("LLM_OUTPUT_TOKENS", &llm::OUTPUT_TOKENS),
+            ("LLM_CACHED_TOKENS", &llm::CACHED_TOKENS),
+            ("LLM_TOOL", &llm::TOOL),
+            ("LLM_CONVERSATION", &llm::CONVERSATION),
+            ("LLM_USER", &llm::USER),
+            ("LLM_OTHER_STEPS", &llm::OTHER_STEPS),
+            ("LLM_MODEL_CALLS", &llm::MODEL_CALLS),
         ] {
             let line = format!("export const {name} = {keys:?};").replace('"', "'");
             assert!(script.contains(&line), "{line}");

@@ -45,7 +45,7 @@ export const isStep = ({ sent }) => !!sent.attributes?.some(({ key }) => STEP_KE
 
 /** @param {string} model @param {Price[]} prices */
 export const priceOf = (model, prices) =>
-  prices.find((price) => new RegExp(`^${price.model.split('*').map(escapeRegex).join('.*')}$`, 's').test(model));
+  prices.find((price) => new RegExp(`^${price.model.split('*').map(escapeRegex).join('.*')}$`, 'si').test(model));
 
 /** @param {Span} call @param {Price[]} prices @returns {Usage} */
 export function usageOf(call, prices) {
@@ -55,7 +55,9 @@ export function usageOf(call, prices) {
   const model = modelOf(call);
   const price = priceOf(model, prices);
   if (!price) return { input, output, cached, cost: 0, unpriced: input + output > 0 ? [model] : [] };
-  const millionths = Math.max(input - cached, 0) * price.input + cached * (price.cached_input ?? price.input) + output * price.output;
+  // Some providers do not count cached tokens as input.
+  const uncached = cached > input ? input : input - cached;
+  const millionths = uncached * price.input + cached * (price.cached_input ?? price.input) + output * price.output;
   return { input, output, cached, cost: millionths / 1e6, unpriced: [] };
 }
 

@@ -7,7 +7,7 @@ import { count, duration } from './format.js';
 
 /**
  * @typedef {object} Finding
- * @property {'errors' | 'calls' | 'time' | 'attribute'} kind
+ * @property {'errors' | 'calls' | 'tokens' | 'time' | 'attribute'} kind
  * @property {boolean} fails
  * @property {string} message
  * @property {string} operation
