@@ -39,7 +39,7 @@ pub struct SpanPick {
     above: Levels,
     below: Levels,
     text: String,
-    bindings: Bindings,
+    bindings: Box<Bindings>,
 }
 
 impl PartialEq for SpanPick {
@@ -64,7 +64,7 @@ impl SpanPick {
             above,
             below,
             text: query.to_string(),
-            bindings: Bindings::new(query)?,
+            bindings: Box::new(Bindings::new(query)?),
         })
     }
 }

@@ -75,8 +75,8 @@ impl Grafana {
         let input = input(&format!("# pods=3\n{}", serde_saphyr::to_string(&resource).unwrap()));
         let (cluster, context) = (validated(&input), self.kubernetes.context());
         let datasources = build(&cluster, &input.given).datasources;
-        let mut reported = grafana_api::sync(&context.client, &context.nodes, &cluster, &datasources).await;
-        reported.remove(0)
+        let synced = grafana_api::sync(&context.client, &context.nodes, &cluster, &datasources);
+        Box::pin(synced).await.remove(0)
     }
 
     fn source(&self, uid: &str) -> Option<Value> {

@@ -123,7 +123,7 @@ proptest! {
             let steps = arrival.into_iter().chain([Step::Flush]).map(|step| (MINUTE, step));
             for (pause, step) in steps.chain(later.into_iter().map(|step| (12 * MINUTE, step))) {
                 node.jump_to(node.elapsed() + pause);
-                node = apply(node, step, &mut sent).await;
+                node = Box::pin(apply(node, step, &mut sent)).await;
             }
             node.run_until(START + 3 * DAY).await;
 
