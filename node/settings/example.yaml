@@ -167,10 +167,10 @@ limits:
     trace_bytes_max: 10MB # from half of it on, attribute values are cut to 2KiB
     trace_spans_max: 50000
     live_traces_max: 100000 # per shard
-    attribute_value_bytes_max: 256KiB # longer values are cut and marked
+    attribute_value_bytes_max: 2MiB # longer values lose their middle, and are marked
     attribute_key_bytes_max: 256B
     attribute_oversize: truncate # or reject
-    attributes_max: 128 # of one span, event, link, scope or resource
+    attributes_max: 10000 # of one span, event, link, scope or resource
     events_max: 1000 # of one span
     links_max: 1000
     retention: 14d

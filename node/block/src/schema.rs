@@ -4,9 +4,11 @@
 //! the catalogues of blocks that are about to be merged ([`BlockStats::add_table`], [`crate::BlockIndex::add_stats`]),
 //! so a streaming writer knows its schema before the first row.
 
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use model::key_pattern::is_numbered;
 use model::{SpanTable, ValueType};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type as ParquetType;
@@ -289,14 +291,14 @@ pub struct Schema {
 
 impl Schema {
     /// Chooses the attribute columns: the most frequent ones, at most 64, each in at least 0.5 % of the spans. Ordered
-    /// by frequency, ties by key, so that equal inputs give equal blocks.
+    /// by frequency, ties by key, so that equal inputs give equal blocks. Numbered keys get the columns that are left.
     pub fn choose(stats: &BlockStats) -> Self {
         let mut ranked: Vec<_> = stats
             .attributes
             .iter()
             .filter(|(_, s)| s.values > 0 && s.values * PRESENCE_FLOOR_DIVISOR >= stats.spans)
             .collect();
-        ranked.sort_by(|(ka, a), (kb, b)| b.values.cmp(&a.values).then_with(|| ka.cmp(kb)));
+        ranked.sort_by_cached_key(|(key, s)| (is_numbered(&key.key), Reverse(s.values), *key));
         ranked.truncate(ATTRIBUTE_COLUMNS_MAX);
         let attributes = ranked
             .into_iter()

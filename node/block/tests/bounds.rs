@@ -195,3 +195,20 @@ fn a_trace_index_rejects_blocks_beyond_its_limit() {
     assert_eq!(wait(writer.add(&opened, &location)).unwrap_err().kind(), Kind::Rejected);
     writer.finish().unwrap();
 }
+
+#[test]
+fn numbered_keys_take_no_column_from_others() {
+    let table = spans_with(3, |i| match i {
+        2 => vec![text("tokens", "v")],
+        _ => (0..5_000).map(|k| text(&format!("a.{k}.role"), "v")).collect(),
+    });
+    let (bytes, block) = write(&[(&tenant("t"), &[&table])]);
+    let key = AttributeKey::new(b"tokens", ValueType::String);
+    assert!(
+        open(&bytes, &block, 0)
+            .unwrap()
+            .index()
+            .attribute_column(&key)
+            .is_some()
+    );
+}

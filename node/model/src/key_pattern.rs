@@ -34,6 +34,13 @@ impl KeyPattern {
     }
 }
 
+/// Whether a segment of the key is a number, as in a flattened list: `llm.input_messages.7.message.role`. A span may have
+/// thousands of such keys, so they give way to all others at every limit.
+pub fn is_numbered(key: &[u8]) -> bool {
+    let mut segments = key.split(|byte| *byte == b'.');
+    segments.any(|segment| !segment.is_empty() && segment.iter().all(u8::is_ascii_digit))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -56,13 +56,13 @@ limits! {
         live_traces_max: u32 = 100_000,
         /// Bytes of one attribute value (string or bytes) before `attribute_oversize` applies. Stack traces, SQL and prompts are
         /// kept whole by default.
-        attribute_value_bytes_max: ByteSize = ByteSize::kib(256),
+        attribute_value_bytes_max: ByteSize = ByteSize::mib(2),
         /// Bytes of one attribute key before `attribute_oversize` applies.
         attribute_key_bytes_max: ByteSize = ByteSize(256),
         /// Whether to truncate or reject attributes that exceed the two sizes above.
         attribute_oversize: Oversize = Oversize::Truncate,
-        /// Attributes of one span, event, link, scope or resource.
-        attributes_max: u32 = 128,
+        /// Attributes of one span, event, link, scope or resource. Those with numbered keys are dropped first.
+        attributes_max: u32 = 10_000,
         /// Events of one span.
         events_max: u32 = 1_000,
         /// Links of one span.
@@ -241,6 +241,13 @@ impl Limits {
     pub fn with_former_defaults(mut self) -> Self {
         if is_any_range(&self.search_range_max) {
             self.search_range_max = WEEK;
+        }
+        let defaults = Self::default();
+        if self.attributes_max == defaults.attributes_max {
+            self.attributes_max = 128;
+        }
+        if self.attribute_value_bytes_max == defaults.attribute_value_bytes_max {
+            self.attribute_value_bytes_max = ByteSize::kib(256);
         }
         self
     }

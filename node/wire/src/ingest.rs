@@ -358,7 +358,7 @@ impl<'a, F: Fn(&TraceId) -> ShardId> Scanner<'a, '_, F> {
                 self.scan.outcome.repaired.starts += 1;
             }
         }
-        self.add_to_run(trace_id, (offset(self.body, raw) / PART_BYTES) as u32);
+        self.add_to_run(trace_id, part_of(offset(self.body, raw), raw.len()));
         self.scan.rows.push(Row {
             span,
             resource: u32::MAX,
@@ -500,6 +500,16 @@ impl<'a> Scan<'a> {
             }
         };
         self.runs.chunk_by(same).map(pack).collect()
+    }
+}
+
+/// The part of a request for a span of `bytes` at `offset`. A span that might not fit into a log entry together with a
+/// whole part is a part of its own.
+fn part_of(offset: usize, bytes: usize) -> u32 {
+    const SHARED_BYTES_MAX: usize = PART_BYTES / 2;
+    match bytes <= SHARED_BYTES_MAX {
+        true => (offset / PART_BYTES) as u32,
+        false => 1 << 31 | (offset / SHARED_BYTES_MAX) as u32,
     }
 }
 

@@ -6,6 +6,7 @@ use hashbrown::DefaultHashBuilder;
 
 use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceSize, ValueType};
 use crate::ids::TraceId;
+use crate::key_pattern::is_numbered;
 use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
 use crate::parts::kinds_agree;
 use crate::proto::{self, Malformed};
@@ -284,7 +285,9 @@ impl SpanTable {
         if let Some(index) = self.attribute_index.find(hash, is_wanted) {
             return Some(*index);
         }
-        if attributes.len() >= ATTRIBUTE_COLUMNS_MAX {
+        if attributes.len() >= ATTRIBUTE_COLUMNS_MAX
+            || (attributes.len() >= ATTRIBUTE_COLUMNS_MAX / 2 && is_numbered(key))
+        {
             return None;
         }
         let index = u32::try_from(attributes.len()).ok()?;

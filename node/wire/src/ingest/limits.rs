@@ -50,12 +50,12 @@ impl Default for IngestLimits {
     /// Generous defaults, under which ordinary instrumentation is never truncated.
     fn default() -> Self {
         Self {
-            attributes_max: 128,
+            attributes_max: 10_000,
             events_max: 1000,
             links_max: 1000,
             key_bytes_max: 256,
-            value_bytes_max: 256 << 10,
-            span_bytes_max: 1 << 20,
+            value_bytes_max: 2 << 20,
+            span_bytes_max: 3 << 20,
             nodes_max: 2_000_000,
             oversize: Oversize::Truncate,
             oldest_unix_nanos: 0,

@@ -2,16 +2,19 @@
 //! messages in which [`super::check`] found a violation, oversized ones, and spans whose status was sent in pieces.
 //!
 //! - The first attributes, events and links are kept; the rest are counted in the message's own `dropped_…_count`.
-//! - An overlong string is cut at a character boundary and ends with a marker: `… [cut: 81,234 bytes, limit
-//!   attribute_value_bytes_max 65,536]`, or only `…` if the limit is too small for that. The result never exceeds the limit.
+//!   Attributes with numbered keys go before all others, from the middle of their list.
+//! - An overlong string keeps both ends. A marker replaces its middle: `… [cut: 81,234 bytes, limit
+//!   attribute_value_bytes_max 65,536] …`, or only `…` if the limit is too small for that. The result never exceeds the limit.
 //! - Each invalid UTF-8 sequence becomes one U+FFFD.
 //! - A message that is still too large has its values cut further before it is rejected.
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::ops::Range;
 
+use model::key_pattern::is_numbered;
 use model::limit::{Grouped, Limit};
-use model::otlp::span_field;
+use model::otlp::{self, span_field};
 use model::proto::{self, Entry, Field, Fields, Malformed};
 use model::value::field;
 
@@ -21,7 +24,7 @@ use super::limits::{IngestLimits, Oversize};
 const ELLIPSIS: &str = "…";
 
 /// Successively shorter value lengths to try when a whole message is too large.
-const SHORTER_BYTES: [usize; 4] = [16 << 10, 4 << 10, 1 << 10, 256];
+const SHORTER_BYTES: [usize; 7] = [1 << 20, 256 << 10, 64 << 10, 16 << 10, 4 << 10, 1 << 10, 256];
 
 /// Rewrites one kind of message.
 pub(super) type Rewrite = fn(&Rewriter<'_>, &[u8]) -> Result<Vec<u8>, Malformed>;
@@ -94,6 +97,13 @@ pub(super) struct Rewriter<'l> {
     values_cut: Cell<u64>,
 }
 
+/// The part of a long text that a cut keeps.
+#[derive(Clone, Copy)]
+enum Kept {
+    Start,
+    BothEnds,
+}
+
 /// Field numbers of a message with attributes: the attributes, the dropped count, and the strings.
 struct FieldNumbers {
     attributes: u32,
@@ -141,6 +151,7 @@ impl<'l> Rewriter<'l> {
     /// A `Span`.
     pub(super) fn span(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {
         let mut attributes = Quota::new(self.limits.attributes_max, span_field::DROPPED_ATTRIBUTES);
+        attributes.drop_numbered_first(message, span_field::ATTRIBUTES)?;
         let mut events = Quota::new(self.limits.events_max, span_field::DROPPED_EVENTS);
         let mut links = Quota::new(self.limits.links_max, span_field::DROPPED_LINKS);
         let mut status: Option<Vec<u8>> = None;
@@ -188,6 +199,7 @@ impl<'l> Rewriter<'l> {
 
     fn owner(&self, message: &[u8], numbers: &FieldNumbers) -> Result<Vec<u8>, Malformed> {
         let mut quota = Quota::new(self.limits.attributes_max, numbers.dropped);
+        quota.drop_numbered_first(message, numbers.attributes)?;
         let mut out = Vec::with_capacity(message.len());
         let mut fields = Fields::new(message);
         while let Some(entry) = fields.next_field()? {
@@ -216,7 +228,7 @@ impl<'l> Rewriter<'l> {
     fn key_value(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {
         rebuild(message, |out, entry| match (entry.number, entry.value) {
             (1, Field::Bytes(key)) => {
-                let cut = self.cut(key, self.limits.key_bytes_max, ELLIPSIS);
+                let cut = self.cut(key, self.limits.key_bytes_max, ELLIPSIS, Kept::Start);
                 proto::write_bytes(out, 1, &cut);
                 Ok(())
             }
@@ -253,7 +265,7 @@ impl<'l> Rewriter<'l> {
         }
         self.count_cut(true);
         let note = format!(
-            "{ELLIPSIS} [cut: {} bytes, {}]",
+            "{ELLIPSIS} [cut: {} bytes, {}] {ELLIPSIS}",
             Grouped(text.len() as u64),
             self.reason
         );
@@ -263,28 +275,30 @@ impl<'l> Rewriter<'l> {
         } else {
             ELLIPSIS
         };
-        self.cut(text, self.value_bytes_max, note)
+        self.cut(text, self.value_bytes_max, note, Kept::BothEnds)
     }
 
     fn count_cut(&self, is_cut: bool) {
         self.values_cut.set(self.values_cut.get() + u64::from(is_cut));
     }
 
-    /// Truncates text to at most `max` bytes of UTF-8, including `marker`. The marker is omitted if it does not fit.
-    fn cut<'t>(&self, text: &'t [u8], max: usize, marker: &str) -> Cow<'t, [u8]> {
+    /// Cuts text to at most `max` bytes of UTF-8, including `marker`. The marker is omitted if it does not fit.
+    fn cut<'t>(&self, text: &'t [u8], max: usize, marker: &str, kept: Kept) -> Cow<'t, [u8]> {
         if text.len() <= max {
             return self.repair(text);
         }
-        let marker = if max >= marker.len() { marker } else { "" };
-        // A character split by this slice becomes invalid, but lies beyond `end`.
-        let mut cut = self.repair(&text[..max]).into_owned();
-        let mut end = max - marker.len();
-        while end > 0 && cut.get(end).is_some_and(|byte| byte & 0xc0 == 0x80) {
-            end -= 1;
-        }
-        cut.truncate(end);
-        cut.extend_from_slice(marker.as_bytes());
-        cut.into()
+        let (text, marker) = (self.repair(text), if max >= marker.len() { marker } else { "" });
+        let room = text.len().min(max - marker.len());
+        let suffix = match kept {
+            Kept::Start => 0,
+            Kept::BothEnds => room / 2,
+        };
+        let is_boundary = |at: &usize| text.get(*at).is_none_or(|byte| byte & 0xc0 != 0x80);
+        let to = (text.len() - suffix..text.len())
+            .find(is_boundary)
+            .unwrap_or(text.len());
+        let from = (0..=room - (text.len() - to)).rfind(is_boundary).unwrap_or(0);
+        [&text[..from], marker.as_bytes(), &text[to..]].concat().into()
     }
 
     /// Writes a text field of any length.
@@ -317,6 +331,9 @@ pub(super) fn repair<'t>(text: &'t [u8], replacement: &str) -> Cow<'t, [u8]> {
 /// Admits the first members of a repeated field up to a limit, and counts the others.
 struct Quota {
     left: usize,
+    /// The attributes with numbered keys that are dropped, by their position among such attributes.
+    numbered_dropped: Range<usize>,
+    numbered_seen: usize,
     dropped: u64,
     dropped_field: u32,
 }
@@ -325,9 +342,25 @@ impl Quota {
     fn new(max: usize, dropped_field: u32) -> Self {
         Self {
             left: max,
+            numbered_dropped: 0..0,
+            numbered_seen: 0,
             dropped: 0,
             dropped_field,
         }
+    }
+
+    /// Takes the excess of the attributes in field `number` from the middle of those with numbered keys, so that a
+    /// flattened history keeps its first and its newest messages.
+    fn drop_numbered_first(&mut self, message: &[u8], number: u32) -> Result<(), Malformed> {
+        let (mut all, mut numbered) = (0_usize, 0);
+        for pair in otlp::attributes(message, number) {
+            all += 1;
+            numbered += usize::from(is_numbered(pair?.0));
+        }
+        let excess = all.saturating_sub(self.left).min(numbered);
+        let first = (numbered - excess) / 2;
+        self.numbered_dropped = first..first + excess;
+        Ok(())
     }
 
     fn keep(
@@ -336,7 +369,12 @@ impl Quota {
         entry: Entry<'_>,
         rewrite: impl FnOnce(&[u8]) -> Result<Vec<u8>, Malformed>,
     ) -> Result<(), Malformed> {
-        if let Some(left) = self.left.checked_sub(1) {
+        let mut gives_way = false;
+        if !self.numbered_dropped.is_empty() && is_numbered(otlp::read_key_value(entry.bytes()?)?.key) {
+            gives_way = self.numbered_dropped.contains(&self.numbered_seen);
+            self.numbered_seen += 1;
+        }
+        if let Some(left) = self.left.checked_sub(1).filter(|_| !gives_way) {
             self.left = left;
             proto::write_bytes(out, entry.number, &rewrite(entry.bytes()?)?);
         } else {

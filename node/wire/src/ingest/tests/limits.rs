@@ -112,13 +112,13 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
         (
             pair("k", text(&long[..10])),
             pair("k", text(long)),
-            pair("k", text("abcdefg…")),
+            pair("k", text("abcd…ijk")),
             Rejection::Value,
         ),
         (
             pair("k", text("ääääb")),
             pair("k", text("ääääääb")),
-            pair("k", text("äää…")),
+            pair("k", text("ää…äb")),
             Rejection::Value,
         ),
         (
@@ -136,7 +136,7 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
         (
             pair("k", array(vec![text("a"), text(&long[..9])])),
             pair("k", array(vec![text("a"), text(long)])),
-            pair("k", array(vec![text("a"), text("abcdefg…")])),
+            pair("k", array(vec![text("a"), text("abcd…ijk")])),
             Rejection::Value,
         ),
         (
@@ -192,7 +192,7 @@ fn keys_and_values_are_limited_in_spans_events_and_links() {
 
 /// A truncated value carries a marker that names the limit, and uses the full allowed length.
 #[test]
-fn a_truncated_value_ends_with_a_marker() {
+fn a_truncated_value_keeps_both_ends_around_a_marker() {
     let limits = IngestLimits {
         value_bytes_max: 200,
         ..IngestLimits::default()
@@ -200,9 +200,9 @@ fn a_truncated_value_ends_with_a_marker() {
     for (sent, kept) in [("x".repeat(81_234), "x"), ("ö".repeat(40_617), "ö")] {
         let attributes = vec![pair("exception.stacktrace", text(sent))];
         let (stored, outcome) = ingest(Span { attributes, ..span() }, &limits);
-        let note = "… [cut: 81,234 bytes, limit attribute_value_bytes_max 200]";
+        let note = "… [cut: 81,234 bytes, limit attribute_value_bytes_max 200] …";
         let repeats = (200 - note.len()) / kept.len();
-        let expected = format!("{}{note}", kept.repeat(repeats));
+        let expected = format!("{}{note}{}", kept.repeat(repeats.div_ceil(2)), kept.repeat(repeats / 2));
         assert!((199..=200).contains(&expected.len()));
         assert_eq!(
             stored.unwrap().attributes,
@@ -244,7 +244,7 @@ fn an_oversized_span_has_its_values_truncated_before_it_is_rejected() {
         panic!("expected a string value")
     };
     assert!(
-        stack.len() > 4000 && stack.ends_with("… [cut: 29,982 bytes, the whole is over 100,000 bytes]"),
+        stack.len() > 4000 && stack.contains("… [cut: 29,982 bytes, the whole is over 100,000 bytes]"),
         "{stack}"
     );
     assert_eq!((outcome.repaired.large, outcome.cut.values), (10, 0));
@@ -358,10 +358,10 @@ fn resources_and_scopes_have_the_limits_of_spans() {
     };
     let (cut, resource, scope) = blobs(&make("abcdefghijk"));
     assert_eq!(cut, 2);
-    assert_eq!(resource.attributes, [pair("k", text("abcdefg…"))]);
+    assert_eq!(resource.attributes, [pair("k", text("abcd…ijk"))]);
     assert_eq!(
         (scope.name.len(), scope.attributes),
-        (30, vec![pair("k", text("abcdefg…"))])
+        (30, vec![pair("k", text("abcd…ijk"))])
     );
     assert_eq!(blobs(&make("abcdefghij")).0, 0);
 
@@ -511,4 +511,41 @@ fn resources_repeated_for_shards_are_limited() {
     let spans = |shards| scan(&request(shards), &IngestLimits::default(), own_shard).map(|scan| scan.span_count());
     assert_eq!(spans(512).unwrap(), 1_512);
     assert_eq!(spans(513).unwrap_err().kind(), Kind::TooLarge);
+}
+
+#[test]
+fn numbered_keys_are_dropped_first_and_from_the_middle() {
+    let pairs = |keys: &str| Vec::from_iter(keys.split(' ').map(|key| pair(key, text("v"))));
+    for (sent, kept, dropped) in [
+        ("m.0.a m.1.a m.2.a m.3.a tokens", "m.0.a m.3.a tokens", 2),
+        ("a m.0 m.1 ipv4", "a m.1 ipv4", 1),
+        ("m.0 a b c d", "a b c", 2),
+    ] {
+        let attributes = pairs(sent);
+        let stored = ingest(Span { attributes, ..span() }, &small_limits(Oversize::Truncate))
+            .0
+            .unwrap();
+        assert_eq!(
+            (stored.attributes, stored.dropped_attributes_count),
+            (pairs(kept), dropped)
+        );
+    }
+}
+
+#[test]
+fn a_span_of_megabytes_is_whole_in_a_part_of_its_own() {
+    let spans = [900_000, 900_000, 2_000_000, 2_000_000].map(|bytes| Span {
+        attributes: vec![pair("k", text("x".repeat(bytes)))],
+        ..span()
+    });
+    let body = body_of(spans.into());
+    let scan = scan(&body, &IngestLimits::default(), one_shard).unwrap();
+    assert_eq!(scan.outcome().partial_success(&IngestLimits::default()), None);
+    let parts = scan.into_sub_batches(&TenantId::single(), BatchHash(7));
+    assert!(
+        parts
+            .iter()
+            .map(|part| part.sub_batch.header().span_count)
+            .eq([2, 1, 1])
+    );
 }
