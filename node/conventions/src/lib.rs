@@ -4,6 +4,7 @@
 //! compares with them. In each list the first attribute that is present counts.
 
 pub mod llm;
+pub mod llm_messages;
 
 use std::net::IpAddr;
 

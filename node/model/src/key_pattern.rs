@@ -1,20 +1,33 @@
 //! Patterns for attribute keys, as redaction rules and views name them: `user.email`, `gen_ai.input.*`.
 
+use crate::llm_messages;
+
 /// A key in which `*` stands for any text. ASCII case is ignored, because keys are often made from header names.
+/// The pattern `llm:messages` matches the keys of [`llm_messages`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPattern {
     /// The texts between the stars; never empty.
     pieces: Vec<Box<[u8]>>,
+    is_llm_messages: bool,
 }
 
 impl KeyPattern {
     pub fn new(pattern: &str) -> Self {
         Self {
             pieces: pattern.split('*').map(|piece| piece.as_bytes().into()).collect(),
+            is_llm_messages: pattern.eq_ignore_ascii_case(conventions::llm_messages::NAME),
         }
     }
 
+    /// Whether the pattern matches the key only in the events that [`llm_messages::is_event`] accepts.
+    pub fn matches_in_llm_event(&self, key: &[u8]) -> bool {
+        self.is_llm_messages && llm_messages::is_event_key(key)
+    }
+
     pub fn matches(&self, key: &[u8]) -> bool {
+        if self.is_llm_messages {
+            return llm_messages::is_key(key);
+        }
         let [first, middle @ .., last] = self.pieces.as_slice() else {
             return self.pieces.iter().any(|whole| whole.eq_ignore_ascii_case(key));
         };
@@ -57,6 +70,12 @@ mod tests {
             ("*header*.cookie", "http.request.header.cookie", true),
             ("*b**c*", "acb", false),
             ("*b**c*", "abc", true),
+            ("llm:messages", "llm.input_messages.7.message.content", true),
+            ("llm:messages", "Input.Value", true),
+            ("llm:messages", "gen_ai.prompt.0.content", true),
+            ("llm:messages", "gen_ai.prompt.name", false),
+            ("llm:messages", "gen_ai.usage.input_tokens", false),
+            ("llm:messages", "content", false),
         ] {
             assert_eq!(
                 KeyPattern::new(pattern).matches(key.as_bytes()),

@@ -20,6 +20,7 @@ pub mod ids;
 pub mod key_pattern;
 pub mod limit;
 pub mod llm;
+pub mod llm_messages;
 pub mod log_buckets;
 pub mod otlp;
 pub mod parts;

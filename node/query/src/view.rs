@@ -152,6 +152,13 @@ impl View {
         self.not_hiding(|pattern| key != SERVICE_KEY && pattern.matches(key.as_bytes()))
     }
 
+    /// Whether a grant hides the key in some events only. Its values must then be read from whole events, after
+    /// [`View::without_hidden`].
+    pub fn hides_by_event(&self, key: &str) -> bool {
+        let mut patterns = self.grants.iter().flat_map(|(_, hidden)| hidden);
+        patterns.any(|pattern| pattern.matches_in_llm_event(key.as_bytes()))
+    }
+
     fn not_hiding(&self, matches: impl Fn(&KeyPattern) -> bool) -> Grants {
         let showing = self
             .grants

@@ -129,12 +129,13 @@ impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
 impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
         let rules = &self.redactor.rules;
-        let known = place.top_key().and_then(|key| self.rules_by_key.get(key).copied());
+        let memo_key = place.top_key().filter(|_| !place.is_in_llm_event());
+        let known = memo_key.and_then(|key| self.rules_by_key.get(key).copied());
         let rule = known.unwrap_or_else(|| {
             let rule = rules
                 .iter()
                 .position(|rule| rule.keys.iter().any(|pattern| place.matches(pattern)));
-            if place.top_key().is_some() {
+            if memo_key.is_some() {
                 self.rules_by_key.insert(key, rule);
             }
             rule

@@ -77,7 +77,9 @@ impl Redactor {
         let hashing = || self.rules.iter().filter(|rule| rule.action == Action::Hash);
         let mut patterns = hashing().flat_map(|rule| &rule.keys);
         let is_hashed_whole = match &field.name {
-            Name::Attribute(_, key) | Name::Root(_, key) => patterns.any(|pattern| pattern.matches(key.as_bytes())),
+            Name::Attribute(_, key) | Name::Root(_, key) => {
+                patterns.any(|pattern| pattern.matches(key.as_bytes()) || pattern.matches_in_llm_event(key.as_bytes()))
+            }
             Name::Intrinsic(which, _) if which.is_llm() && !which.ty().is_numeric() => {
                 patterns.any(|pattern| which.attribute_keys().iter().any(|key| pattern.matches(key.as_bytes())))
             }

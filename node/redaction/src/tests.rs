@@ -291,3 +291,26 @@ proptest! {
         prop_assert!(!redacted.unwrap().unwrap().windows(6).any(|bytes| bytes == b"s3cr3t"));
     }
 }
+
+#[test]
+fn one_name_covers_messages_in_attributes_and_only_in_events_of_llms() {
+    let redactor = redactor("{attribute: 'llm:messages', with: gone}");
+    let of = |name, prompt, body| {
+        let body = key_value(b"log.record.body", &text(body));
+        let (event, prompt) = (
+            message(&[(3, &body), (2, name)]),
+            key_value(b"input.value", &text(prompt)),
+        );
+        let span = message(&[(11, &event), (9, &prompt), (9, &key_value(b"content", &text("hi")))]);
+        message(&[(1, &message(&[(2, &message(&[(2, &span)]))]))])
+    };
+    let all = |text| {
+        [
+            of(b"login", text, "hi"),
+            of(b"gen_ai.choice", text, text),
+            of(b"login", text, "hi"),
+        ]
+        .concat()
+    };
+    assert_eq!(redactor.request(&all("hi"), |_| {}), Ok(Some(all("gone"))));
+}

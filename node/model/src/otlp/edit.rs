@@ -5,6 +5,7 @@
 
 use super::{read_key_value, span_field};
 use crate::key_pattern::KeyPattern;
+use crate::llm_messages;
 use crate::proto::{self, Entry, Field, Fields, Malformed};
 use crate::value::{Value, field};
 
@@ -82,6 +83,7 @@ pub struct Place {
     path: Vec<u8>,
     /// The start of each key in `path`.
     starts: Vec<usize>,
+    is_in_llm_event: bool,
 }
 
 impl Place {
@@ -95,11 +97,17 @@ impl Place {
         (self.starts.len() == 1).then_some(&self.path)
     }
 
+    /// Whether the place is in an event with the messages of an LLM, where patterns match further keys.
+    pub fn is_in_llm_event(&self) -> bool {
+        self.is_in_llm_event
+    }
+
     /// Whether the pattern matches the last key, alone or joined with any number of the keys before it.
     pub fn matches(&self, pattern: &KeyPattern) -> bool {
         self.starts
             .iter()
             .any(|start| pattern.matches(self.path.split_at(*start).1))
+            || (self.is_in_llm_event && pattern.matches_in_llm_event(&self.path))
     }
 
     fn enter(&mut self, key: &[u8]) {
@@ -199,6 +207,7 @@ struct Walk<'e, E> {
 
 impl<'a, E: Editor<'a>> Walk<'_, E> {
     fn message(&mut self, kind: Message, message: &'a [u8]) -> Result<Option<Vec<u8>>, Malformed> {
+        let is_llm_event = kind == Message::Event && llm_messages::is_event(message);
         edit_fields(message, |entry| match kind.member(entry.number) {
             None => Ok(Edit::Keep),
             Some(Member::Message(inner)) => self.message(inner, entry.bytes()?).map(Edit::from),
@@ -208,10 +217,10 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
             }
             Some(Member::Attribute(scope)) => {
                 let pair = entry.bytes()?;
-                if self.editor.was_kept(pair) {
+                if !is_llm_event && self.editor.was_kept(pair) {
                     return Ok(Edit::Keep);
                 }
-                self.place.field = scope;
+                (self.place.field, self.place.is_in_llm_event) = (scope, is_llm_event);
                 let edit = self.pair(pair, 0)?;
                 if edit == Edit::Keep {
                     self.editor.note_kept(pair);

@@ -213,6 +213,9 @@ impl ViewedChunk<'_> {
             }
             (ColumnRef::ParentDistance, None) => Vec::new(),
             (ColumnRef::ParentSpanId, Some(_)) => selection.parent_ids(self.inner, rows)?,
+            (ColumnRef::Attribute(Scope::Event, key), _) if self.view.hides_by_event(key) => {
+                values::of_events(&self.read(&ColumnRef::Events, reading)?, column)?
+            }
             _ => {
                 let stored = match (reading, column) {
                     _ if self.is_hidden(column) => Vec::new(),

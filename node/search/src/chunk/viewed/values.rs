@@ -5,11 +5,13 @@ use std::sync::Arc;
 use model::Value;
 use model::column::{Column, Dict, DictView, NULL_ID, OwnedValues, Values, slice_at};
 use model::otlp::edit::Message;
+use model::table::RawRows;
 use query::source::ColumnRef;
 use query::view::{FOREIGN_NAME, Grants, View};
 
 use crate::chunk::corrupt;
 use crate::chunk::folded::{Cell, ERROR};
+use crate::chunk::nested;
 
 /// `columns` hold the rows that may have `column` at all; `grants` is by row.
 pub(super) fn censor(
@@ -45,6 +47,19 @@ pub(super) fn censor(
             }
         }
         _ => {}
+    }
+    Ok(columns)
+}
+
+/// Decodes an attribute from the events that a view shows.
+pub(super) fn of_events(events: &[Arc<Column>], attribute: &ColumnRef) -> query::Result<Vec<Column>> {
+    let mut columns = Vec::new();
+    for events in events {
+        if let OwnedValues::Raw { offsets, bytes } = &events.values {
+            let all = || (0..offsets.len().saturating_sub(1) as u32).collect();
+            let rows = &events.rows.clone().unwrap_or_else(all);
+            columns.extend(nested::columns(RawRows { rows, offsets, bytes }, attribute, |_| 0).map_err(damaged)?);
+        }
     }
     Ok(columns)
 }
