@@ -15,9 +15,9 @@ use crate::error::{Error, Result};
 use crate::format::{duration, second};
 use crate::gather::{Reordered, dense};
 use crate::nested::Nested;
-use crate::order::{Group, Layout, NONE, TraceSlot, bases};
+use crate::order::{Group, Layout, NONE, TraceSlot, bases, locate};
 use crate::page::{Compress, Data, Extent};
-use crate::rows::{RowsView, SparseView, TextView, interned};
+use crate::rows::{RowsView, SparseView, Text, TextView, interned};
 use crate::schema::{Field, Form, Schema};
 use crate::section::Section;
 
@@ -326,9 +326,38 @@ impl<'a> Batch<'a> {
             self.section.nested.add(Nested::Events, source.events);
             self.section.nested.add(Nested::Links, source.links);
         }
-        self.sparse_text(Field::Events, |s| s.events)?;
+        self.events()?;
         self.sparse_text(Field::Links, |s| s.links)?;
         self.sparse_text(Field::Extra, |s| s.extra)
+    }
+
+    /// Encodes the events. Those with LLM messages are expanded for one row group at a time.
+    fn events(&mut self) -> Result<()> {
+        let with_messages =
+            |source: &RowsView<'a>| source.llm_messages.map_or(&[][..], |messages| messages.events.rows());
+        if self.sources.iter().all(|source| with_messages(source).is_empty()) {
+            return self.sparse_text(Field::Events, |s| s.events);
+        }
+        let columns = self.bases.iter().zip(self.sources).flat_map(|(&base, source)| {
+            [source.events.rows, with_messages(source)].map(|rows| (base, rows, rows.iter().map(move |row| base + row)))
+        });
+        let reordered = Reordered::new(self.layout, columns);
+        self.field(Field::Events, |batch, group| {
+            let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
+            let mut text = Text::default();
+            for (s, row) in batch.payloads.iter().map(|row| locate(&batch.bases, *row)) {
+                if let Some(messages) = batch.sources[s].llm_messages {
+                    messages.events.write(row as u32, &mut text.bytes);
+                }
+                text.push(batch.sources[s].events.get(row as u32));
+            }
+            let events = SparseView {
+                rows: &batch.payloads,
+                text: text.view(),
+            };
+            batch.section.nested.add(Nested::Events, events);
+            batch.chunker.fields(extent, &text, true)
+        })
     }
 
     /// Encodes an optional column of byte strings. Dictionary encoding is tried only for [`Form::Text`].

@@ -7,17 +7,11 @@
 use model::column::{Column, Dict, OwnedValues};
 use model::{ByteReader, Value};
 
-use crate::format::PAGE_ROWS;
+use crate::format::{PAGE_ROWS, page_stored_min};
 use crate::page::{ChunkMeta, Encoding, PageMeta, crc32};
 use crate::rows::Text;
 use crate::schema::Form;
 use crate::{rle, split};
-
-/// A page may decompress to this many bytes, regardless of its stored size.
-const PAGE_BYTES_FREE: u64 = 64 << 20;
-/// The largest compression ratio accepted above [`PAGE_BYTES_FREE`], against decompression bombs. Ordinary pages stay
-/// below ten.
-const PAGE_RATIO_MAX: u64 = 4_096;
 
 /// The location and description of corrupt bytes in a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +22,7 @@ pub(crate) struct CorruptPage {
 }
 
 impl CorruptPage {
-    fn new(at: u32, what: &'static str) -> Self {
+    pub(crate) fn new(at: u32, what: &'static str) -> Self {
         Self { at, what }
     }
 }
@@ -245,7 +239,7 @@ impl Chunk<'_> {
     }
 
     /// The CRC-checked bytes of the page whose header starts at `at`.
-    fn stored(&self, at: u32, page: &PageMeta, bad: CorruptPage) -> Result<&[u8], CorruptPage> {
+    pub(crate) fn stored(&self, at: u32, page: &PageMeta, bad: CorruptPage) -> Result<&[u8], CorruptPage> {
         let start = at as usize + page.header as usize;
         let stored = self.bytes.get(start..start + page.stored as usize).ok_or(bad)?;
         (crc32(stored) == page.crc).then_some(stored).ok_or(bad)
@@ -258,7 +252,7 @@ fn values_of<'a>(page: &PageMeta, stored: &'a [u8], scratch: &'a mut Vec<u8>) ->
     if !page.zstd {
         return (packed.len() == page.plain as usize).then_some(packed);
     }
-    if u64::from(page.plain) > PAGE_BYTES_FREE.max(u64::from(page.stored) * PAGE_RATIO_MAX) {
+    if (page.stored as usize) < page_stored_min(page.plain as usize) {
         return None;
     }
     decompress_into(packed, page.plain as usize, scratch)?;

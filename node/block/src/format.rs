@@ -51,6 +51,10 @@ pub const MERGED_ROW_GROUP_ROWS: u32 = 2 * ROW_GROUP_ROWS;
 /// 64k ordinary spans, so only huge values lead to smaller row groups.
 pub const ROW_GROUP_TEXT_BYTES: u64 = 64 << 20;
 
+/// A byte of LLM messages counts as this many of [`ROW_GROUP_TEXT_BYTES`], because a few megabytes in memory expand to
+/// them. A row group has 16 MiB of them, or 64 MiB of one trace. Each further row group of a run stores its history again.
+pub(crate) const LLM_MESSAGES_WEIGHT: u64 = 4;
+
 /// Maximum rows of one trace in one row group: five times the live limit per trace, so that only a trace assembled from
 /// many late pieces is ever split.
 pub const TRACE_ROWS_MAX: u32 = 262_144;
@@ -69,8 +73,13 @@ pub const PRESENCE_FLOOR_DIVISOR: u64 = 200;
 /// If more than one in this many spans has an attribute, its dictionary ids are stored uncompressed, for fast scans.
 pub(crate) const HOT_DIVISOR: u64 = 10;
 
-/// The zstd level of all compressed data. Level 3 would save 0.3 bytes per span and cost a third of the encoding time.
+/// The zstd level of ordinary data. Level 3 would save 0.3 bytes per span and cost a third of the encoding time.
 pub(crate) const ZSTD_LEVEL: i32 = 1;
+
+/// The zstd level of pages with LLM messages, of which only the small part that is new costs time.
+pub(crate) const LONG_RANGE_ZSTD_LEVEL: i32 = 5;
+/// The window of such a page, 8 MiB, reaches back over two of the largest spans.
+pub(crate) const LONG_RANGE_WINDOW_LOG: u32 = 23;
 
 /// Whether to use a dictionary: not if more than three quarters of the values are distinct.
 pub(crate) fn should_use_dictionary(values: usize, distinct: usize) -> bool {
@@ -119,7 +128,27 @@ const PART_RATIO_MAX: u64 = 256;
 
 /// Whether `stored` bytes may plausibly decompress to `plain` bytes. Rejects decompression bombs.
 pub(crate) fn part_is_sane(stored: usize, plain: u32) -> bool {
-    plain <= PART_BYTES_MAX && u64::from(plain) <= (1 << 20) + stored as u64 * PART_RATIO_MAX
+    plain <= PART_BYTES_MAX && stored >= part_stored_min(plain as usize)
+}
+
+/// The fewest stored bytes that [`part_is_sane`] accepts.
+pub(crate) fn part_stored_min(plain: usize) -> usize {
+    plain.saturating_sub(1 << 20).div_ceil(PART_RATIO_MAX as usize)
+}
+
+/// A page may decompress to this many bytes, regardless of its stored size.
+const PAGE_BYTES_FREE: usize = 64 << 20;
+/// The largest compression ratio accepted above [`PAGE_BYTES_FREE`], against decompression bombs. Ordinary pages stay
+/// below ten.
+const PAGE_RATIO_MAX: usize = 4_096;
+
+/// The fewest stored bytes that a reader accepts for a page of `plain` bytes.
+pub(crate) fn page_stored_min(plain: usize) -> usize {
+    if plain > PAGE_BYTES_FREE {
+        plain.div_ceil(PAGE_RATIO_MAX)
+    } else {
+        0
+    }
 }
 
 /// Maximum columns of a block that a reader accepts.

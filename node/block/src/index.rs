@@ -412,6 +412,17 @@ impl BlockIndex {
         keys
     }
 
+    /// Whether the keys of the events, or else of the spans, allow for LLM messages.
+    pub(crate) fn may_have_llm_messages(&self, field: Field) -> bool {
+        use model::llm_messages::{is_event_key, is_key};
+        match field {
+            Field::Events => self
+                .event_keys()
+                .is_none_or(|keys| keys.iter().any(|key| is_key(key) || is_event_key(key))),
+            _ => !self.catalogue_is_whole || self.attribute_stats.keys().any(is_key),
+        }
+    }
+
     /// Whether the index proves that no span has this key.
     pub(crate) fn lacks_key(&self, key: &[u8]) -> bool {
         let is_listed = |others: &Vec<Box<[u8]>>| others.binary_search_by(|other| (**other).cmp(key)).is_ok();

@@ -7,6 +7,7 @@
 //!
 //! Memory: the compressed bytes of one row group per input (3 to 6 MB each), and for each row of a batch
 //! ([`MergeOptions::batch_rows`]) about 350 bytes decoded and 100 read ahead, regardless of the size of the inputs.
+//! LLM messages are deduplicated as they are decoded, and a batch in which they take as much again gets fewer rows.
 //! A merge is CPU-bound and may run for seconds without yielding, so run it on a blocking thread.
 
 use std::collections::VecDeque;
@@ -79,7 +80,8 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
     writer.begin(&tenant, summary);
     writer.note_folded_parts(inputs.iter().any(|input| input.index().has_folded_parts()));
     // With many inputs a batch must span at least a page of each, or pages are decoded repeatedly.
-    let target = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
+    let rows_max = u64::from(options.batch_rows).max(inputs.len() as u64 * u64::from(crate::format::PAGE_ROWS));
+    let mut target = rows_max;
     let mut inputs: Vec<Input<'_>> = inputs.iter().map(Input::new).collect();
     loop {
         let reading: Vec<_> = inputs.iter_mut().map(Input::open_next_if_empty).collect();
@@ -97,7 +99,22 @@ pub async fn merge<W: Write + Send>(inputs: &[Block], sink: W, options: MergeOpt
             continue;
         }
         let is_last = bound.is_none() && limit.is_none();
-        let consumed = write_batch(&mut writer, &inputs, bound, is_last)?;
+        // A batch of one trace cannot shrink.
+        let bytes_max = if target > 1 {
+            rows_max * MESSAGE_BYTES_PER_ROW
+        } else {
+            u64::MAX
+        };
+        let (decoded, message_bytes) = decode_batch(writer.schema(), &inputs, bound, bytes_max)?;
+        if message_bytes > bytes_max {
+            let rows: usize = decoded.iter().map(SpanRows::len).sum();
+            target = (target.min(rows as u64) / 2).max(1);
+            continue;
+        }
+        if message_bytes <= bytes_max / 4 {
+            target = rows_max.min(2 * target);
+        }
+        let consumed = write_batch(&mut writer, &decoded, is_last)?.or(bound);
         for input in &mut inputs {
             input.consume(consumed);
         }
@@ -111,6 +128,9 @@ type Bound = Option<TraceId>;
 
 /// Bytes that a batch may fetch for each of its rows, beyond one row group per input: twice those of an ordinary span.
 const READ_AHEAD_BYTES_PER_ROW: u64 = 100;
+
+/// Memory that the LLM messages of a batch may take for each of its rows: as much as an ordinary span.
+const MESSAGE_BYTES_PER_ROW: u64 = 350;
 
 fn rows_below(inputs: &[Input<'_>], bound: Bound) -> u64 {
     inputs.iter().map(|input| input.rows_below(bound)).sum()
@@ -169,31 +189,30 @@ fn choose_bound(inputs: &[Input<'_>], limit: Bound, target: u64) -> Bound {
     }
 }
 
-/// Decodes, sorts and writes all rows below `bound`, except a small last row group. Returns the bound below which all
-/// rows were written.
-fn write_batch<W: Write + Send>(
-    writer: &mut BlockWriter<W>,
-    inputs: &[Input<'_>],
-    bound: Bound,
-    is_last: bool,
-) -> Result<Bound> {
-    let schema = writer.schema().clone();
+/// Decodes the rows below `bound`, and returns the memory of their LLM messages. Stops once that is over `bytes_max`.
+fn decode_batch(schema: &Schema, inputs: &[Input<'_>], bound: Bound, bytes_max: u64) -> Result<(Vec<SpanRows>, u64)> {
     let wanted: hashbrown::HashSet<(&[u8], model::ValueType)> = schema
         .attributes()
         .iter()
         .map(|d| (&*d.attribute.key, d.attribute.value_type))
         .collect();
-    let mut decoded: Vec<SpanRows> = Vec::new();
+    let (mut decoded, mut message_bytes) = (Vec::new(), 0);
     for input in inputs {
         for open in &input.open {
             let rows = open.next_row..open.row_of(bound);
-            if !rows.is_empty() {
+            if !rows.is_empty() && message_bytes <= bytes_max {
                 let mut spans = open.rows.spans(rows)?;
                 spans.expand_tail(&|key, value_type| wanted.contains(&(key, value_type)))?;
+                message_bytes += spans.llm_messages.heap_bytes() as u64;
                 decoded.push(spans);
             }
         }
     }
+    Ok((decoded, message_bytes))
+}
+
+/// Sorts and writes the rows, except a small last row group, whose first trace it returns.
+fn write_batch<W: Write + Send>(writer: &mut BlockWriter<W>, decoded: &[SpanRows], is_last: bool) -> Result<Bound> {
     let views: Vec<RowsView<'_>> = decoded.iter().map(SpanRows::view).collect();
     let folded = Folded::of(&views)?;
     writer.note_folded_parts(folded.has_parts);
@@ -201,7 +220,7 @@ fn write_batch<W: Write + Send>(
     let mut layout = order::lay_out(&views, &folded.replaced, MERGED_ROW_GROUP_ROWS);
     let deferred = if is_last { None } else { layout.defer_small_group() };
     writer.append_laid_out(&views, &layout)?;
-    Ok(deferred.or(bound))
+    Ok(deferred)
 }
 
 /// One input of a merge and its read position.

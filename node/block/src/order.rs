@@ -10,10 +10,11 @@
 #[cfg(test)]
 mod tests;
 
-use model::TraceId;
 use model::tree::{Linker, Node};
+use model::{TraceId, llm_messages};
 
-use crate::format::{ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
+use crate::format::{LLM_MESSAGES_WEIGHT, ROW_GROUP_TEXT_BYTES, TRACE_ROWS_MAX};
+use crate::parts::text_at;
 use crate::rows::RowsView;
 
 /// The sentinel for "no row".
@@ -216,7 +217,7 @@ fn bucket_rows(sources: &[RowsView<'_>], ranks: &[Vec<u32>], traces: usize, tota
 }
 
 /// Splits a global row into source and local row.
-fn locate(bases: &[u32], row: u32) -> (usize, usize) {
+pub(crate) fn locate(bases: &[u32], row: u32) -> (usize, usize) {
     if bases.len() == 1 {
         return (0, row as usize);
     }
@@ -479,11 +480,18 @@ fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> O
         .iter()
         .map(|s| texts(s).map(|(_, text)| text.bytes.len()).sum::<usize>())
         .sum();
-    if (total as u64) * u64::from(group_rows) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
+    let has_messages = sources.iter().any(|source| message_lengths(source).next().is_some());
+    if !has_messages && (total as u64) * u64::from(group_rows) <= ROW_GROUP_TEXT_BYTES * layout.rows() as u64 {
         return None;
     }
     let mut sums = vec![0u64; layout.rows() + 1];
     for (base, source) in bases(sources).into_iter().zip(sources) {
+        for (row, bytes) in message_lengths(source) {
+            let position = layout.position[(base + row) as usize];
+            if position != NONE {
+                sums[position as usize + 1] += LLM_MESSAGES_WEIGHT * bytes as u64;
+            }
+        }
         for (rows, text) in texts(source) {
             for (at, row) in rows.iter().enumerate() {
                 let position = layout.position[(base + row) as usize];
@@ -497,6 +505,20 @@ fn text_weights(sources: &[RowsView<'_>], layout: &Layout, group_rows: u32) -> O
         sums[i] += sums[i - 1];
     }
     Some(sums)
+}
+
+/// Rows with LLM messages, and their bytes; a row may repeat. Blocks of earlier releases have them in attribute columns.
+fn message_lengths<'v>(source: &'v RowsView<'_>) -> impl Iterator<Item = (u32, usize)> + 'v {
+    let deduplicated = source
+        .llm_messages
+        .into_iter()
+        .flat_map(|all| [&all.attributes, &all.events]);
+    let deduplicated = deduplicated.flat_map(|column| column.rows().iter().map(|row| (*row, column.len_of(*row))));
+    let columns = source.attributes.iter().filter(|one| llm_messages::is_key(one.key));
+    deduplicated.chain(columns.flat_map(|one| {
+        let rows = one.rows().iter().enumerate();
+        rows.filter_map(|(at, row)| Some((*row, text_at(one.column.values, at)?.len())))
+    }))
 }
 
 /// The columns whose bytes are stored row by row.

@@ -10,9 +10,11 @@
 //! dozen bytes each. This crate's reader does not parse them. It uses [`ChunkMeta`], which is stored in the checksummed
 //! index section, so a flipped bit in a header affects only third-party readers (which have the page CRC).
 
+use std::io::Write as _;
+
 use model::proto::write_varint;
 
-use crate::format::{PAGE_ROWS, ZSTD_LEVEL};
+use crate::format::{LONG_RANGE_WINDOW_LOG, LONG_RANGE_ZSTD_LEVEL, PAGE_ROWS, ZSTD_LEVEL, page_stored_min};
 use crate::{rle, split};
 
 /// How a chunk's values are stored.
@@ -131,6 +133,8 @@ pub(crate) enum Compress {
     Dictionary,
     /// Every page that compression shrinks enough.
     Everything,
+    /// Every page of byte strings, with long-distance matching: a value may repeat one that lies megabytes before it.
+    LongRange,
 }
 
 /// Encodes chunks, reusing its scratch buffers.
@@ -201,15 +205,25 @@ impl ChunkEncoder {
             };
             let levels = self.page.len();
             self.values.clear();
-            gather(data, first_value, end_value, &mut self.values);
+            let (plain, zstd) = match (data, compress) {
+                (Data::Bytes { ends, bytes }, Compress::LongRange) if first_value < end_value => {
+                    let start = first_value.checked_sub(1).map_or(0, |before| ends[before]);
+                    (self.pack_long_range(start, &ends[first_value..end_value], bytes)?, true)
+                }
+                _ => {
+                    gather(data, first_value, end_value, &mut self.values);
+                    (self.values.len(), compress == Compress::Everything && self.pack()?)
+                }
+            };
             let mut page = PageMeta {
                 levels: levels as u32,
-                plain: self.values.len() as u32,
+                plain: plain as u32,
                 values: (end_value - first_value) as u32,
+                zstd,
                 ..PageMeta::default()
             };
-            if compress == Compress::Everything && self.pack()? {
-                page.zstd = true;
+            if zstd {
+                pad(&mut self.packed, page_stored_min(plain));
                 self.page.extend_from_slice(&self.packed);
             } else {
                 self.page.extend_from_slice(&self.values);
@@ -239,6 +253,23 @@ impl ChunkEncoder {
         Ok(self.packed.len() + self.values.len() / 16 < self.values.len())
     }
 
+    /// Compresses the strings from `start` on into `packed`, without a copy of them. Returns their PLAIN size.
+    fn pack_long_range(&mut self, mut start: u32, ends: &[u32], bytes: &[u8]) -> std::io::Result<usize> {
+        let plain = ends.last().map_or(0, |end| (end - start) as usize) + 4 * ends.len();
+        self.packed.clear();
+        let mut encoder = zstd::Encoder::new(&mut self.packed, LONG_RANGE_ZSTD_LEVEL)?;
+        encoder.long_distance_matching(true)?;
+        encoder.window_log(LONG_RANGE_WINDOW_LOG)?;
+        encoder.set_pledged_src_size(Some(plain as u64))?;
+        for &end in ends {
+            encoder.write_all(&(end - start).to_le_bytes())?;
+            encoder.write_all(&bytes[start as usize..end as usize])?;
+            start = end;
+        }
+        encoder.finish()?;
+        Ok(plain)
+    }
+
     fn dictionary_page(
         &mut self,
         distinct: u32,
@@ -251,6 +282,7 @@ impl ChunkEncoder {
             self.packed.clear();
             self.packed.reserve(zstd::zstd_safe::compress_bound(dictionary.len()));
             self.zstd.compress_to_buffer(dictionary, &mut self.packed)?;
+            pad(&mut self.packed, page_stored_min(dictionary.len()));
             &self.packed
         } else {
             dictionary
@@ -269,6 +301,16 @@ impl ChunkEncoder {
         page.header = (out.len() - before) as u32;
         out.extend_from_slice(stored);
         Ok(page)
+    }
+}
+
+/// Pads zstd data to at least `bytes_min` with a skippable frame (RFC 8878, 3.1.2). Readers take data that is compressed
+/// too well for a decompression bomb.
+pub(crate) fn pad(packed: &mut Vec<u8>, bytes_min: usize) {
+    if let missing @ 1.. = bytes_min.saturating_sub(packed.len()) {
+        packed.extend(zstd::zstd_safe::MAGIC_SKIPPABLE_START.to_le_bytes());
+        packed.extend((missing as u32).to_le_bytes());
+        packed.resize(packed.len() + missing, 0);
     }
 }
 

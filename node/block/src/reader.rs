@@ -11,6 +11,7 @@ mod attribute;
 mod former;
 mod identity;
 pub(crate) mod sizes;
+mod streamed;
 mod tail;
 
 use std::ops::Range;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use model::column::{Column, ColumnView, DictView, Rows, Values, slice_at};
 use model::otlp::{self, SpanParts};
+use model::table::LlmMessages;
 use model::{SpanTable, TraceId, ValueRef, ValueType};
 
 pub(crate) use self::builder::Builder;
@@ -108,6 +109,8 @@ pub struct RowsView<'a> {
     pub extra: SparseView<'a>,
     /// Raw `attributes` fields without a column.
     pub tail: SparseView<'a>,
+    /// Further attributes and events, if any row has the messages of an LLM.
+    pub llm_messages: Option<&'a LlmMessages>,
     /// The numbers of attributes, events and links that the sender dropped.
     pub dropped: [CountsView<'a>; 3],
     /// Attribute columns, in any order.
@@ -171,6 +174,7 @@ impl<'a> RowsView<'a> {
             links: sparse(table.links()),
             extra: sparse(table.extra()),
             tail: sparse(table.tail()),
+            llm_messages: Some(table.llm_messages()).filter(|messages| messages.expanded_bytes() > 0),
             dropped: [
                 counts(table.dropped_attributes()),
                 counts(table.dropped_events()),
@@ -188,7 +192,7 @@ impl<'a> RowsView<'a> {
         }
     }
 
-    /// The row's fields that are not attributes.
+    /// The row's fields that are neither attributes nor in [`RowsView::llm_messages`].
     pub fn parts(&self, row: u32) -> SpanParts<'a> {
         let at = row as usize;
         SpanParts {
@@ -223,6 +227,9 @@ impl<'a> RowsView<'a> {
         otlp::write_span(out, &self.parts(row), |out| {
             attributes.for_each(|(key, value)| model::table::write_attribute(out, key, value));
             out.extend_from_slice(self.tail.get(row));
+            if let Some(messages) = self.llm_messages {
+                messages.write(row, out);
+            }
         });
     }
 }
@@ -366,6 +373,7 @@ pub struct SpanRows {
     pub(crate) links: Sparse,
     pub(crate) extra: Sparse,
     pub(crate) tail: Sparse,
+    pub(crate) llm_messages: LlmMessages,
     pub(crate) dropped: [(Vec<u32>, Vec<u32>); 3],
     pub(crate) attributes: Vec<Attribute>,
 }
@@ -455,6 +463,7 @@ impl SpanRows {
             links: self.links.view(),
             extra: self.extra.view(),
             tail: self.tail.view(),
+            llm_messages: Some(&self.llm_messages).filter(|messages| messages.expanded_bytes() > 0),
             dropped: [0, 1, 2].map(|i| CountsView {
                 rows: &self.dropped[i].0,
                 counts: &self.dropped[i].1,

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::key_pattern::is_numbered;
-use model::{SpanTable, ValueType};
+use model::{SpanTable, ValueType, llm_messages};
 use parquet::basic::{LogicalType, Repetition, TimeUnit, Type as Physical};
 use parquet::schema::types::Type as ParquetType;
 
@@ -292,11 +292,13 @@ pub struct Schema {
 impl Schema {
     /// Chooses the attribute columns: the most frequent ones, at most 64, each in at least 0.5 % of the spans. Ordered
     /// by frequency, ties by key, so that equal inputs give equal blocks. Numbered keys get the columns that are left.
+    /// The messages of LLMs get none: in the tail, keys with the same text are compressed together.
     pub fn choose(stats: &BlockStats) -> Self {
         let mut ranked: Vec<_> = stats
             .attributes
             .iter()
             .filter(|(_, s)| s.values > 0 && s.values * PRESENCE_FLOOR_DIVISOR >= stats.spans)
+            .filter(|(key, _)| !llm_messages::is_key(&key.key))
             .collect();
         ranked.sort_by_cached_key(|(key, s)| (is_numbered(&key.key), Reverse(s.values), *key));
         ranked.truncate(ATTRIBUTE_COLUMNS_MAX);

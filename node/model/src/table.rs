@@ -8,12 +8,14 @@
 //! Invariants:
 //! - every dense column has [`SpanTable::len`] entries; every sparse column's rows ascend and stay below it;
 //! - nothing of a span is lost: a field without a column is kept raw in `tail` (attributes) or `extra` (other fields);
+//! - attributes and events with the messages of LLM applications are only in [`SpanTable::llm_messages`];
 //! - a failed append leaves the table as it was.
 //!
 //! Out of scope: locks (`shard::head`), sort order and pages (`block`).
 
 mod append;
 pub mod attribute;
+mod deduplicated;
 pub mod interner;
 mod prefix;
 pub mod sparse;
@@ -24,9 +26,10 @@ mod tests;
 
 use std::hash::BuildHasher;
 
-use hashbrown::{DefaultHashBuilder, HashTable};
+use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
 
 pub use self::attribute::{AttributeColumn, AttributeData, ValueType};
+pub use self::deduplicated::{DeduplicatedBytes, LlmMessages};
 pub use self::interner::Interner;
 pub use self::prefix::{Extent, Prefix, RawRows};
 pub use self::sparse::{SparseBytes, SparseCounts};
@@ -118,6 +121,11 @@ pub struct SpanTable {
     links: SparseBytes,
     tail: SparseBytes,
     extra: SparseBytes,
+    llm_messages: LlmMessages,
+    /// The attributes with messages of the span that is being appended.
+    pending_messages: Vec<u8>,
+    /// By trace: the OTLP bytes that `llm_messages` has saved.
+    repeated_bytes: HashMap<u32, u64>,
     attributes: Vec<AttributeColumn>,
     attribute_index: HashTable<u32>,
     /// Entry `i` is the column that last followed column `i - 1`; entry 0 is for a span's first attribute. SDKs send
@@ -189,6 +197,11 @@ impl SpanTable {
     /// The size in this table of the trace with index `trace`.
     pub fn trace_size(&self, trace: u32) -> TraceSize {
         self.trace_sizes.get(trace as usize).copied().unwrap_or_default()
+    }
+
+    /// The bytes of [`SpanTable::trace_size`] that take no memory, because they repeat earlier messages.
+    pub fn repeated_bytes(&self, trace: u32) -> u64 {
+        self.repeated_bytes.get(&trace).copied().unwrap_or(0)
     }
 
     /// Upper bounds of [`SpanTable::trace_size`]. Bytes and spans may come from different traces, and be one span too high
@@ -312,6 +325,11 @@ impl SpanTable {
         &self.extra
     }
 
+    /// The attributes and events that no other column has, nor [`SpanTable::parts`].
+    pub fn llm_messages(&self) -> &LlmMessages {
+        &self.llm_messages
+    }
+
     /// Attribute columns in the order first seen.
     pub fn attributes(&self) -> &[AttributeColumn] {
         &self.attributes
@@ -404,6 +422,7 @@ impl SpanTable {
                 }
             }
             out.extend_from_slice(self.tail.get(row));
+            self.llm_messages.write(row, out);
         });
     }
 
@@ -451,6 +470,8 @@ impl SpanTable {
             + self.resources.heap_bytes()
             + self.scopes.heap_bytes()
             + self.streamed.heap_bytes()
+            + self.llm_messages.heap_bytes()
+            + self.repeated_bytes.allocation_size()
             + 4 * (self.long_traces.capacity() + self.unfinished.capacity() + self.repeated.capacity());
         let sparse = [
             &self.trace_state,

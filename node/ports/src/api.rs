@@ -76,7 +76,7 @@ use net::grpc;
 use net::small_body::{read_json, read_message};
 use params::{Params, Shape};
 use process::cpu::CpuPool;
-use queries::{TraceApi, field_v1, field_v2};
+use queries::{FoundTrace, TraceApi, field_v1, field_v2};
 use route::Route;
 use telemetry::metrics::Metrics;
 use telemetry::notice::Notices;
@@ -332,11 +332,13 @@ impl Api {
             Route::StatusOverrides(tenant) => status::overrides(&self.limits.load(), tenant.as_deref())?,
             Route::TraceV1(id) => {
                 let found = self.trace_by_id(TraceApi::V1, &id, headers, query).await?;
-                answer::trace_v1(&found, format)?
+                self.encode_trace(found, move |found| answer::trace_v1(found, format))
+                    .await?
             }
             Route::TraceV2(id) => {
                 let found = self.trace_by_id(TraceApi::V2, &id, headers, query).await?;
-                answer::trace_v2(&found, format)?
+                self.encode_trace(found, move |found| answer::trace_v2(found, format))
+                    .await?
             }
             Route::Search => self.search(headers, query, format).await?,
             Route::MetricsRange => self.metrics(Shape::Range, headers, query, format).await?,
@@ -480,6 +482,18 @@ impl Api {
         Ok(encoded)
     }
 
+    /// Encodes a trace, off the runtime if it has megabytes.
+    async fn encode_trace(
+        &self,
+        found: FoundTrace,
+        encode: impl FnOnce(FoundTrace) -> Result<EncodedAnswer, ApiError> + Send + 'static,
+    ) -> Result<EncodedAnswer, ApiError> {
+        match found.answer.trace.len() < 1 << 20 {
+            true => encode(found),
+            false => self.encoding_pool.run(move || encode(found)).await?,
+        }
+    }
+
     /// Enforces `query.response_bytes_max`, and compresses a large body if the client accepts gzip.
     fn encode(&self, answer: EncodedAnswer, wants_gzip: bool) -> Response<ApiBody> {
         let EncodedAnswer {
@@ -487,9 +501,12 @@ impl Api {
             body,
             mut headers,
             held,
+            is_trace,
         } = answer;
         let bytes_max = self.settings.query.response_bytes_max;
-        if body.len() as u64 > bytes_max.bytes() && !status::is_open_metrics(&headers) {
+        // The default is too small for the long run of an agent.
+        let is_exempt = || is_trace && bytes_max == settings::query::QuerySettings::default().response_bytes_max;
+        if body.len() as u64 > bytes_max.bytes() && !is_exempt() && !status::is_open_metrics(&headers) {
             return failure(&answer::too_large(bytes_max));
         }
         headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));

@@ -4,6 +4,7 @@
 //! that the query crate reads. Dense columns and attribute columns are borrowed without copying; nested columns are
 //! decoded on demand.
 
+pub(crate) mod expansion;
 pub(crate) mod folded;
 mod gather;
 pub(crate) mod hidden;
@@ -21,9 +22,11 @@ use model::column::{Column, ColumnCow, ColumnView, Dict, DictView, OwnedValues, 
 use model::proto::Malformed;
 use model::table::Prefix;
 use model::{Scope, SpanTable, TraceId, Value, ValueType};
+use query::budget::Budget;
 use query::source::{Chunk, ColumnRef, Resources, TimeRange, TraceRows};
 use query::value::Static;
 
+use self::expansion::Expansion;
 use self::nested::{Nested, ResourceField};
 
 /// The field number of `Resource.attributes`.
@@ -45,17 +48,26 @@ const VALUE_TYPES: [ValueType; 5] = [
 #[derive(Debug, Clone, Copy)]
 pub struct TableChunk<'a> {
     table: Prefix<'a>,
+    expansion: Option<&'a Expansion<'a>>,
 }
 
 impl<'a> From<Prefix<'a>> for TableChunk<'a> {
     fn from(table: Prefix<'a>) -> Self {
-        Self { table }
+        Self { table, expansion: None }
     }
 }
 
 impl<'a> TableChunk<'a> {
     pub fn new(table: &'a SpanTable) -> Self {
         Self::from(table.prefix(table.extent()))
+    }
+
+    /// This chunk, with the LLM messages that a query reads kept and charged in `expansion`, which serves no other table.
+    pub(crate) fn expanding_into(self, expansion: &'a Expansion<'a>) -> Self {
+        Self {
+            expansion: Some(expansion),
+            ..self
+        }
     }
 
     /// The traces that may have copies of a span.
@@ -202,6 +214,13 @@ impl Chunk for TableChunk<'_> {
     }
 
     fn columns(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
+        if Expansion::has(self.table, column) {
+            let columns = match self.expansion {
+                Some(expansion) => expansion.columns(self.table, column),
+                None => Expansion::new(&Budget::default()).columns(self.table, column),
+            };
+            return Ok(columns?.into_iter().map(ColumnCow::Owned).collect());
+        }
         let borrowed = self.borrowed(column).into_iter().map(ColumnCow::Borrowed);
         let gathered = self.gathered(column).map_err(|error| corrupt("live spans", error))?;
         Ok(borrowed
@@ -240,16 +259,15 @@ impl Chunk for TableChunk<'_> {
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {
         let keys = match scope {
-            Scope::Span => nested::tail_keys(self.table.tail()).map(|mut keys| {
+            Scope::Span => nested::tail_keys(self.table.tail()).and_then(|mut keys| {
                 let of_columns = self.table.attribute_keys();
                 keys.extend(of_columns.filter_map(|key| std::str::from_utf8(key).ok().map(Arc::from)));
-                keys.sort_unstable();
-                keys.dedup();
-                keys
+                expansion::with_keys(self.table, scope, keys)
             }),
             Scope::Resource => nested::resource_keys(interned(self.table.resources()), RESOURCE_ATTRIBUTES),
             Scope::Instrumentation => nested::resource_keys(interned(self.table.scopes()), SCOPE_ATTRIBUTES),
-            Scope::Event => nested::nested_keys(self.table.events(), Nested::Events),
+            Scope::Event => nested::nested_keys(self.table.events(), Nested::Events)
+                .and_then(|keys| expansion::with_keys(self.table, scope, keys)),
             Scope::Link => nested::nested_keys(self.table.links(), Nested::Links),
         };
         keys.map_err(|error| corrupt("live spans", error))

@@ -23,6 +23,7 @@ use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
+use crate::chunk::expansion::Expansion;
 use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
 use crate::chunk::{TableChunk, hidden, viewed};
@@ -449,7 +450,8 @@ impl<W: ScanOperator> Shared<W> {
                 let budget = &self.context.budget;
                 let visit = |chunk: &dyn Chunk| self.scan_chunk(job, chunk, part, budget);
                 let outcome = chunk.grown_by(SeededBug::ScansLaterSpans).read(|table| {
-                    let input = InputChunk::Table(TableChunk::from(table));
+                    let expansion = Expansion::new(budget);
+                    let input = InputChunk::Table(TableChunk::from(table).expanding_into(&expansion));
                     hidden::without(&self.snapshot.hidden, None, W::FOLDS_PARTS, input, budget, visit)
                 });
                 slot.release();
@@ -510,7 +512,9 @@ impl<W: ScanOperator> Shared<W> {
                 let held = whole.spans.heap_bytes();
                 budget.hold(held)?;
                 slot.take();
-                let outcome = self.scan_chunk(job, &TableChunk::new(&whole.spans), part, budget);
+                let expansion = Expansion::new(budget);
+                let chunk = TableChunk::new(&whole.spans).expanding_into(&expansion);
+                let outcome = self.scan_chunk(job, &chunk, part, budget);
                 slot.release();
                 budget.release(held);
                 if let ChunkOutcome::Inspected(inspected) = outcome? {

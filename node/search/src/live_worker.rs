@@ -149,7 +149,8 @@ async fn evaluate(
                 ..trace::TraceSources::ALL
             };
             let mut whole = trace::whole_trace(snapshot, &context.blocks, *trace, sources, *bytes_max).await;
-            context.budget.hold(whole.spans.heap_bytes())?;
+            let expanded = whole.spans.llm_messages().expanded_bytes() as usize;
+            context.budget.hold(whole.spans.heap_bytes() + expanded)?;
             let stats = ScanStats {
                 missing: std::mem::take(&mut whole.missing),
                 ..ScanStats::default()

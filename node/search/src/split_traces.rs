@@ -24,6 +24,7 @@ use query::source::{Chunk, Expected, TraceRows};
 use shard::blocks::{Blocks, OpenBlock};
 
 use crate::chunk::TableChunk;
+use crate::chunk::expansion::Expansion;
 use crate::chunk::folded::with_folded;
 use crate::chunk::joined::{InputChunk, JoinedChunk, Run, Source};
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, prefetch_all};
@@ -268,6 +269,7 @@ impl Groups {
         budget: &Budget,
         visit: &mut impl FnMut(&dyn Chunk) -> query::Result<()>,
     ) -> query::Result<()> {
+        let expansion = Expansion::new(budget);
         loop {
             let (mut places, mut sources) = (Vec::new(), Vec::new());
             for (group, runs) in found {
@@ -277,7 +279,7 @@ impl Groups {
                     _ if runs.is_empty() => continue,
                     Some(group) if self.unreadable.contains(group) => continue,
                     Some(group) => InputChunk::Group(&self.open[group]),
-                    None => InputChunk::Table(TableChunk::new(live)),
+                    None => InputChunk::Table(TableChunk::new(live).expanding_into(&expansion)),
                 };
                 places.push(*group);
                 sources.push(Source { input, runs });

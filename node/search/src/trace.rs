@@ -37,6 +37,11 @@ pub struct WholeTrace {
 }
 
 impl WholeTrace {
+    /// The OTLP bytes that the trace may have under `trace_bytes_max`, given the messages that it repeats.
+    pub fn otlp_bytes_max(&self, trace_bytes_max: u64) -> u64 {
+        model::llm_messages::lookup_bytes_max(trace_bytes_max, self.spans.repeated_bytes(0))
+    }
+
     /// The spans, for another node. Each resource and scope is written where it differs from the previous span's.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (table, mut out, mut span) = (&self.spans, Vec::new(), Vec::new());
@@ -94,7 +99,7 @@ impl TraceSources {
     };
 }
 
-/// Collects the spans of `trace`, up to about `bytes_max` of OTLP.
+/// Collects the spans of `trace`, up to about [`WholeTrace::otlp_bytes_max`].
 ///
 /// An unreadable block is reported in [`WholeTrace::missing`]; the other spans are returned.
 pub async fn whole_trace(
@@ -196,7 +201,7 @@ fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, byte
         if !is_wanted[*trace as usize] {
             continue;
         }
-        if whole.spans.otlp_bytes() > bytes_max {
+        if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
             whole.is_cut = true;
             break;
         }
@@ -214,7 +219,7 @@ fn copy_rows(pieces: &[SpanRows], whole: &mut WholeTrace, bytes_max: u64) -> Res
     for piece in pieces {
         let view = piece.view();
         for row in 0..view.len() {
-            if whole.spans.otlp_bytes() > bytes_max {
+            if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
                 whole.is_cut = true;
                 return Ok(());
             }

@@ -49,6 +49,7 @@ limits! {
         ingest_burst: ByteSize = ByteSize::mib(64),
         /// Bytes one trace may hold before further spans of it are refused, and beyond which trace by id (v1) answers 422. From
         /// half of it on, attribute values are cut to 2 KiB.
+        /// Repeated messages of LLM calls count once, unless the limit is below its default.
         trace_bytes_max: ByteSize = ByteSize::mb(10),
         /// Spans one trace may hold in the live window before further ones are refused.
         trace_spans_max: u32 = 50_000,

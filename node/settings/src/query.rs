@@ -28,7 +28,7 @@ section! {
         search_limit: u32 = 20,
         /// `spss` of a search that names none, in spans per spanset.
         spans_per_spanset: u32 = 3,
-        /// Bytes of one answer; above it 422.
+        /// Bytes of one answer; above it 422. The default does not apply to a trace by id.
         response_bytes_max: ByteSize = ByteSize::mib(50),
         /// Intervals of one metrics answer.
         metrics_intervals_max: u32 = 10_000,

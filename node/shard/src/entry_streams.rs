@@ -123,7 +123,7 @@ mod tests {
 
     fn live(shard: &Shard, entries: u64) -> BTreeSet<u64> {
         let traces: Vec<TraceId> = (1..=entries).map(trace).collect();
-        let sizes = (1..).zip(shard.head().live_sizes(&TenantId::single(), &traces));
+        let sizes = (1..).zip(shard.head().live_sizes(&TenantId::single(), &traces, u64::MAX));
         let live: BTreeSet<u64> = sizes.filter(|(_, size)| size.spans > 0).map(|(at, _)| at).collect();
         assert_eq!(shard.head().spans(), live.len());
         live

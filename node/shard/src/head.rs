@@ -43,6 +43,8 @@ pub struct HeadChunk {
     from: LogIndex,
     to: AtomicU64,
     heap_bytes: AtomicUsize,
+    /// The expanded size of its LLM messages.
+    message_bytes: AtomicU64,
     traces: AtomicUsize,
     largest_trace_bytes: AtomicU64,
     largest_trace_spans: AtomicU32,
@@ -57,6 +59,7 @@ impl HeadChunk {
             from,
             to: AtomicU64::new(from.0),
             heap_bytes: AtomicUsize::new(0),
+            message_bytes: AtomicU64::new(0),
             traces: AtomicUsize::new(0),
             largest_trace_bytes: AtomicU64::new(0),
             largest_trace_spans: AtomicU32::new(0),
@@ -204,6 +207,8 @@ impl Head {
         if let Some(arrived) = arrived {
             chunk.uncounted.lock().push(rows_before as u32..rows as u32, arrived);
         }
+        let message_bytes = table.llm_messages().expanded_bytes();
+        chunk.message_bytes.store(message_bytes, Ordering::Relaxed);
         let largest = table.largest_trace();
         chunk.traces.store(table.traces().len(), Ordering::Relaxed);
         chunk.largest_trace_bytes.store(largest.bytes, Ordering::Relaxed);
@@ -215,7 +220,7 @@ impl Head {
         // Tables only grow while they are open.
         self.heap_bytes
             .fetch_add(bytes.saturating_sub(bytes_before), Ordering::Relaxed);
-        if bytes >= CHUNK_BYTES_MAX
+        if bytes.max(message_bytes as usize) >= CHUNK_BYTES_MAX
             && let Some(head) = self.state.write().tenants.get_mut(tenant)
         {
             head.open = false;
@@ -397,8 +402,17 @@ impl Head {
         self.heap_bytes.load(Ordering::Relaxed)
     }
 
-    /// The size in memory of each of these traces, in their order. Waits for a running append.
-    pub fn live_sizes(&self, tenant: &TenantId, traces: &[TraceId]) -> Vec<TraceSize> {
+    /// The bytes to which the LLM messages of the open chunks expand.
+    pub fn message_bytes(&self) -> u64 {
+        let state = self.state.read();
+        state
+            .open_chunks()
+            .map(|chunk| chunk.message_bytes.load(Ordering::Relaxed))
+            .sum()
+    }
+
+    /// The size of each of these traces, in their order, as `trace_bytes_max` counts it. Waits for a running append.
+    pub fn live_sizes(&self, tenant: &TenantId, traces: &[TraceId], trace_bytes_max: u64) -> Vec<TraceSize> {
         let mut sizes = vec![TraceSize::default(); traces.len()];
         for chunk in self.chunks_of(tenant) {
             let table = chunk.table();
@@ -406,6 +420,9 @@ impl Head {
                 if let Some(found) = table.find_trace(trace) {
                     let part = table.trace_size(found);
                     size.bytes += part.bytes;
+                    if model::llm_messages::count_once(trace_bytes_max) {
+                        size.bytes -= table.repeated_bytes(found);
+                    }
                     size.spans += part.spans;
                 }
             }

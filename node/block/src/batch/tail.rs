@@ -1,7 +1,7 @@
 //! Encodes the tail column: the raw OTLP `attributes` fields of all attributes without a column of their own.
 
 use model::column::{DictView, Values};
-use model::{ValueRef, ValueType};
+use model::{ValueRef, ValueType, llm_messages};
 
 use super::Batch;
 use crate::bloom;
@@ -18,6 +18,8 @@ struct TailColumn<'a> {
     view: AttributeView<'a>,
     number: Option<u32>,
     seed: u64,
+    /// Blocks of earlier releases have columns of LLM messages.
+    has_messages: bool,
 }
 
 impl<'a> Batch<'a> {
@@ -25,7 +27,7 @@ impl<'a> Batch<'a> {
         let columns = self.tail_columns(schema);
         let raw = columns.len() as u32;
         // Entries are (position, column, index in the column). Sorting them puts a span's fields in key order,
-        // regardless of the order in the sources.
+        // regardless of the order in the sources. After `columns` come two for each source: its tail and its LLM messages.
         let mut entries: Vec<(u32, u32, u32)> = Vec::new();
         for (c, column) in columns.iter().enumerate() {
             let position = &self.layout.position[column.base as usize..];
@@ -34,12 +36,17 @@ impl<'a> Batch<'a> {
             }
         }
         for (s, (base, source)) in self.bases.iter().zip(self.sources).enumerate() {
-            for (index, row) in source.tail.rows.iter().enumerate() {
-                entries.push((
-                    self.layout.position[(base + row) as usize],
-                    raw + s as u32,
-                    index as u32,
-                ));
+            let with_messages = source
+                .llm_messages
+                .map_or(&[][..], |messages| messages.attributes.rows());
+            for (kind, rows) in (0..).zip([source.tail.rows, with_messages]) {
+                for (index, row) in (0..).zip(rows) {
+                    entries.push((
+                        self.layout.position[(base + row) as usize],
+                        raw + 2 * s as u32 + kind,
+                        index,
+                    ));
+                }
             }
         }
         entries.retain(|e| e.0 != NONE);
@@ -52,15 +59,22 @@ impl<'a> Batch<'a> {
             rest = later;
             let mut text = crate::rows::Text::default();
             self.rows.clear();
-            let mut keys = Vec::new();
+            let (mut keys, mut has_messages, hashes_before) = (Vec::new(), false, self.section.tail_hashes.len());
             for (at, &(position, c, index)) in here.iter().enumerate() {
                 match columns.get(c as usize) {
-                    Some(tail) => self.tail_value(tail, index as usize, g, &mut keys, &mut text.bytes),
+                    Some(tail) => {
+                        has_messages |= tail.has_messages;
+                        self.tail_value(tail, index as usize, g, &mut keys, &mut text.bytes);
+                    }
                     None => {
-                        let source = &self.sources[(c - raw) as usize];
-                        let fields = source.tail.text.get(index as usize);
-                        text.bytes.extend_from_slice(fields);
-                        self.tail_fields(fields, g, &mut keys)?;
+                        let (source, from) = (&self.sources[(c - raw) as usize / 2], text.bytes.len());
+                        let messages = source.llm_messages.filter(|_| (c - raw) % 2 == 1);
+                        match messages.map(|messages| &messages.attributes) {
+                            Some(column) => column.write(column.rows()[index as usize], &mut text.bytes),
+                            None => text.bytes.extend_from_slice(source.tail.text.get(index as usize)),
+                        }
+                        has_messages |= messages.is_some();
+                        self.tail_fields(&text.bytes[from..], messages.is_some(), g, &mut keys)?;
                     }
                 }
                 if here.get(at + 1).is_none_or(|next| next.0 != position) {
@@ -71,10 +85,13 @@ impl<'a> Batch<'a> {
             keys.sort_unstable();
             keys.dedup();
             self.group_stats[g].tail_keys = keys;
-            let values: Vec<&[u8]> = text.view().iter().collect();
-            let indexes: Vec<u32> = (0..values.len() as u32).collect();
+            if has_messages {
+                // A run repeats each flattened message hundreds of times.
+                let distinct = hashbrown::HashSet::<u64>::from_iter(self.section.tail_hashes.drain(hashes_before..));
+                self.section.tail_hashes.extend(distinct);
+            }
             let extent = Extent::optional(group.rows(), &self.rows);
-            column.push(self.chunker.blobs(extent, &indexes, &values)?);
+            column.push(self.chunker.fields(extent, &text, has_messages)?);
         }
         Ok(column)
     }
@@ -116,6 +133,7 @@ impl<'a> Batch<'a> {
                     view,
                     number,
                     seed,
+                    has_messages: llm_messages::is_key(view.key),
                 }
             })
             .collect()
@@ -135,7 +153,7 @@ impl<'a> Batch<'a> {
 
     /// Records the keys and strings of raw fields from a source's tail: repeated keys, and keys beyond the table's
     /// column limit.
-    fn tail_fields(&mut self, fields: &[u8], g: usize, keys: &mut Vec<u32>) -> Result<()> {
+    fn tail_fields(&mut self, fields: &[u8], are_messages: bool, g: usize, keys: &mut Vec<u32>) -> Result<()> {
         let mut walk = model::proto::Fields::new(fields);
         while let Some(entry) = walk.next_field()? {
             let pair = model::otlp::read_key_value(entry.bytes()?)?;
@@ -144,9 +162,12 @@ impl<'a> Batch<'a> {
             let number = self.section.attribute_stats.number(key, value_type);
             match value {
                 ValueRef::String(text) => {
-                    self.section
-                        .attribute_stats
-                        .count_texts(number, 1, 1, std::iter::once(text));
+                    let stats = &mut self.section.attribute_stats;
+                    match are_messages {
+                        // A list of the values would store the history once more.
+                        true => stats.count_unlisted(number, 1, 1, text.len() as u64),
+                        false => stats.count_texts(number, 1, 1, std::iter::once(text)),
+                    }
                     self.section
                         .tail_hashes
                         .push(bloom::hash(AttributeKey::new(key, value_type).seed(), text));

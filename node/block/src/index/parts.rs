@@ -10,10 +10,10 @@ use crate::error::{Result, check_limit};
 use crate::format::{
     COPIES_ARE_FOLDED, HAS_FOLDED_PARTS, HAS_NESTED_KEYS, HAS_OTHER_KEYS, HAS_PARTS, HAS_SUMMARY, INDEX_HEAD_BYTES,
     INDEX_MAGIC, PART_BYTES_MAX, PARTS_ARE_FOLDED, SECONDS_ARE_ROUNDED_UP, SERVERS_STAND_BELOW_CLIENTS, VERSION,
-    ZSTD_LEVEL,
+    ZSTD_LEVEL, part_stored_min,
 };
 use crate::nested::NestedKeys;
-use crate::page::{ChunkMeta, Encoding, crc32};
+use crate::page::{ChunkMeta, Encoding, crc32, pad};
 use crate::rows::Owners;
 use crate::schema::{AttributeKey, Field, Schema};
 
@@ -177,7 +177,9 @@ impl IndexParts<'_> {
 
 fn compressed(plain: &[u8]) -> Result<Vec<u8>> {
     check_limit("index part bytes", plain.len() as u64, PART_BYTES_MAX.into())?;
-    Ok(zstd::bulk::compress(plain, ZSTD_LEVEL)?)
+    let mut stored = zstd::bulk::compress(plain, ZSTD_LEVEL)?;
+    pad(&mut stored, part_stored_min(plain.len()));
+    Ok(stored)
 }
 
 /// Appends lengths or offsets within a section, all of which fit into 32 bits.

@@ -102,6 +102,7 @@ impl Rows {
             links: empty,
             extra: empty,
             tail: empty,
+            llm_messages: None,
             dropped: [counts; 3],
             attributes: Vec::new(),
         }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use model::ValueType;
+use model::table::LlmMessages;
 
 use super::RowGroup;
 use crate::decode::{Decoded, Dictionary, Plain};
@@ -52,6 +53,8 @@ impl RowGroup {
         if resource.iter().any(|r| *r as usize >= resources) || scope.iter().any(|s| *s as usize >= scopes) {
             return Err(self.corrupt_field(Field::Resource, "resource id"));
         }
+        let (events, llm_events) = self.split_messages(Field::Events, rows)?;
+        let (tail, llm_attributes) = self.split_messages(Field::Tail, rows)?;
         Ok(SpanRows {
             traces,
             trace,
@@ -73,10 +76,14 @@ impl RowGroup {
             owners,
             trace_state: self.sparse(Field::TraceState, rows)?,
             status_message: self.sparse(Field::StatusMessage, rows)?,
-            events: self.sparse(Field::Events, rows)?,
+            events,
             links: self.sparse(Field::Links, rows)?,
             extra: self.sparse(Field::Extra, rows)?,
-            tail: self.sparse(Field::Tail, rows)?,
+            tail,
+            llm_messages: LlmMessages {
+                attributes: llm_attributes,
+                events: llm_events,
+            },
             dropped: [
                 dropped(Field::DroppedAttributes)?,
                 dropped(Field::DroppedEvents)?,

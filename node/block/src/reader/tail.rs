@@ -10,59 +10,59 @@ use crate::error::Result;
 use crate::rows::{Builder, Sparse};
 use crate::schema::Field;
 
+/// A longer tail of a span has long values, which a walk over its fields skips.
+const SEARCHED_BYTES_MAX: usize = 4 << 10;
+
 impl RowGroup {
     /// The values of `key` in the tail, as one sparse column per type. If a row has several values of one type, the
     /// extra values go into additional columns. Needs [`Field::Tail`].
     pub fn tail_columns(&self, key: &[u8]) -> Result<Vec<Column>> {
-        let tail = self.sparse(Field::Tail, &(0..self.len() as u32))?;
         let mut builders: Vec<(ValueType, Builder)> = Vec::new();
-        let view = tail.view();
-        for (at, &row) in view.rows.iter().enumerate() {
-            let fields = view.text.get(at);
+        self.each_row(Field::Tail, &(0..self.len() as u32), |row, fields| {
             // Most rows of the tail lack the key: a substring search is cheaper than walking their fields.
-            if !contains(fields, key) {
-                continue;
+            if fields.len() <= SEARCHED_BYTES_MAX && !contains(fields, key) {
+                return Ok(());
             }
             let mut walk = model::proto::Fields::new(fields);
-            while let Some(entry) = walk.next_field().map_err(|_| self.bad_tail())? {
-                let pair = entry.bytes().map_err(|_| self.bad_tail())?;
-                let pair = model::otlp::read_key_value(pair).map_err(|_| self.bad_tail())?;
+            while let Some(entry) = walk.next_field()? {
+                let pair = model::otlp::read_key_value(entry.bytes()?)?;
                 if pair.key == key {
-                    push(
-                        &mut builders,
-                        row,
-                        ValueRef::from_any_value(pair.value).map_err(|_| self.bad_tail())?,
-                    );
+                    push(&mut builders, row, ValueRef::from_any_value(pair.value)?);
                 }
             }
-        }
+            Ok(())
+        })?;
         Ok(builders.into_iter().map(|(_, b)| b.finish()).collect())
     }
 
     /// All attributes in the tail by key, each as [`RowGroup::tail_columns`] returns it. Makes a single pass, for
     /// callers that need many keys. Needs [`Field::Tail`].
     pub fn tail_attributes(&self) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
-        let tail = self.sparse(Field::Tail, &(0..self.len() as u32))?;
+        self.tail_attributes_where(|_| true)
+    }
+
+    /// [`RowGroup::tail_attributes`] for some keys.
+    pub fn tail_attributes_where(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Result<HashMap<Vec<u8>, Vec<Column>>> {
         let mut found: HashMap<Vec<u8>, Vec<(ValueType, Builder)>> = HashMap::new();
-        let view = tail.view();
-        for (at, &row) in view.rows.iter().enumerate() {
-            let mut walk = model::proto::Fields::new(view.text.get(at));
-            while let Some(entry) = walk.next_field().map_err(|_| self.bad_tail())? {
-                let pair = entry.bytes().map_err(|_| self.bad_tail())?;
-                let pair = model::otlp::read_key_value(pair).map_err(|_| self.bad_tail())?;
-                let value = ValueRef::from_any_value(pair.value).map_err(|_| self.bad_tail())?;
-                push(found.entry_ref(pair.key).or_default(), row, value);
+        self.each_row(Field::Tail, &(0..self.len() as u32), |row, fields| {
+            let mut walk = model::proto::Fields::new(fields);
+            while let Some(entry) = walk.next_field()? {
+                let pair = model::otlp::read_key_value(entry.bytes()?)?;
+                if is_wanted(pair.key) {
+                    push(
+                        found.entry_ref(pair.key).or_default(),
+                        row,
+                        ValueRef::from_any_value(pair.value)?,
+                    );
+                }
             }
-        }
+            Ok(())
+        })?;
         let finish = |builders: Vec<(ValueType, Builder)>| builders.into_iter().map(|(_, b)| b.finish()).collect();
         Ok(found
             .into_iter()
             .map(|(key, builders)| (key, finish(builders)))
             .collect())
-    }
-
-    fn bad_tail(&self) -> crate::Error {
-        self.corrupt_field(Field::Tail, "tail fields")
     }
 
     /// Decodes an optional column of byte strings.

@@ -27,6 +27,8 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
 /// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
 const RESPONSE_SIZE_FACTOR: usize = 4;
+/// The same for LLM messages, of which two forms exist at a time. [`json_growth`] is added for a long run.
+const MESSAGES_SIZE_FACTOR: usize = 2;
 
 impl Reader {
     /// Looks the trace up on a node that has all its spans.
@@ -126,12 +128,13 @@ impl Reader {
             recent: query.sources != TraceSources::Blocks,
             window: query.window.unwrap_or(TimeRange::ALWAYS),
         };
-        let mut found = Vec::new();
+        let (mut found, mut otlp_bytes_max) = (Vec::new(), query.bytes_max);
         for tenant in query.tenants.iter() {
             let plan = RemotePlan::Spans(query.trace_id, query.bytes_max);
             let snapshot = self.snapshot(tenant, query.consistency, Some(&plan), &context).await?;
             let (blocks, bytes_max) = (&self.blocks, query.bytes_max);
             let whole = whole_trace_with_leaders(&snapshot, blocks, query.trace_id, sources, bytes_max).await;
+            otlp_bytes_max = otlp_bytes_max.max(whole.otlp_bytes_max(bytes_max));
             answer.stats.add(ScanStats {
                 bytes: whole.inspected_bytes,
                 reads: whole.reads,
@@ -151,14 +154,21 @@ impl Reader {
             answer.is_cut |= whole.is_cut && (query.view.is_none() || !spans.is_empty());
             found.push(spans);
         }
-        let bytes_max = usize::try_from(query.bytes_max).unwrap_or(usize::MAX);
+        let bytes_max = usize::try_from(otlp_bytes_max).unwrap_or(usize::MAX);
+        let messages = found.iter().map(|spans| spans.llm_messages().expanded_bytes() as usize);
+        let message_bytes = messages.sum::<usize>().min(bytes_max);
+        budget.hold(MESSAGES_SIZE_FACTOR * message_bytes)?;
         let assembling = move || trace_assembly::assemble(query.trace_id, &found, query.pick.as_ref(), bytes_max);
         let (assembled, is_picked) = self.assemble(assembling).await?;
         answer.is_cut |= assembled.truncated;
         answer.is_picked = is_picked;
         answer.trace = assembled.bytes.into();
         budget.release(held);
-        budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len())?;
+        budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len().saturating_sub(message_bytes))?;
+        if answer.trace.len() as u64 > query.bytes_max {
+            let trace = answer.trace.clone();
+            budget.hold(self.assemble(move || Ok(json_growth(&trace))).await?)?;
+        }
         answer.held = budget.into();
         Ok(answer)
     }
@@ -171,4 +181,14 @@ impl Reader {
         let assembled = self.scheduler.spawn(work).await;
         assembled.map_err(|_| ApiError::new(Kind::Internal, "the task that assembles the trace failed"))?
     }
+}
+
+/// Estimates by how much a trace's JSON is longer than its protobuf. Tags are control characters too.
+fn json_growth(trace: &[u8]) -> usize {
+    let growth = |byte: &u8| match byte {
+        0..0x20 => 5,
+        b'"' | b'\\' => 1,
+        _ => 0,
+    };
+    trace.iter().map(growth).sum()
 }

@@ -40,6 +40,8 @@ const SPOOLED_MAX: usize = 64;
 const WAIT_FOR_FORMER: usize = 3;
 /// Half of the default `live_traces_max`. Traces of one or two spans would reach that limit before any other cut is due.
 const CUT_TRACES: usize = 50_000;
+/// Half of the default `query_memory_max`. Repeated LLM messages take little memory, but a search in them expands them.
+const CUT_MESSAGE_BYTES: u64 = 128 << 20;
 const PURGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum length of the error in a notice; cloud providers return whole pages of text.
 const NOTICE_CHARS: usize = 800;
@@ -158,6 +160,7 @@ impl FlushContext {
         let unflushed = Unflushed {
             tail: shard.tail(),
             heap_bytes: shard.head().heap_bytes(),
+            message_bytes: shard.head().message_bytes(),
             traces: traces.max().unwrap_or(0),
             spooled_blocks: shard.head().spooled_blocks(),
             log_is_damaged: shard
@@ -255,6 +258,7 @@ fn has_unflushed_predecessor(map: &ShardMap, key: GroupKey, is_sealed: bool) -> 
 struct Unflushed {
     tail: TailSize,
     heap_bytes: usize,
+    message_bytes: u64,
     /// The live traces of the tenant with the most.
     traces: usize,
     spooled_blocks: usize,
@@ -271,6 +275,7 @@ fn is_due(unflushed: &Unflushed, settings: &FlushSettings, cut_heap_bytes: usize
         && (unflushed.tail.log_bytes >= settings.tail_bytes.bytes()
             || now.saturating_sub(since) >= settings.tail_age.duration()
             || unflushed.heap_bytes >= cut_heap_bytes
+            || unflushed.message_bytes >= CUT_MESSAGE_BYTES
             || unflushed.traces >= CUT_TRACES
             || unflushed.log_is_damaged
             || level != Level::Normal)
@@ -295,6 +300,7 @@ mod tests {
                 since: Some(NOW),
             },
             heap_bytes: 1,
+            message_bytes: 0,
             traces: 1,
             spooled_blocks: 0,
             log_is_damaged: false,

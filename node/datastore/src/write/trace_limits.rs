@@ -8,7 +8,8 @@
 //! uninspected  the largest trace plus all in-flight writes is within the limits, so sub-batches are not decoded
 //! counted      otherwise each trace is counted. Starts with no write in flight, so that the head has the true sizes
 //! ```
-//! Counting restarts every [`RECOUNT_EVERY`], since live traces shrink when they are flushed.
+//! Counting restarts every [`RECOUNT_EVERY`], since live traces shrink when they are flushed. It also restarts before a
+//! trace is first cut, since the head holds repeated LLM messages once. New messages pass that point by one sub-batch at most.
 //!
 //! Out of scope: which spans are dropped and how that is reported ([`wire::ingest::TraceExcess`]).
 
@@ -19,14 +20,14 @@ use std::time::Duration;
 
 use catalog::GroupKey;
 use model::table::TraceSize;
-use model::{TenantId, TraceId};
+use model::{TenantId, TraceId, llm_messages};
 use parking_lot::Mutex;
 use shard::head::LiveTraces;
 use shard::shard_state::Shard;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::frame::SubBatch;
-use wire::ingest::{Limited, TraceExcess, TraceLimits};
+use wire::ingest::{IngestLimits, Limited, TraceExcess, TraceLimits};
 
 use super::writer::{INLINE_BYTES_MAX, ingest_limits};
 use backend::api_error::{ApiError, Kind};
@@ -167,38 +168,47 @@ impl TraceLimiter {
         tally.is_lost = true;
         // Only the size limits are used here, so the current time does not matter.
         let ingest = ingest_limits(&limits, 0);
-        let (shard, bytes) = (Arc::clone(shard), sub_batch.body().len());
-        let limit = move || {
-            let sizes = |traces: &[TraceId]| -> Vec<TraceSize> {
-                let live = shard.head().live_sizes(&tenant, traces);
-                let sizes = traces.iter().zip(live);
-                sizes
-                    .map(|(trace, live)| known.get(trace).copied().unwrap_or(live))
-                    .collect()
-            };
-            let limited = sub_batch.limit_traces(&traces, &ingest, sizes);
-            (known, limited)
-        };
-        let (mut known, limited) = if bytes <= INLINE_BYTES_MAX {
-            limit()
-        } else {
-            self.context.cpu.run(limit).await?
-        };
-        let Limited {
+        let bytes = sub_batch.body().len();
+        let check = Arc::new(Check {
+            shard: Arc::clone(shard),
             sub_batch,
-            excess,
-            sizes,
-        } = limited?;
-        known.extend(sizes);
-        *tally = Tally {
-            counted: Some((since, known)),
-            is_lost: false,
+            traces,
+            ingest,
+        });
+        let first = Arc::clone(&check);
+        let (limited, mut known) = self.run(bytes, move || (first.by_tally(&known), known)).await?;
+        let Limited { sub_batch, excess, .. } = match limited? {
+            Some(limited) => {
+                known.extend(limited.sizes.iter().copied());
+                *tally = Tally {
+                    counted: Some((since, known)),
+                    is_lost: false,
+                };
+                limited
+            }
+            // The tally stays lost, so the next sub-batch sees what this one has cost.
+            None => {
+                in_flight.idle().await;
+                self.run(bytes, move || check.by_head()).await??
+            }
         };
         Ok(Admitted {
             sub_batch,
             left_out: excess,
             guard: in_flight.begin(TraceSize::default()),
         })
+    }
+
+    /// Runs work on a sub-batch of `bytes`, on the CPU pool unless it is small.
+    async fn run<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        match bytes <= INLINE_BYTES_MAX {
+            true => Ok(work()),
+            false => Ok(self.context.cpu.run(work).await?),
+        }
     }
 
     fn of(&self, group: GroupKey, tenant: &TenantId) -> Arc<InFlightWrites> {
@@ -222,6 +232,45 @@ impl TraceLimiter {
             ("live_traces_max", max),
             "send it again when some of them are in blocks",
         ))
+    }
+}
+
+/// A sub-batch whose traces are counted, and its limits.
+struct Check {
+    shard: Arc<Shard>,
+    sub_batch: SubBatch,
+    traces: TraceLimits,
+    ingest: IngestLimits,
+}
+
+impl Check {
+    /// Applies the limits to the `known` sizes, which count every byte of the recent writes. `None` if that cuts a trace
+    /// which may only seem half full, because it repeats messages.
+    fn by_tally(&self, known: &HashMap<TraceId, TraceSize>) -> Result<Option<Limited>, wire::Error> {
+        let (half, added) = (self.traces.bytes_max / 2, u64::from(self.sub_batch.header().body_bytes));
+        let mut is_in_doubt = false;
+        let limited = self.sub_batch.limit_traces(&self.traces, &self.ingest, |traces| {
+            let sizes = traces.iter().zip(self.live_sizes(traces)).map(|(trace, live)| {
+                let size = known.get(trace).copied().unwrap_or(live);
+                is_in_doubt |= live.bytes <= half && size.bytes + added > half;
+                size
+            });
+            sizes.collect()
+        })?;
+        is_in_doubt &= llm_messages::count_once(self.traces.bytes_max) && limited.excess != TraceExcess::default();
+        Ok((!is_in_doubt).then_some(limited))
+    }
+
+    /// Applies the limits to the sizes in the head. No write may be in flight.
+    fn by_head(&self) -> Result<Limited, wire::Error> {
+        let live = |traces: &[TraceId]| self.live_sizes(traces);
+        self.sub_batch
+            .limit_traces_deferring_messages(&self.traces, &self.ingest, live)
+    }
+
+    fn live_sizes(&self, traces: &[TraceId]) -> Vec<TraceSize> {
+        let tenant = &self.sub_batch.header().tenant;
+        self.shard.head().live_sizes(tenant, traces, self.traces.bytes_max)
     }
 }
 

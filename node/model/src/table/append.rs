@@ -7,6 +7,7 @@ use hashbrown::DefaultHashBuilder;
 use super::{ATTRIBUTE_COLUMNS_MAX, AttributeColumn, NO_COLUMN, SpanTable, TraceSize, ValueType};
 use crate::ids::TraceId;
 use crate::key_pattern::is_numbered;
+use crate::llm_messages;
 use crate::otlp::{self, KIND_MAX, Repeated, SpanView, span_field};
 use crate::parts::kinds_agree;
 use crate::proto::{self, Malformed};
@@ -23,11 +24,19 @@ impl SpanTable {
     /// Errors: [`Malformed`] when the bytes are not a span with a 16-byte trace id and an 8-byte span id; the table is then
     /// unchanged.
     pub fn append(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<u32, Malformed> {
+        let (row, repeated_bytes) = self.append_row(resource, scope, span)?;
+        self.count_repeated(row, repeated_bytes);
+        Ok(row)
+    }
+
+    /// Also returns the bytes that the deduplication of messages saved.
+    fn append_row(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<(u32, usize), Malformed> {
         let row = u32::try_from(self.len()).map_err(|_| Malformed::TooMany)?;
-        let mut previous = 0usize;
+        let (mut previous, mut has_llm_event) = (0usize, false);
         let read = otlp::read_span(span, |repeated| match repeated {
             Repeated::Attribute(entry) => self.append_attribute(row, entry.bytes()?, entry.raw, &mut previous),
             Repeated::Event(entry) => {
+                has_llm_event |= llm_messages::is_field(entry);
                 self.events.extend(row, entry.raw);
                 Ok(())
             }
@@ -53,7 +62,7 @@ impl SpanTable {
                     self.largest_trace.bytes = self.largest_trace.bytes.max(size.bytes);
                     self.largest_trace.spans = self.largest_trace.spans.max(size.spans);
                 }
-                Ok(row)
+                Ok((row, self.deduplicate_messages(row, has_llm_event)))
             }
             Err(error) => {
                 self.roll_back(row);
@@ -62,12 +71,34 @@ impl SpanTable {
         }
     }
 
+    /// Moves the messages of the last row to their columns, and returns the bytes that this saved.
+    #[inline]
+    fn deduplicate_messages(&mut self, row: u32, has_llm_event: bool) -> usize {
+        let mut saved = 0;
+        if !self.pending_messages.is_empty() {
+            let fields = std::mem::take(&mut self.pending_messages);
+            saved += self.llm_messages.attributes.push(row, &fields);
+        }
+        if has_llm_event {
+            saved += self.llm_messages.events.push_events(row, self.events.get(row));
+            self.events.roll_back(row);
+        }
+        saved
+    }
+
+    #[inline]
+    fn count_repeated(&mut self, row: u32, bytes: usize) {
+        if bytes > 0 {
+            *self.repeated_bytes.entry(self.trace[row as usize]).or_default() += bytes as u64;
+        }
+    }
+
     /// Appends one span unless the table already holds an equal one: the same trace, span id, and every other field. So
     /// a span that a sender retries in another batch, after a lost response, is counted once.
     ///
     /// Returns the new row, or `None` for a duplicate. Errors as [`SpanTable::append`].
     pub fn append_distinct(&mut self, resource: u32, scope: u32, span: &[u8]) -> Result<Option<u32>, Malformed> {
-        let row = self.append(resource, scope, span)?;
+        let (row, repeated_bytes) = self.append_row(resource, scope, span)?;
         self.take_parents_resource(row);
         let hash = span_hash(&self.hasher, &self.trace, &self.span_id, row);
         let (mut same_id, mut is_repeated) = (0, false);
@@ -81,6 +112,7 @@ impl SpanTable {
             self.pop_row(row, span.len());
             return Ok(None);
         }
+        self.count_repeated(row, repeated_bytes);
         if is_repeated {
             self.repeated.push(row);
         }
@@ -244,7 +276,7 @@ impl SpanTable {
         let key = pair.key;
         let value = ValueRef::from_any_value(pair.value)?;
         if !pair.is_plain {
-            self.tail.extend(row, raw);
+            self.append_without_column(row, key, raw);
             return Ok(());
         }
         let value_type = ValueType::of(value);
@@ -259,7 +291,7 @@ impl SpanTable {
             self.column_index(key, value_type)
         };
         let Some(index) = index else {
-            self.tail.extend(row, raw);
+            self.append_without_column(row, key, raw);
             return Ok(());
         };
         if !hit && let Some(next) = self.next_column.get_mut(*previous) {
@@ -277,6 +309,14 @@ impl SpanTable {
         Ok(())
     }
 
+    #[cold]
+    fn append_without_column(&mut self, row: u32, key: &[u8], raw: &[u8]) {
+        match llm_messages::is_key(key) {
+            true => self.pending_messages.extend_from_slice(raw),
+            false => self.tail.extend(row, raw),
+        }
+    }
+
     fn column_index(&mut self, key: &[u8], value_type: ValueType) -> Option<u32> {
         let hash = self.hasher.hash_one((key, value_type as u8));
         let attributes = &mut self.attributes;
@@ -287,6 +327,7 @@ impl SpanTable {
         }
         if attributes.len() >= ATTRIBUTE_COLUMNS_MAX
             || (attributes.len() >= ATTRIBUTE_COLUMNS_MAX / 2 && is_numbered(key))
+            || llm_messages::is_key(key)
         {
             return None;
         }
@@ -325,6 +366,9 @@ impl SpanTable {
 
     /// Rolls back a failed append in the sparse byte columns.
     fn roll_back(&mut self, row: u32) {
+        self.pending_messages = Vec::new();
+        self.llm_messages.attributes.roll_back(row);
+        self.llm_messages.events.roll_back(row);
         self.attributes.iter_mut().for_each(|column| column.roll_back(row));
         for column in [
             &mut self.events,

@@ -159,6 +159,7 @@ impl<'a> Prefix<'a> {
         self.raw(&self.table.status_message)
     }
 
+    /// Without the events of [`Prefix::llm_event_rows`].
     pub fn events(&self) -> RawRows<'a> {
         self.raw(&self.table.events)
     }
@@ -169,6 +170,27 @@ impl<'a> Prefix<'a> {
 
     pub fn tail(&self) -> RawRows<'a> {
         self.raw(&self.table.tail)
+    }
+
+    /// The rows that have attributes with the messages of an LLM.
+    pub fn llm_attribute_rows(&self) -> &'a [u32] {
+        self.within(self.table.llm_messages.attributes.rows())
+    }
+
+    /// The rows that have events with such messages.
+    pub fn llm_event_rows(&self) -> &'a [u32] {
+        self.within(self.table.llm_messages.events.rows())
+    }
+
+    /// Appends the raw attributes with messages of `row`.
+    pub fn write_llm_attributes(&self, row: u32, out: &mut Vec<u8>) {
+        self.table.llm_messages.attributes.write(row, out);
+    }
+
+    /// Appends all raw events of `row`.
+    pub fn write_events(&self, row: u32, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.table.events.get(row));
+        self.table.llm_messages.events.write(row, out);
     }
 
     /// The keys of the attribute columns; a key with values of several types repeats.

@@ -80,6 +80,8 @@ impl ResponseFormat {
 /// A response before the size limit and compression are applied.
 #[derive(Debug, Default)]
 pub(crate) struct EncodedAnswer {
+    /// Whether the body is one trace, whose size `trace_bytes_max` has bounded.
+    pub(crate) is_trace: bool,
     /// 200 by default. Errors are returned as [`ApiError`] instead.
     pub(crate) status: StatusCode,
     pub(crate) body: Vec<u8>,
@@ -168,8 +170,8 @@ fn partial_header(missing: &[String]) -> HeaderValue {
 }
 
 /// A bare `tempopb.Trace`; in JSON its top-level field is `batches`.
-pub(super) fn trace_v1(found: &FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let answer = &found.answer;
+pub(super) fn trace_v1(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+    let answer = found.answer;
     if answer.is_cut {
         return Err(ApiError::new(
             Kind::AnswerTooLarge,
@@ -184,19 +186,20 @@ pub(super) fn trace_v1(found: &FoundTrace, format: ResponseFormat) -> Result<Enc
             ..EncodedAnswer::default()
         });
     }
-    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.to_vec(), format, &answer.stats.missing)?;
-    encoded.held = answer.held.clone();
+    let mut encoded = encode_body(&table::TRACE_V1, answer.trace.into(), format, &answer.stats.missing)?;
+    (encoded.held, encoded.is_trace) = (answer.held, true);
     Ok(encoded)
 }
 
 /// `tempopb.TraceByIDResponse`. The trace is spliced in as bytes: it is never decoded.
-pub(super) fn trace_v2(found: &FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
-    let answer = &found.answer;
+pub(super) fn trace_v2(found: FoundTrace, format: ResponseFormat) -> Result<EncodedAnswer, ApiError> {
+    let answer = found.answer;
     if format == ResponseFormat::Llm {
-        return Ok(with_headers(llm::trace(answer)?, LLM, &answer.stats.missing));
+        return Ok(with_headers(llm::trace(&answer)?, LLM, &answer.stats.missing));
     }
     let mut message = Vec::with_capacity(answer.trace.len() + 64);
     model::proto::write_bytes(&mut message, 1, &answer.trace);
+    drop(answer.trace);
     let metrics = TraceByIdMetrics {
         inspected_bytes: answer.stats.bytes,
         backend_reads: answer.stats.reads,
@@ -217,7 +220,7 @@ pub(super) fn trace_v2(found: &FoundTrace, format: ResponseFormat) -> Result<Enc
         model::proto::write_bytes(&mut message, 4, reasons.join("; ").as_bytes());
     }
     let mut encoded = encode_body(&table::TRACE_BY_ID_RESPONSE, message, format, &answer.stats.missing)?;
-    encoded.held = answer.held.clone();
+    (encoded.held, encoded.is_trace) = (answer.held, true);
     Ok(encoded)
 }
 

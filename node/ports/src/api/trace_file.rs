@@ -29,7 +29,7 @@ const FILE_BYTES_MAX: usize = 16 << 20;
 const UPLOAD_TIME_MAX: Duration = Duration::from_secs(60);
 const CONVERSION_TIME_MAX: Duration = Duration::from_secs(30);
 const INFLATED_BYTES_MAX: u64 = 64 << 20;
-/// The default of `trace_bytes_max`, so that a file with any stored trace opens.
+/// The default of `trace_bytes_max`, so that a file with any ordinary trace opens.
 const OTLP_BYTES_MAX: usize = 10 << 20;
 const TRACES_MAX: usize = 1_000;
 const PROBLEMS_SHOWN: usize = 3;

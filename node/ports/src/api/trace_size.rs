@@ -5,20 +5,29 @@
 //! `trace_spans_max` spans, or so many bytes that another span as large as its largest would not fit.
 
 use model::otlp;
-use model::{Limit, TraceId};
+use model::{Limit, TraceId, llm_messages};
 use settings::Limits;
 
 /// The warning for `trace`, an OTLP `TracesData`, if it reached a limit.
 pub(super) fn limit_warning(trace_id: TraceId, trace: &[u8], limits: &Limits) -> Option<String> {
-    let (mut spans, mut largest) = (0, 0);
+    let (mut spans, mut largest, mut bytes) = (0, 0, trace.len());
+    // Messages may be repetitions. Where they did reach the limit, their cut values say so.
+    let bytes_max = limits.trace_bytes_max.bytes();
+    let skips_messages = llm_messages::count_once(bytes_max) && trace.len() as u64 > bytes_max / 2;
     for span in otlp::spans(trace).map_while(Result::ok) {
         spans += 1;
-        largest = largest.max(span.len());
+        let skipped = if skips_messages {
+            llm_messages::bytes_in(span)
+        } else {
+            0
+        };
+        bytes -= skipped;
+        largest = largest.max(span.len() - skipped);
     }
     let limit = if spans >= u64::from(limits.trace_spans_max) {
         Limit::new("trace_spans_max", u64::from(limits.trace_spans_max))
-    } else if spans > 0 && (trace.len() + largest) as u64 > limits.trace_bytes_max.bytes() {
-        Limit::new("trace_bytes_max", limits.trace_bytes_max.bytes())
+    } else if spans > 0 && (bytes + largest) as u64 > bytes_max {
+        Limit::new("trace_bytes_max", bytes_max)
     } else {
         return None;
     };
@@ -50,6 +59,12 @@ mod tests {
         write_bytes(&mut resource, 2, &scope);
         write_bytes(&mut trace, 1, &resource);
         trace
+    }
+
+    #[test]
+    fn repeated_messages_count_once_from_the_default_limit_on() {
+        let default = Limits::default().trace_bytes_max.bytes();
+        assert_eq!([default - 1, default].map(llm_messages::count_once), [false, true]);
     }
 
     #[test]

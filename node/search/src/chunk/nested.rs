@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use model::column::{Column, ColumnRef, Dict, OwnedValues};
-use model::proto::{Field, Fields, Malformed};
+use model::otlp::edit::{Edit, edit_fields};
+use model::proto::{Field, Fields, Malformed, write_bytes};
 use model::table::RawRows;
 use model::{Scope, Value, ValueRef, otlp};
 
@@ -26,6 +27,55 @@ pub(super) enum Nested {
     Links,
 }
 
+/// A column of events, links or the tail: the owned form of [`RawRows`].
+#[derive(Default)]
+pub(super) struct Messages {
+    pub(super) rows: Vec<u32>,
+    pub(super) offsets: Vec<u32>,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Messages {
+    pub(super) fn raw(&self) -> RawRows<'_> {
+        let Self { rows, offsets, bytes } = self;
+        RawRows { rows, offsets, bytes }
+    }
+
+    /// Adds a row's raw events without the attributes that `column` does not need. Returns the bytes added.
+    pub(super) fn push_events_for(&mut self, column: &ColumnRef, row: u32, events: &[u8]) -> Result<usize, Malformed> {
+        let is_needed = |key: &[u8]| match column {
+            ColumnRef::Attribute(_, wanted) => wanted.as_bytes() == key,
+            _ => *column == ColumnRef::Events,
+        };
+        let (before, mut events) = (self.bytes.len(), Fields::new(events));
+        while let Some(event) = events.next_field()? {
+            let edited = edit_fields(event.bytes()?, |entry| match entry.number {
+                field::EVENT_ATTRIBUTES if !is_needed(otlp::read_key_value(entry.bytes()?)?.key) => Ok(Edit::Remove),
+                _ => Ok(Edit::Keep),
+            })?;
+            write_bytes(
+                &mut self.bytes,
+                event.number,
+                edited.as_deref().unwrap_or(event.bytes()?),
+            );
+        }
+        self.offsets.extend(self.rows.is_empty().then_some(0));
+        self.offsets
+            .push(u32::try_from(self.bytes.len()).map_err(|_| Malformed::TooMany)?);
+        self.rows.push(row);
+        Ok(self.bytes.len() - before)
+    }
+
+    /// [`columns`], without a copy of the raw column itself.
+    pub(super) fn into_columns(self, column: &ColumnRef, start: impl Fn(u32) -> u64) -> Result<Vec<Column>, Malformed> {
+        if self.rows.is_empty() || !matches!(column, ColumnRef::Events | ColumnRef::Links) {
+            return columns(self.raw(), column, start);
+        }
+        let Self { rows, offsets, bytes } = self;
+        Ok(vec![sparse(rows, OwnedValues::Raw { offsets, bytes })])
+    }
+}
+
 /// Every message in every row.
 fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item = Result<(u32, &[u8]), Malformed>> {
     rows.iter().enumerate().flat_map(move |(position, row)| {
@@ -39,7 +89,7 @@ fn messages(RawRows { rows, offsets, bytes }: RawRows<'_>) -> impl Iterator<Item
 
 /// The values of one key, split by type.
 #[derive(Debug, Default)]
-struct Typed {
+pub(super) struct Typed {
     text: (Vec<u32>, Vec<u32>, Vec<u8>),
     int: (Vec<u32>, Vec<i64>),
     double: (Vec<u32>, Vec<f64>),
@@ -48,7 +98,7 @@ struct Typed {
 }
 
 impl Typed {
-    fn push(&mut self, row: u32, value: ValueRef<'_>) {
+    pub(super) fn push(&mut self, row: u32, value: ValueRef<'_>) {
         match value {
             ValueRef::String(text) => push_bytes(&mut self.text, row, text),
             ValueRef::Raw(message) => push_bytes(&mut self.raw, row, message),
@@ -67,7 +117,7 @@ impl Typed {
         }
     }
 
-    fn into_columns(self) -> Vec<Column> {
+    pub(super) fn into_columns(self) -> Vec<Column> {
         let (rows, offsets, bytes) = self.text;
         let text = sparse(rows, OwnedValues::Bytes { offsets, bytes });
         let (rows, offsets, bytes) = self.raw;
@@ -191,10 +241,10 @@ fn attributes_field(nested: Nested) -> u32 {
 /// Distinct keys, ascending, bounded only by the size of their chunk. The caller applies its own limit and reports
 /// truncation; a list truncated here would be mistaken for a complete one.
 #[derive(Debug, Default)]
-struct Keys(BTreeSet<Arc<str>>);
+pub(super) struct Keys(pub(super) BTreeSet<Arc<str>>);
 
 impl Keys {
-    fn add(&mut self, key: &[u8]) {
+    pub(super) fn add(&mut self, key: &[u8]) {
         if let Ok(key) = std::str::from_utf8(key)
             && !self.0.contains(key)
         {
@@ -202,7 +252,7 @@ impl Keys {
         }
     }
 
-    fn finish(self) -> Vec<Arc<str>> {
+    pub(super) fn finish(self) -> Vec<Arc<str>> {
         self.0.into_iter().collect()
     }
 }

@@ -259,7 +259,7 @@ impl RowGroupChunk {
             Stored::Field(field) => Ok(vec![read(&[field], field)?]),
             Stored::Start => Ok(vec![read(&[Field::TraceStart, Field::Start], Field::Start)?]),
             Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Tail.ordinal()]) {
-                Some(others) if self.wants_whole_tail() => {
+                Some(others) if self.wants_whole_tail(key) => {
                     let mut found = match others {
                         [] => Vec::new(),
                         others => self.fetch(others, |row_group| row_group.attribute_outside_tail(key))?,
@@ -426,7 +426,7 @@ impl RowGroupChunk {
             Stored::Field(field) => vec![read(&[field])?],
             Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
             Stored::Attribute(key, columns) => {
-                if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail() {
+                if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail(key) {
                     return Ok(None);
                 }
                 self.fetch(&columns, |row_group| row_group.attribute_at(key, rows))?

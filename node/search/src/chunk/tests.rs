@@ -150,3 +150,95 @@ fn keys_are_listed_by_scope() {
     assert_eq!(keys(Scope::Link), ["why"]);
     assert!(keys(Scope::Instrumentation).is_empty());
 }
+
+/// Appends a span with `text` under each key, and as the `content` of an event.
+fn append_call(table: &mut SpanTable, keys: &[String], event_name: &str, text: &str) {
+    let (mut span, mut event, text) = (Vec::new(), Vec::new(), Value::String(text.to_owned()));
+    write_bytes(&mut span, 1, &[1; 16]);
+    write_bytes(&mut span, 2, &[1 + table.len() as u8; 8]);
+    for key in keys {
+        write_bytes(&mut span, 9, &key_value(key.as_bytes(), &text));
+    }
+    write_bytes(&mut event, 2, event_name.as_bytes());
+    write_bytes(&mut event, 3, &key_value(b"content", &text));
+    write_bytes(&mut span, 11, &event);
+    let (resource, scope) = (table.intern_resource(None, b""), table.intern_scope(None, b""));
+    table.append(resource, scope, &span).unwrap();
+}
+
+#[test]
+fn llm_messages_are_columns_up_to_the_snapshot() {
+    let keys = Vec::from_iter((0..20).map(|at| format!("llm.input_messages.{at}.content")));
+    let mut table = SpanTable::new();
+    append_call(&mut table, &keys[..15], "gen_ai.choice", "a");
+    let extent = table.extent();
+    append_call(&mut table, &keys, "login", "b");
+    for column in [attribute(Scope::Span, &keys[0]), attribute(Scope::Event, "content")] {
+        assert_eq!(check(&table, column), [(0, "a".to_owned()), (1, "b".to_owned())]);
+    }
+    let budget = Budget::default();
+    let expansion = Expansion::new(&budget);
+    let chunk = TableChunk::from(table.prefix(extent)).expanding_into(&expansion);
+    assert_eq!(
+        [Scope::Span, Scope::Event].map(|scope| chunk.attribute_keys(scope).unwrap().len()),
+        [15, 1]
+    );
+    for (at, key) in keys.iter().enumerate() {
+        assert_eq!(
+            chunk.columns(&attribute(Scope::Span, key)).unwrap().len(),
+            usize::from(at < 15)
+        );
+    }
+}
+
+#[test]
+fn a_query_is_charged_for_the_llm_messages_that_it_reads() {
+    let mut table = SpanTable::new();
+    (0..20).for_each(|_| {
+        append_call(
+            &mut table,
+            &["input.value".to_owned()],
+            "gen_ai.choice",
+            &"x".repeat(10_000),
+        )
+    });
+    let budget = Budget::new(query::budget::Limits {
+        memory_max: 100_000,
+        ..Default::default()
+    });
+    for (column, fits) in [
+        (attribute(Scope::Span, "input.value"), false),
+        (attribute(Scope::Event, "content"), false),
+        (attribute(Scope::Span, "output.value"), true),
+        (ColumnRef::EventName, true),
+    ] {
+        let expansion = Expansion::new(&budget);
+        assert_eq!(
+            TableChunk::new(&table)
+                .expanding_into(&expansion)
+                .columns(&column)
+                .is_ok(),
+            fits,
+            "{column:?}"
+        );
+    }
+}
+
+#[test]
+fn a_view_hides_the_content_of_llm_events_only() {
+    let mut table = SpanTable::new();
+    append_call(&mut table, &["input.value".to_owned()], "gen_ai.choice", "secret");
+    append_call(&mut table, &[], "login", "open");
+    let view = query::view::View::new(vec![("{ }".to_owned(), vec!["llm:messages".to_owned()])]).unwrap();
+    let shown = viewed::with_view(
+        &view,
+        &TableChunk::new(&table),
+        &Budget::default(),
+        |chunk: &dyn Chunk| {
+            assert!(chunk.columns(&attribute(Scope::Span, "input.value"))?.is_empty());
+            let content = chunk.columns(&attribute(Scope::Event, "content"))?;
+            Ok([0, 1].map(|row| folded::Cell::at(&content, row).bytes().to_vec()))
+        },
+    );
+    assert_eq!(shown.unwrap(), Some([Vec::new(), b"open".to_vec()]));
+}

@@ -15,7 +15,7 @@ use std::hash::Hasher as _;
 use model::otlp::{self, Repeated};
 use model::proto::Malformed;
 use model::table::TraceSize;
-use model::{Limit, ShardId, TraceId};
+use model::{Limit, ShardId, TraceId, llm_messages};
 use twox_hash::XxHash3_64;
 
 use super::{IngestLimits, Outcome, Oversize, Rejection, Run, Scan, rewrite};
@@ -93,6 +93,8 @@ struct TraceQuotas<'l> {
     sizes: Vec<TraceSize>,
     /// In the order of `traces`: whether a span was rejected. All later spans are then rejected too, even smaller ones.
     full: Vec<bool>,
+    /// Whether LLM messages are free in a trace that is not half full.
+    defers_messages: bool,
     excess: TraceExcess,
 }
 
@@ -112,6 +114,7 @@ impl<'l> TraceQuotas<'l> {
         Self {
             limits,
             ingest,
+            defers_messages: false,
             full: vec![false; traces.len()],
             traces,
             sizes,
@@ -126,10 +129,17 @@ impl<'l> TraceQuotas<'l> {
             return true;
         };
         if !self.full[at] {
-            if self.sizes[at].bytes.saturating_add(span.len() as u64) > self.limits.bytes_max / 2 {
+            let mut bytes = span.len()
+                - if self.defers_messages {
+                    llm_messages::bytes_in(span)
+                } else {
+                    0
+                };
+            if self.sizes[at].bytes.saturating_add(bytes as u64) > self.limits.bytes_max / 2 {
                 self.shorten(trace_id, span);
+                bytes = span.len();
             }
-            match size_with_span(self.sizes[at], span.len(), self.limits) {
+            match size_with_span(self.sizes[at], bytes, self.limits) {
                 Ok(size) => {
                     self.sizes[at] = size;
                     return true;
@@ -177,6 +187,27 @@ impl SubBatch {
         ingest: &IngestLimits,
         live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
     ) -> Result<Limited, Error> {
+        self.limit(limits, ingest, live, false)
+    }
+
+    /// [`SubBatch::limit_traces`] without a charge for the LLM messages of traces that are not half full: only the head
+    /// finds out how much of them is new. The caller must take the sizes from the head again before the next sub-batch.
+    pub fn limit_traces_deferring_messages(
+        &self,
+        limits: &TraceLimits,
+        ingest: &IngestLimits,
+        live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
+    ) -> Result<Limited, Error> {
+        self.limit(limits, ingest, live, true)
+    }
+
+    fn limit(
+        &self,
+        limits: &TraceLimits,
+        ingest: &IngestLimits,
+        live: impl FnOnce(&[TraceId]) -> Vec<TraceSize>,
+        defers_messages: bool,
+    ) -> Result<Limited, Error> {
         let header = self.header();
         let contents = self.contents()?;
         let spans = contents.spans().map(|span| {
@@ -188,6 +219,7 @@ impl SubBatch {
         let mut traces: Vec<TraceId> = spans.iter().map(|(trace_id, ..)| *trace_id).collect();
         traces.dedup();
         let mut quotas = TraceQuotas::new(limits, ingest, traces, live);
+        quotas.defers_messages = defers_messages;
         let (mut kept, mut left_out) = (Vec::with_capacity(spans.len()), XxHash3_64::new());
         let (mut start_min_unix_nanos, mut start_max_unix_nanos) = (u64::MAX, 0);
         for (row, (trace_id, start_unix_nanos, span)) in (0_u32..).zip(&spans) {

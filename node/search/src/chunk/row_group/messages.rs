@@ -8,13 +8,12 @@ use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
 use model::proto::Malformed;
-use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRef};
 
 use super::{RowGroupChunk, TailAttributes};
 use crate::caches::names::NameList;
 use crate::chunk::corrupt;
-use crate::chunk::nested::{self, Nested, ResourceField};
+use crate::chunk::nested::{self, Messages, Nested, ResourceField};
 
 /// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
 /// because `compare()` requests hundreds of keys.
@@ -22,17 +21,19 @@ const TAIL_PASSES_MAX: usize = 4;
 
 impl RowGroupChunk {
     /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
-    pub(super) fn wants_whole_tail(&self) -> bool {
-        self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
+    pub(super) fn wants_whole_tail(&self, key: &[u8]) -> bool {
+        !is_history(key) && self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
     }
 
-    /// The tail, decoded into columns.
+    /// The tail without its histories, decoded into columns.
     pub(super) fn tail(&self) -> query::Result<&TailAttributes> {
         if let Some(tail) = self.tail.get() {
             self.use_columns(&[Field::Tail.ordinal()])?;
             return Ok(tail);
         }
-        let tail = self.fetch_fields(&[Field::Tail], RowGroup::tail_attributes)?;
+        let tail = self.fetch_fields(&[Field::Tail], |rows| {
+            rows.tail_attributes_where(|key| !is_history(key))
+        })?;
         let of = |(key, columns): (&Vec<u8>, &Vec<Column>)| {
             key.len() + 64 + columns.iter().map(Column::heap_bytes).sum::<usize>()
         };
@@ -95,7 +96,16 @@ impl RowGroupChunk {
         {
             return Ok(Vec::new());
         }
-        let messages = self.messages(field)?;
+        let messages = self.fetch_fields(&[field], |row_group| {
+            if field != Field::Events || !row_group.is_streamed(field) {
+                return whole_messages(row_group, field);
+            }
+            let (mut kept, rows) = (Messages::default(), 0..row_group.len() as u32);
+            row_group.each_row(field, &rows, |row, events| {
+                kept.push_events_for(column, row, events).map(drop)
+            })?;
+            Ok(kept)
+        })?;
         let starts = match column {
             ColumnRef::EventTimeSinceStart => self.columns(&ColumnRef::Start)?,
             _ => Vec::new(),
@@ -104,14 +114,11 @@ impl RowGroupChunk {
             Some(model::Values::Int(starts)) => starts.get(row as usize).map_or(0, |s| s.cast_unsigned()),
             _ => 0,
         };
-        nested::columns(messages.raw(), column, start).map_err(damaged)
+        messages.into_columns(column, start).map_err(damaged)
     }
 
     fn messages(&self, field: Field) -> query::Result<Messages> {
-        let column = self.fetch_fields(&[field], |row_group| row_group.column(field.ordinal()))?;
-        let rows = column.rows.unwrap_or_else(|| (0..self.row_count() as u32).collect());
-        let (offsets, bytes) = plain_bytes(column.values);
-        Ok(Messages { rows, offsets, bytes })
+        self.fetch_fields(&[field], |row_group| whole_messages(row_group, field))
     }
 
     pub(super) fn scope_text(&self, number: u32) -> query::Result<Vec<Column>> {
@@ -126,18 +133,17 @@ impl RowGroupChunk {
     }
 }
 
-/// A decoded column of events, links or the tail: the owned form of [`RawRows`].
-struct Messages {
-    rows: Vec<u32>,
-    offsets: Vec<u32>,
-    bytes: Vec<u8>,
+/// Whether each value of the key may be the whole history of an agent. Such a column takes tens of megabytes, while
+/// flattened messages repeat as whole values, which a dictionary holds once.
+fn is_history(key: &[u8]) -> bool {
+    model::llm_messages::is_key(key) && !model::key_pattern::is_numbered(key)
 }
 
-impl Messages {
-    fn raw(&self) -> RawRows<'_> {
-        let Self { rows, offsets, bytes } = self;
-        RawRows { rows, offsets, bytes }
-    }
+fn whole_messages(row_group: &RowGroup, field: Field) -> block::Result<Messages> {
+    let column = row_group.column(field.ordinal())?;
+    let rows = column.rows.unwrap_or_else(|| (0..row_group.len() as u32).collect());
+    let (offsets, bytes) = plain_bytes(column.values);
+    Ok(Messages { rows, offsets, bytes })
 }
 
 fn damaged(error: Malformed) -> query::Error {

@@ -242,3 +242,22 @@ fn long_values_are_truncated_once_a_trace_is_half_full() {
         assert!(value.contains("x… [cut: 20,000 bytes, the trace is large, limit trace_bytes_max 100,000]"));
     }
 }
+
+#[test]
+fn deferred_messages_are_cut_only_once_the_head_has_found_the_trace_half_full() {
+    let limits = TraceLimits {
+        bytes_max: 100_000,
+        spans_max: 9,
+    };
+    for (key, bytes, cut) in [
+        ("input.value", 49_000, 0),
+        ("input.value", 50_000, 1),
+        ("other", 49_000, 1),
+    ] {
+        let attributes = vec![pair(key, text("x".repeat(20_000)))];
+        let (sub_batch, _) = sub_batch_of(vec![Span { attributes, ..span() }]);
+        let live = |_: &[TraceId]| vec![TraceSize { bytes, spans: 1 }];
+        let limited = sub_batch.limit_traces_deferring_messages(&limits, &IngestLimits::default(), live);
+        assert_eq!(limited.unwrap().excess.values, cut, "{key} {bytes}");
+    }
+}

@@ -1,0 +1,130 @@
+//! Reads the tail and the events row by row. With LLM messages, a page of some hundred kilobytes expands to tens of
+//! megabytes, so a large page is decompressed as a stream: the memory is zstd's window and one row.
+
+use std::io::{BufReader, Read};
+use std::ops::Range;
+
+use model::llm_messages;
+use model::proto::{Fields, Malformed};
+use model::table::DeduplicatedBytes;
+
+use super::RowGroup;
+use crate::decode::{Chunk, CorruptPage};
+use crate::error::Result;
+use crate::format::{PAGE_ROWS, page_stored_min};
+use crate::page::PageMeta;
+use crate::rle;
+use crate::rows::Sparse;
+use crate::schema::Field;
+
+/// A column without a larger page is decoded at once, which is faster. The tail of ordinary spans has a tenth of it.
+const WHOLE_PAGE_BYTES_MAX: u32 = 4 << 20;
+
+impl RowGroup {
+    /// Whether a column of raw fields is so large that it should be read by [`RowGroup::each_row`].
+    pub fn is_streamed(&self, field: Field) -> bool {
+        self.index.chunk(self.group, field.ordinal()).is_some_and(|(_, meta)| {
+            meta.dictionary.is_none() && meta.pages.iter().any(|page| page.plain > WHOLE_PAGE_BYTES_MAX)
+        })
+    }
+
+    /// Visits the raw fields that `rows` have in the tail, events or links. Rows are numbered from the range's start.
+    pub fn each_row(
+        &self,
+        field: Field,
+        rows: &Range<u32>,
+        mut visit: impl FnMut(u32, &[u8]) -> Result<(), Malformed>,
+    ) -> Result<()> {
+        if self.is_streamed(field) {
+            return self.chunk(field.ordinal(), |chunk| stream(chunk, rows, &mut visit));
+        }
+        let sparse = self.sparse(field, rows)?;
+        let mut values = sparse.rows.iter().zip(sparse.text.view().iter());
+        let visited = values.try_for_each(|(row, fields)| visit(*row, fields));
+        visited.map_err(|_| self.corrupt_field(field, "raw fields"))
+    }
+
+    /// The tail or the events of `rows`: the ordinary fields, and those with LLM messages as a live table holds them.
+    pub(super) fn split_messages(&self, field: Field, rows: &Range<u32>) -> Result<(Sparse, DeduplicatedBytes)> {
+        let (mut ordinary, mut messages) = (Sparse::default(), DeduplicatedBytes::default());
+        if !self.is_streamed(field) && !self.index.may_have_llm_messages(field) {
+            return Ok((self.sparse(field, rows)?, messages));
+        }
+        let (mut with, mut without) = (Vec::new(), Vec::new());
+        self.each_row(field, rows, |row, raw| {
+            with.clear();
+            without.clear();
+            let mut fields = Fields::new(raw);
+            while let Some(entry) = fields.next_field()? {
+                match llm_messages::is_field(entry) {
+                    true if field == Field::Events => {
+                        messages.push_events(row, raw);
+                        return Ok(());
+                    }
+                    true => with.extend_from_slice(entry.raw),
+                    false => without.extend_from_slice(entry.raw),
+                }
+            }
+            if !with.is_empty() {
+                messages.push(row, &with);
+            }
+            if !without.is_empty() {
+                ordinary.rows.push(row);
+                ordinary.text.push(&without);
+            }
+            Ok(())
+        })?;
+        Ok((ordinary, messages))
+    }
+}
+
+type Visit<'v> = &'v mut dyn FnMut(u32, &[u8]) -> Result<(), Malformed>;
+
+/// Visits `wanted` in an optional PLAIN column of byte strings.
+fn stream(chunk: &Chunk<'_>, wanted: &Range<u32>, visit: Visit<'_>) -> Result<(), CorruptPage> {
+    if chunk.meta.pages.len() as u32 != chunk.rows.div_ceil(PAGE_ROWS) {
+        return Err(CorruptPage::new(0, "page list"));
+    }
+    let mut at = 0;
+    for (page, first) in chunk.meta.pages.iter().zip((0..).step_by(PAGE_ROWS as usize)) {
+        let (rows, bad) = (
+            first..chunk.rows.min(first + PAGE_ROWS),
+            CorruptPage::new(at, "data page"),
+        );
+        if rows.start < wanted.end && wanted.start < rows.end {
+            stream_page(page, chunk.stored(at, page, bad)?, rows, wanted, visit).ok_or(bad)?;
+        }
+        at += page.len();
+    }
+    Ok(())
+}
+
+fn stream_page(page: &PageMeta, stored: &[u8], rows: Range<u32>, wanted: &Range<u32>, visit: Visit<'_>) -> Option<()> {
+    let ((levels, packed), mut present) = (stored.split_at_checked(page.levels as usize)?, Vec::new());
+    let count = rle::decode_rows(levels, rows.len(), rows.start, &mut present)?;
+    if count != page.values as usize || stored.len() < page_stored_min(page.plain as usize) {
+        return None;
+    }
+    // Rows after the last wanted one are not decompressed.
+    present.truncate(
+        present
+            .iter()
+            .rposition(|row| wanted.contains(row))
+            .map_or(0, |last| last + 1),
+    );
+    let values: Box<dyn Read> = match page.zstd {
+        true => Box::new(BufReader::new(zstd::Decoder::with_buffer(packed).ok()?)),
+        false => Box::new(packed),
+    };
+    let (mut values, mut length, mut value) = (values.take(page.plain.into()), [0; 4], Vec::new());
+    for row in present {
+        values.read_exact(&mut length).ok()?;
+        let length = Some(u32::from_le_bytes(length)).filter(|length| u64::from(*length) <= values.limit())?;
+        value.resize(length as usize, 0);
+        values.read_exact(&mut value).ok()?;
+        if let Some(row) = row.checked_sub(wanted.start) {
+            visit(row, &value).ok()?;
+        }
+    }
+    Some(())
+}

@@ -1,0 +1,170 @@
+//! Expands the LLM messages of a table, which are held deduplicated, into the columns that a query asks for.
+//!
+//! Rows are expanded one at a time and only the wanted fields are kept. Those are charged to the query as they grow, so
+//! a query that reads no message pays for none, and one that reads too many fails before it has their memory.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use hashbrown::HashMap;
+use model::column::{Column, ColumnRef};
+use model::key_pattern::is_numbered;
+use model::otlp::{self, span_field};
+use model::proto::Malformed;
+use model::table::{Prefix, RawRows};
+use model::{Scope, ValueRef};
+use parking_lot::Mutex;
+use query::budget::Budget;
+
+use super::corrupt;
+use super::nested::{self, Nested, Typed};
+
+/// Offsets into a column have 32 bits, whatever the budget allows.
+const BYTES_MAX: usize = 2 << 30;
+/// After this many numbered keys, one pass expands them all: a wildcard asks for thousands of them.
+const PASSES_MAX: usize = 8;
+
+/// The expanded columns of one table, and their charge.
+#[derive(Debug)]
+pub(crate) struct Expansion<'a> {
+    budget: &'a Budget,
+    held: AtomicUsize,
+    numbered_passes: AtomicUsize,
+    columns: Mutex<HashMap<ColumnRef, Vec<Arc<Column>>>>,
+}
+
+impl Drop for Expansion<'_> {
+    fn drop(&mut self) {
+        self.budget.release(*self.held.get_mut());
+    }
+}
+
+impl<'a> Expansion<'a> {
+    pub(crate) fn new(budget: &'a Budget) -> Self {
+        Self {
+            budget,
+            held: AtomicUsize::new(0),
+            numbered_passes: AtomicUsize::new(0),
+            columns: Mutex::default(),
+        }
+    }
+
+    /// Whether the column is read by [`Expansion::columns`].
+    pub(super) fn has(table: Prefix<'_>, column: &ColumnRef) -> bool {
+        match column {
+            ColumnRef::Attribute(Scope::Span, key) => {
+                !table.llm_attribute_rows().is_empty() && model::llm_messages::is_key(key.as_bytes())
+            }
+            _ => !table.llm_event_rows().is_empty() && nested::messages_of(column) == Some(ColumnRef::Events),
+        }
+    }
+
+    pub(super) fn columns(&self, table: Prefix<'_>, column: &ColumnRef) -> query::Result<Vec<Arc<Column>>> {
+        let mut known = self.columns.lock();
+        if let Some(columns) = known.get(column) {
+            return Ok(columns.clone());
+        }
+        let shared = |columns: Vec<Column>| Vec::from_iter(columns.into_iter().map(Arc::new));
+        if let ColumnRef::Attribute(Scope::Span, key) = column {
+            let key = key.as_bytes();
+            let passes = if is_numbered(key) {
+                self.numbered_passes.fetch_add(1, Ordering::Relaxed)
+            } else {
+                0
+            };
+            if passes > PASSES_MAX {
+                return Ok(Vec::new());
+            }
+            let wants_numbered = passes == PASSES_MAX;
+            let is_wanted = |other: &[u8]| other == key || (wants_numbered && is_numbered(other));
+            for (key, values) in self.attributes(table, is_wanted)? {
+                let key = String::from_utf8_lossy(&key).into();
+                known.insert(ColumnRef::Attribute(Scope::Span, key), shared(values.into_columns()));
+            }
+        } else {
+            known.insert(column.clone(), shared(self.events(table, column)?));
+        }
+        Ok(known.entry(column.clone()).or_default().clone())
+    }
+
+    fn attributes(
+        &self,
+        table: Prefix<'_>,
+        is_wanted: impl Fn(&[u8]) -> bool,
+    ) -> query::Result<HashMap<Vec<u8>, Typed>> {
+        let (mut found, mut fields) = (HashMap::<Vec<u8>, Typed>::new(), Vec::new());
+        for &row in table.llm_attribute_rows() {
+            fields.clear();
+            table.write_llm_attributes(row, &mut fields);
+            let (mut bytes, keys_before) = (0, found.len());
+            for pair in otlp::attributes(&fields, span_field::ATTRIBUTES) {
+                let (key, value) = pair.map_err(damaged)?;
+                if is_wanted(key) {
+                    bytes += value.len() + 2 * size_of::<u32>();
+                    let value = ValueRef::from_any_value(value).map_err(damaged)?;
+                    found.entry_ref(key).or_default().push(row, value);
+                }
+            }
+            self.hold(bytes + (found.len() - keys_before) * size_of::<Typed>())?;
+        }
+        Ok(found)
+    }
+
+    fn events(&self, table: Prefix<'_>, column: &ColumnRef) -> query::Result<Vec<Column>> {
+        let mut rows = [table.events().rows, table.llm_event_rows()].concat();
+        rows.sort_unstable();
+        let (mut kept, mut fields) = (nested::Messages::default(), Vec::new());
+        for row in rows {
+            fields.clear();
+            table.write_events(row, &mut fields);
+            self.hold(kept.push_events_for(column, row, &fields).map_err(damaged)?)?;
+        }
+        kept.into_columns(column, |row| table.start_unix_nanos()[row as usize])
+            .map_err(damaged)
+    }
+
+    fn hold(&self, bytes: usize) -> query::Result<()> {
+        self.budget.check()?;
+        self.budget.hold(bytes)?;
+        if self.held.fetch_add(bytes, Ordering::Relaxed) > BYTES_MAX {
+            return Err(query::Error::Exhausted {
+                what: "bytes of memory",
+                limit: BYTES_MAX as u64,
+                name: "query_memory_max",
+            });
+        }
+        Ok(())
+    }
+}
+
+/// `keys` and the keys of the scope that lie among the table's messages, ascending.
+pub(super) fn with_keys(table: Prefix<'_>, scope: Scope, keys: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, Malformed> {
+    let (mut keys, mut fields) = (nested::Keys(keys.into_iter().collect()), Vec::new());
+    let is_event = scope == Scope::Event;
+    for &row in if is_event {
+        table.llm_event_rows()
+    } else {
+        table.llm_attribute_rows()
+    } {
+        fields.clear();
+        if is_event {
+            table.write_events(row, &mut fields);
+            let raw = RawRows {
+                rows: &[row],
+                offsets: &[0, fields.len() as u32],
+                bytes: &fields,
+            };
+            keys.0.extend(nested::nested_keys(raw, Nested::Events)?);
+        } else {
+            table.write_llm_attributes(row, &mut fields);
+            for pair in otlp::attributes(&fields, span_field::ATTRIBUTES) {
+                keys.add(pair?.0);
+            }
+        }
+    }
+    Ok(keys.finish())
+}
+
+fn damaged(error: Malformed) -> query::Error {
+    corrupt("live spans", error)
+}
