@@ -16,8 +16,8 @@ use crate::format::{duration, second};
 use crate::gather::{Reordered, dense};
 use crate::nested::Nested;
 use crate::order::{Group, Layout, NONE, TraceSlot, bases, locate};
-use crate::page::{Compress, Data, Extent};
-use crate::rows::{RowsView, SparseView, Text, TextView, interned};
+use crate::page::{Compress, Data, Extent, RawFields};
+use crate::rows::{RowsView, SparseView, TextView, interned};
 use crate::schema::{Field, Form, Schema};
 use crate::section::Section;
 
@@ -331,7 +331,7 @@ impl<'a> Batch<'a> {
         self.sparse_text(Field::Extra, |s| s.extra)
     }
 
-    /// Encodes the events. Those with LLM messages are expanded for one row group at a time.
+    /// Encodes the events. Those with LLM messages are expanded one row at a time.
     fn events(&mut self) -> Result<()> {
         let with_messages =
             |source: &RowsView<'a>| source.llm_messages.map_or(&[][..], |messages| messages.events.rows());
@@ -344,19 +344,28 @@ impl<'a> Batch<'a> {
         let reordered = Reordered::new(self.layout, columns);
         self.field(Field::Events, |batch, group| {
             let extent = reordered.group(group, &mut batch.rows, &mut batch.payloads);
-            let mut text = Text::default();
+            let mut rows = Vec::with_capacity(batch.payloads.len());
             for (s, row) in batch.payloads.iter().map(|row| locate(&batch.bases, *row)) {
-                if let Some(messages) = batch.sources[s].llm_messages {
-                    messages.events.write(row as u32, &mut text.bytes);
+                let (source, row) = (&batch.sources[s], row as u32);
+                let (ordinary, messages) = (
+                    source.events.get(row),
+                    source.llm_messages.map(|all| (&all.events, row)),
+                );
+                if let Some((column, row)) = messages {
+                    let mut bytes = Vec::new();
+                    column.write(row, &mut bytes);
+                    let text = TextView {
+                        offsets: &[0, bytes.len() as u32],
+                        bytes: &bytes,
+                    };
+                    batch
+                        .section
+                        .nested
+                        .add(Nested::Events, SparseView { rows: &[row], text });
                 }
-                text.push(batch.sources[s].events.get(row as u32));
+                rows.push(RawFields { ordinary, messages });
             }
-            let events = SparseView {
-                rows: &batch.payloads,
-                text: text.view(),
-            };
-            batch.section.nested.add(Nested::Events, events);
-            batch.chunker.fields(extent, &text, true)
+            batch.chunker.given(extent, Data::Fields(&rows), Compress::Everything)
         })
     }
 

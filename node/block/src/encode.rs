@@ -13,7 +13,6 @@ use bytes::Bytes;
 use crate::format::{should_use_dictionary, should_use_number_dictionary};
 use crate::order::NONE;
 use crate::page::{ChunkEncoder, ChunkMeta, Compress, Data, Extent};
-use crate::rows::Text;
 use crate::schema::Form;
 
 /// Dictionaries up to this many bytes are not worth a decompression call.
@@ -185,22 +184,6 @@ impl Chunker {
             self.ends.push(self.bytes.len() as u32);
         }
         self.finish(extent, Encoded::Bytes, Compress::Everything)
-    }
-
-    /// Encodes the raw fields of rows, which are already in order.
-    pub(crate) fn fields(
-        &mut self,
-        extent: Extent<'_>,
-        text: &Text,
-        has_llm_messages: bool,
-    ) -> io::Result<EncodedChunk> {
-        let (ends, bytes) = (&text.offsets[1..], &text.bytes);
-        let compress = if has_llm_messages {
-            Compress::LongRange
-        } else {
-            Compress::Everything
-        };
-        self.given(extent, Data::Bytes { ends, bytes }, compress)
     }
 
     /// Builds ids and a dictionary for strings by hashing; `None` if too many values are distinct.

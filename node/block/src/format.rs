@@ -52,8 +52,8 @@ pub const MERGED_ROW_GROUP_ROWS: u32 = 2 * ROW_GROUP_ROWS;
 pub const ROW_GROUP_TEXT_BYTES: u64 = 64 << 20;
 
 /// A byte of LLM messages counts as this many of [`ROW_GROUP_TEXT_BYTES`], because a few megabytes in memory expand to
-/// them. A row group has 16 MiB of them, or 64 MiB of one trace. Each further row group of a run stores its history again.
-pub(crate) const LLM_MESSAGES_WEIGHT: u64 = 4;
+/// them. A row group has 32 MiB of them, or 128 MiB of one trace. Each further row group of a run stores its history again.
+pub(crate) const LLM_MESSAGES_WEIGHT: u64 = 2;
 
 /// Maximum rows of one trace in one row group: five times the live limit per trace, so that only a trace assembled from
 /// many late pieces is ever split.
@@ -77,7 +77,9 @@ pub(crate) const HOT_DIVISOR: u64 = 10;
 pub(crate) const ZSTD_LEVEL: i32 = 1;
 
 /// The zstd level of pages with LLM messages, of which only the small part that is new costs time.
-pub(crate) const LONG_RANGE_ZSTD_LEVEL: i32 = 5;
+pub(crate) const LONG_RANGE_ZSTD_LEVEL: i32 = 7;
+/// The shortest long-distance match. With zstd's 64, short matches break up long ones, and a run takes twice the bytes.
+pub(crate) const LONG_RANGE_MATCH_BYTES_MIN: u32 = 1_024;
 /// The window of such a page, 8 MiB, reaches back over two of the largest spans.
 pub(crate) const LONG_RANGE_WINDOW_LOG: u32 = 23;
 

@@ -13,8 +13,12 @@
 use std::io::Write as _;
 
 use model::proto::write_varint;
+use model::table::DeduplicatedBytes;
+use zstd::zstd_safe::CParameter;
 
-use crate::format::{LONG_RANGE_WINDOW_LOG, LONG_RANGE_ZSTD_LEVEL, PAGE_ROWS, ZSTD_LEVEL, page_stored_min};
+use crate::format::{
+    LONG_RANGE_MATCH_BYTES_MIN, LONG_RANGE_WINDOW_LOG, LONG_RANGE_ZSTD_LEVEL, PAGE_ROWS, ZSTD_LEVEL, page_stored_min,
+};
 use crate::{rle, split};
 
 /// How a chunk's values are stored.
@@ -116,12 +120,35 @@ pub(crate) enum Data<'a> {
     },
     /// Byte strings by their end offsets in `bytes`; written with lengths.
     Bytes { ends: &'a [u32], bytes: &'a [u8] },
+    /// Byte strings among which are LLM messages; always compressed.
+    Fields(&'a [RawFields<'a>]),
     /// Fixed-size values of `width` bytes, back to back.
     Fixed { bytes: &'a [u8], width: usize },
     /// Eight-byte numbers for BYTE_STREAM_SPLIT.
     Split(&'a [u64]),
     /// Booleans, one bit each.
     Bits(&'a [bool]),
+}
+
+/// One row of the tail or the events.
+pub(crate) struct RawFields<'a> {
+    pub ordinary: &'a [u8],
+    /// The column and row of the LLM messages that follow.
+    pub messages: Option<(&'a DeduplicatedBytes, u32)>,
+}
+
+impl RawFields<'_> {
+    fn len(&self) -> usize {
+        self.ordinary.len() + self.messages.map_or(0, |(column, row)| column.len_of(row))
+    }
+
+    fn write_plain(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&(self.len() as u32).to_le_bytes());
+        out.extend_from_slice(self.ordinary);
+        if let Some((column, row)) = self.messages {
+            column.write(row, out);
+        }
+    }
 }
 
 /// Where zstd is used in a chunk.
@@ -133,8 +160,6 @@ pub(crate) enum Compress {
     Dictionary,
     /// Every page that compression shrinks enough.
     Everything,
-    /// Every page of byte strings, with long-distance matching: a value may repeat one that lies megabytes before it.
-    LongRange,
 }
 
 /// Encodes chunks, reusing its scratch buffers.
@@ -179,7 +204,7 @@ impl ChunkEncoder {
                 let page = self.dictionary_page(*distinct, dictionary, compress != Compress::Nothing, out)?;
                 (Encoding::Dict, Some(page))
             }
-            Data::Bytes { .. } | Data::Fixed { .. } | Data::Bits(_) => (Encoding::Plain, None),
+            Data::Bytes { .. } | Data::Fields(_) | Data::Fixed { .. } | Data::Bits(_) => (Encoding::Plain, None),
             Data::Split(_) => (Encoding::Split, None),
         };
         let mut meta = ChunkMeta {
@@ -205,10 +230,9 @@ impl ChunkEncoder {
             };
             let levels = self.page.len();
             self.values.clear();
-            let (plain, zstd) = match (data, compress) {
-                (Data::Bytes { ends, bytes }, Compress::LongRange) if first_value < end_value => {
-                    let start = first_value.checked_sub(1).map_or(0, |before| ends[before]);
-                    (self.pack_long_range(start, &ends[first_value..end_value], bytes)?, true)
+            let (plain, zstd) = match data {
+                Data::Fields(rows) if first_value < end_value => {
+                    (self.pack_long_range(&rows[first_value..end_value])?, true)
                 }
                 _ => {
                     gather(data, first_value, end_value, &mut self.values);
@@ -253,18 +277,20 @@ impl ChunkEncoder {
         Ok(self.packed.len() + self.values.len() / 16 < self.values.len())
     }
 
-    /// Compresses the strings from `start` on into `packed`, without a copy of them. Returns their PLAIN size.
-    fn pack_long_range(&mut self, mut start: u32, ends: &[u32], bytes: &[u8]) -> std::io::Result<usize> {
-        let plain = ends.last().map_or(0, |end| (end - start) as usize) + 4 * ends.len();
+    /// Compresses rows into `packed`, expanding one at a time, and returns their PLAIN size. Long-distance matching
+    /// finds a history in the row before, which may begin megabytes earlier.
+    fn pack_long_range(&mut self, rows: &[RawFields<'_>]) -> std::io::Result<usize> {
+        let plain: usize = rows.iter().map(|row| 4 + row.len()).sum();
         self.packed.clear();
         let mut encoder = zstd::Encoder::new(&mut self.packed, LONG_RANGE_ZSTD_LEVEL)?;
         encoder.long_distance_matching(true)?;
+        encoder.set_parameter(CParameter::LdmMinMatch(LONG_RANGE_MATCH_BYTES_MIN))?;
         encoder.window_log(LONG_RANGE_WINDOW_LOG)?;
         encoder.set_pledged_src_size(Some(plain as u64))?;
-        for &end in ends {
-            encoder.write_all(&(end - start).to_le_bytes())?;
-            encoder.write_all(&bytes[start as usize..end as usize])?;
-            start = end;
+        for row in rows {
+            self.values.clear();
+            row.write_plain(&mut self.values);
+            encoder.write_all(&self.values)?;
         }
         encoder.finish()?;
         Ok(plain)
@@ -332,6 +358,7 @@ fn gather(data: &Data<'_>, from: usize, to: usize, out: &mut Vec<u8>) {
                 start = end as usize;
             }
         }
+        Data::Fields(rows) => rows[from..to].iter().for_each(|row| row.write_plain(out)),
         Data::Fixed { bytes, width } => out.extend_from_slice(&bytes[from * width..to * width]),
         Data::Split(values) => split::encode(&values[from..to], out),
         Data::Bits(values) => out.extend(values[from..to].chunks(8).map(|eight| {

@@ -371,9 +371,7 @@ fn close_result(
     }
     let compression = match compress {
         Compress::Nothing => Compression::UNCOMPRESSED,
-        Compress::Dictionary | Compress::Everything | Compress::LongRange => {
-            Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?)
-        }
+        Compress::Dictionary | Compress::Everything => Compression::ZSTD(ZstdLevel::try_new(ZSTD_LEVEL)?),
     };
     let metadata = ColumnChunkMetaData::builder(descriptor.column(column))
         .set_compression(compression)

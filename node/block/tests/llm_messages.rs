@@ -65,18 +65,34 @@ fn a_table_holds_a_history_once_and_a_resent_step_not_at_all() {
 }
 
 #[test]
-fn a_run_of_200_steps_takes_two_row_groups_and_little_more_than_its_distinct_text() {
+fn a_run_of_200_steps_takes_little_more_than_its_distinct_text() {
     let (spans, history) = run(200);
     let inputs = Vec::from_iter(spans.chunks(70).map(flushed));
     let merged = wait(merge(&inputs, Vec::new(), MergeOptions::default())).unwrap();
     assert!(holds(&merged, &spans));
-    assert_eq!(merged.1.sections[0].row_groups, 0..2);
+    assert_eq!(merged.1.sections[0].row_groups, 0..1);
     let distinct = zstd::bulk::compress(history.as_bytes(), 3).unwrap().len();
     assert!(merged.0.len() <= 3 * distinct, "{} for {distinct}", merged.0.len());
 
     let group = wait(open(&merged.0, &merged.1, 0).unwrap().row_group(0, Columns::All)).unwrap();
     let decoded = group.all_spans().unwrap();
     assert!(decoded.view().llm_messages.unwrap().heap_bytes() < 8 * history.len());
+}
+
+#[test]
+fn row_groups_are_bounded_by_the_expanded_messages() {
+    let (mut spans, prompt) = (sample_spans(40), text("input.value", &noise(0, 1 << 20)));
+    spans
+        .iter_mut()
+        .for_each(|one| one.span.attributes.push(prompt.clone()));
+    assert!(
+        flushed(&spans)
+            .index()
+            .fences()
+            .iter()
+            .map(|fence| fence.rows)
+            .eq([30, 10])
+    );
 }
 
 #[test]

@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::otlp::span_field;
 use model::proto::{self, Entry, Field, Fields, Malformed, varint_len, write_bytes};
-use model::versioned::write_message;
 use twox_hash::{XxHash3_64, XxHash3_128};
 
 use crate::error::Error;
@@ -195,18 +194,20 @@ impl TraceAssembler {
         self.bytes
     }
 
-    /// Writes the trace.
+    /// Writes the trace. Lengths are computed first, so that the spans are copied only once.
     pub fn finish(self) -> AssembledTrace {
         let mut bytes = Vec::with_capacity(self.bytes);
         for resource in &self.resources {
-            write_message(&mut bytes, 1, |out| {
-                write_blob(out, &resource.blob, |out| {
-                    for scope in &resource.scopes {
-                        write_message(out, 2, |out| {
-                            write_blob(out, &scope.blob, |out| out.extend_from_slice(&scope.spans));
-                        });
-                    }
-                });
+            let scopes = resource
+                .scopes
+                .iter()
+                .map(|scope| field_bytes(owner_bytes(&scope.blob) + scope.spans.len()));
+            proto::write_bytes_head(&mut bytes, 1, owner_bytes(&resource.blob) + scopes.sum::<usize>());
+            write_blob(&mut bytes, &resource.blob, |out| {
+                for scope in &resource.scopes {
+                    proto::write_bytes_head(out, 2, owner_bytes(&scope.blob) + scope.spans.len());
+                    write_blob(out, &scope.blob, |out| out.extend_from_slice(&scope.spans));
+                }
             });
         }
         AssembledTrace {
@@ -258,6 +259,17 @@ fn write_blob(out: &mut Vec<u8>, (message, schema_url): &OwnedBlob, members: imp
     if !schema_url.is_empty() {
         write_bytes(out, 3, schema_url);
     }
+}
+
+/// The bytes that [`write_blob`] adds to the members.
+fn owner_bytes((message, schema_url): &OwnedBlob) -> usize {
+    let fields = message.iter().chain(Some(schema_url).filter(|url| !url.is_empty()));
+    fields.map(|field| field_bytes(field.len())).sum()
+}
+
+/// The size of a length-delimited field with a tag of one byte.
+fn field_bytes(length: usize) -> usize {
+    1 + varint_len(length as u64) + length
 }
 
 /// The result of [`identity`] for a span.

@@ -8,7 +8,7 @@ use crate::bloom;
 use crate::encode::EncodedColumn;
 use crate::error::Result;
 use crate::order::NONE;
-use crate::page::Extent;
+use crate::page::{Compress, Data, Extent, RawFields};
 use crate::rows::{AttributeView, TextView, value_at};
 use crate::schema::{AttributeKey, Schema};
 
@@ -58,6 +58,8 @@ impl<'a> Batch<'a> {
             let (here, later) = rest.split_at(rest.partition_point(|e| e.0 < group.end));
             rest = later;
             let mut text = crate::rows::Text::default();
+            // Parallel to the rows of `text`, up to the last one with messages.
+            let mut messages = Vec::new();
             self.rows.clear();
             let (mut keys, mut has_messages, hashes_before) = (Vec::new(), false, self.section.tail_hashes.len());
             for (at, &(position, c, index)) in here.iter().enumerate() {
@@ -67,14 +69,19 @@ impl<'a> Batch<'a> {
                         self.tail_value(tail, index as usize, g, &mut keys, &mut text.bytes);
                     }
                     None => {
-                        let (source, from) = (&self.sources[(c - raw) as usize / 2], text.bytes.len());
-                        let messages = source.llm_messages.filter(|_| (c - raw) % 2 == 1);
-                        match messages.map(|messages| &messages.attributes) {
-                            Some(column) => column.write(column.rows()[index as usize], &mut text.bytes),
-                            None => text.bytes.extend_from_slice(source.tail.text.get(index as usize)),
+                        let source = &self.sources[(c - raw) as usize / 2];
+                        if let Some(all) = source.llm_messages.filter(|_| (c - raw) % 2 == 1) {
+                            let (row, mut fields) = (all.attributes.rows()[index as usize], Vec::new());
+                            all.attributes.write(row, &mut fields);
+                            self.tail_fields(&fields, true, g, &mut keys)?;
+                            messages.resize(self.rows.len(), None);
+                            messages.push(Some((&all.attributes, row)));
+                            has_messages = true;
+                        } else {
+                            let fields = source.tail.text.get(index as usize);
+                            text.bytes.extend_from_slice(fields);
+                            self.tail_fields(fields, false, g, &mut keys)?;
                         }
-                        has_messages |= messages.is_some();
-                        self.tail_fields(&text.bytes[from..], messages.is_some(), g, &mut keys)?;
                     }
                 }
                 if here.get(at + 1).is_none_or(|next| next.0 != position) {
@@ -85,13 +92,23 @@ impl<'a> Batch<'a> {
             keys.sort_unstable();
             keys.dedup();
             self.group_stats[g].tail_keys = keys;
-            if has_messages {
+            let rows: Vec<RawFields<'_>>;
+            let data = if has_messages {
                 // A run repeats each flattened message hundreds of times.
                 let distinct = hashbrown::HashSet::<u64>::from_iter(self.section.tail_hashes.drain(hashes_before..));
                 self.section.tail_hashes.extend(distinct);
-            }
+                messages.resize(self.rows.len(), None);
+                let pairs = text.view().iter().zip(messages);
+                rows = pairs
+                    .map(|(ordinary, messages)| RawFields { ordinary, messages })
+                    .collect();
+                Data::Fields(&rows)
+            } else {
+                let (ends, bytes) = (&text.offsets[1..], &text.bytes);
+                Data::Bytes { ends, bytes }
+            };
             let extent = Extent::optional(group.rows(), &self.rows);
-            column.push(self.chunker.fields(extent, &text, has_messages)?);
+            column.push(self.chunker.given(extent, data, Compress::Everything)?);
         }
         Ok(column)
     }

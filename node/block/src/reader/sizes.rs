@@ -112,6 +112,14 @@ struct Probes {
 }
 
 impl Probes {
+    fn new(part: SpanPart) -> Self {
+        Self {
+            parts: vec![part],
+            numbers: HashMap::new(),
+            probes: HashMap::new(),
+        }
+    }
+
     fn push(&mut self, operation: u32, bytes: &[u8]) {
         self.probes.entry((operation, 0)).or_default().push(bytes);
     }
@@ -188,11 +196,7 @@ impl Ledger {
     fn charge_column(&mut self, part: SpanPart, column: &Decoded, bytes: f64, dictionary_bytes: f64) {
         let rows = column.rows.as_deref();
         let operation_at = |at: usize| self.of_row[rows.map_or(at, |rows| rows[at] as usize)];
-        let mut probes = Probes {
-            parts: vec![part],
-            numbers: HashMap::new(),
-            probes: HashMap::new(),
-        };
+        let mut probes = Probes::new(part);
         let mut text_bytes = 0.0;
         match &column.values {
             Plain::Text(text) => {
@@ -215,6 +219,11 @@ impl Ledger {
             }
             _ => {}
         }
+        self.charge_probes(&probes, rows, bytes, text_bytes);
+    }
+
+    /// Divides `text_bytes` by the probes, and the rest of `bytes` evenly among `rows`.
+    fn charge_probes(&mut self, probes: &Probes, rows: Option<&[u32]>, bytes: f64, mut text_bytes: f64) {
         let weigh = |(key, probe): (&(u32, usize), &Probe)| (*key, probe.compressed(&mut self.compressor));
         let mut weights: Vec<_> = probes.probes.iter().map(weigh).collect();
         // Sums of floats depend on their order, and every node must give the same figures.
@@ -265,6 +274,15 @@ impl RowGroup {
                 }
                 Some(field) if !is_uneven(*field) => {
                     ledger.charge_evenly(&SpanPart::Field(*field), None, bytes);
+                    continue;
+                }
+                Some(field @ (Field::Tail | Field::Events)) if self.is_streamed(*field) => {
+                    let mut probes = Probes::new(SpanPart::Field(*field));
+                    self.each_row(*field, &(0..self.len() as u32), |row, fields| {
+                        probes.push_value(ledger.of_row[row as usize], fields);
+                        Ok(())
+                    })?;
+                    ledger.charge_probes(&probes, None, bytes, bytes);
                     continue;
                 }
                 Some(field) => SpanPart::Field(*field),

@@ -27,7 +27,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const PAUSE: Duration = Duration::from_millis(150);
 /// Memory of a response per byte of its trace: the trace, a message with a copy, and JSON of twice the size.
 const RESPONSE_SIZE_FACTOR: usize = 4;
-/// The same for LLM messages, of which two forms exist at a time. [`json_growth`] is added for a long run.
+/// The same for LLM messages, of which two forms exist at a time. [`wire::json::growth`] is added for a long run.
 const MESSAGES_SIZE_FACTOR: usize = 2;
 
 impl Reader {
@@ -167,7 +167,7 @@ impl Reader {
         budget.hold(RESPONSE_SIZE_FACTOR * answer.trace.len().saturating_sub(message_bytes))?;
         if answer.trace.len() as u64 > query.bytes_max {
             let trace = answer.trace.clone();
-            budget.hold(self.assemble(move || Ok(json_growth(&trace))).await?)?;
+            budget.hold(self.assemble(move || Ok(wire::json::growth(&trace))).await?)?;
         }
         answer.held = budget.into();
         Ok(answer)
@@ -181,14 +181,4 @@ impl Reader {
         let assembled = self.scheduler.spawn(work).await;
         assembled.map_err(|_| ApiError::new(Kind::Internal, "the task that assembles the trace failed"))?
     }
-}
-
-/// Estimates by how much a trace's JSON is longer than its protobuf. Tags are control characters too.
-fn json_growth(trace: &[u8]) -> usize {
-    let growth = |byte: &u8| match byte {
-        0..0x20 => 5,
-        b'"' | b'\\' => 1,
-        _ => 0,
-    };
-    trace.iter().map(growth).sum()
 }

@@ -230,3 +230,26 @@ async fn live_spans_have_a_budget() {
     assert_eq!(node.found("{ name = \"xxxxxxxxxx\" }").await, 1);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_history_counts_once_unless_the_limit_was_lowered() {
+    let history = Vec::from_iter((0..60_000).map(|word| word.to_string())).join(" ");
+    let step = |id: u8| {
+        json!({"traceId": "01".repeat(16), "spanId": format!("{id:02x}").repeat(8), "name": "chat",
+            "attributes": [{"key": "input.value", "value": {"stringValue": history}}]})
+    };
+    let run = json!({"resourceSpans": [{"scopeSpans": [{"spans": Vec::from_iter((1..=32).map(step))}]}]});
+    for (limit, is_whole) in [("10MB", true), ("9MB", false)] {
+        let (folder, settings) = (
+            tempfile::tempdir().unwrap(),
+            format!("limits: {{defaults: {{trace_bytes_max: {limit}}}}}"),
+        );
+        let node = start_with(folder.path(), &settings).await;
+        let request = reqwest::Client::new().post(format!("http://{}/v1/traces", node.otlp_http));
+        assert_eq!(request.json(&run).send().await.unwrap().status(), 200);
+        let trace = node.json(&format!("/api/v2/traces/{}", "01".repeat(16))).await;
+        assert_eq!(trace.get("status"), None);
+        assert_eq!(trace.to_string().len() > 32 * history.len(), is_whole, "{limit}");
+        node.stop().await;
+    }
+}

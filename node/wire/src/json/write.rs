@@ -31,6 +31,16 @@ pub fn write_as(
     Writer { tables, dialect, out }.message(message, bytes, DEPTH_MAX)
 }
 
+/// Estimates by how much a message's JSON is longer than its protobuf. Tags are control characters too.
+pub fn growth(message: &[u8]) -> usize {
+    let growth = |byte: &u8| match byte {
+        0..0x20 => 5,
+        b'"' | b'\\' => 1,
+        _ => 0,
+    };
+    message.iter().map(growth).sum()
+}
+
 struct Writer<'o> {
     tables: &'o [(&'static Message, &'static Message)],
     dialect: Dialect,
