@@ -1796,6 +1796,42 @@ spec:
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
+                  prices:
+                    description: "Prices of language models, for llm:cost; the first whose model matches counts. Default: none. Change: live."
+                    items:
+                      description: The prices of a million tokens of some models, in any one currency.
+                      properties:
+                        cachedInput:
+                          description: "The price of a million input tokens from the provider's cache. Default: input. Change: live."
+                          format: double
+                          maximum: 1000000000.0
+                          minimum: 0.0
+                          type: number
+                        input:
+                          description: "The price of a million input tokens. Required. Change: live."
+                          format: double
+                          maximum: 1000000000.0
+                          minimum: 0.0
+                          type: number
+                        model:
+                          description: "A value of llm:model; * stands for any text. Required. Change: live."
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                        output:
+                          description: "The price of a million output tokens. Required. Change: live."
+                          format: double
+                          maximum: 1000000000.0
+                          minimum: 0.0
+                          type: number
+                      required:
+                      - input
+                      - model
+                      - output
+                      type: object
+                    maxItems: 200
+                    type: array
+                    x-kubernetes-list-type: atomic
                   queryConcurrency:
                     description: "Queries of a tenant that run at once on a node. Default: the node's, 20. Change: live."
                     format: int32
