@@ -116,6 +116,7 @@ async fn the_ui_gets_its_settings() {
         "search_range_max_seconds": 1_209_600,
         "metrics_range_max_seconds": 86_400,
         "thinned_before_ms": null,
+        "prices": [],
         "view": [],
     });
     assert_eq!(settings, expected);
