@@ -36,6 +36,13 @@ pub(super) struct Messages {
 }
 
 impl Messages {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self {
+            bytes: Vec::with_capacity(bytes),
+            ..Self::default()
+        }
+    }
+
     pub(super) fn raw(&self) -> RawRows<'_> {
         let Self { rows, offsets, bytes } = self;
         RawRows { rows, offsets, bytes }
@@ -98,6 +105,13 @@ pub(super) struct Typed {
 }
 
 impl Typed {
+    /// With room for this many bytes of text.
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        let mut typed = Self::default();
+        typed.text.2.reserve_exact(bytes);
+        typed
+    }
+
     pub(super) fn push(&mut self, row: u32, value: ValueRef<'_>) {
         match value {
             ValueRef::String(text) => push_bytes(&mut self.text, row, text),

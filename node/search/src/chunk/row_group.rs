@@ -16,6 +16,7 @@ mod prefetch;
 mod pruning;
 mod sorted;
 mod stored;
+mod streamed;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,6 +104,8 @@ pub struct RowGroupChunk {
     charged: Mutex<BTreeSet<usize>>,
     /// Bytes charged to the budget.
     held: AtomicUsize,
+    /// The part of `held` that no retained column uses: see [`streamed`].
+    reserved: Mutex<usize>,
 }
 
 impl Drop for RowGroupChunk {
@@ -130,6 +133,7 @@ impl RowGroupChunk {
             used: Mutex::default(),
             charged: Mutex::default(),
             held: AtomicUsize::new(0),
+            reserved: Mutex::default(),
         }
     }
 
@@ -267,7 +271,7 @@ impl RowGroupChunk {
                     found.extend(self.tail()?.get(key).into_iter().flatten().cloned());
                     Ok(found)
                 }
-                _ => self.fetch(&columns, |row_group| row_group.attribute(key)),
+                _ => self.read_attribute(key, &columns, None),
             },
             Stored::Owner(field, owners) => self.resource_field(field, &owners),
             Stored::ScopeText(number) => self.scope_text(number),
@@ -352,7 +356,7 @@ impl RowGroupChunk {
     }
 
     fn retain(&self, column: &ColumnRef, columns: &Arc<[Arc<Column>]>) -> query::Result<()> {
-        self.hold(columns.iter().map(|column| column.heap_bytes()).sum())?;
+        self.hold_reserved(columns.iter().map(|column| column.heap_bytes()).sum())?;
         self.columns.lock().insert(column.clone(), Arc::clone(columns));
         Ok(())
     }
@@ -429,7 +433,7 @@ impl RowGroupChunk {
                 if columns.contains(&Field::Tail.ordinal()) && self.wants_whole_tail(key) {
                     return Ok(None);
                 }
-                self.fetch(&columns, |row_group| row_group.attribute_at(key, rows))?
+                self.read_attribute(key, &columns, Some(rows))?
             }
             Stored::Owner(field, owners) => {
                 let read = |row_group: &RowGroup| row_group.owner_column_at(field, Arc::clone(&owners), rows);

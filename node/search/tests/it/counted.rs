@@ -14,6 +14,7 @@ use object_store::{
     CopyOptions, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta, ObjectStore, PutMultipartOptions,
     PutOptions, PutPayload, PutResult, Result,
 };
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
 use query::source::TimeRange;
@@ -333,6 +334,57 @@ async fn small_row_groups_stay_open_in_little_memory() {
         .unwrap();
     assert_eq!(answer.stats.joined, 250);
     assert!(answer.stats.bytes < 3 * stored_bytes(&fixture), "{:?}", answer.stats);
+}
+
+/// The block has 6 MB of messages in attributes, and as many in events.
+#[tokio::test(flavor = "multi_thread")]
+async fn messages_of_a_block_are_charged_once_and_only_where_they_are_read() {
+    let mut fixture = Fixture::new();
+    for step in 1..=40 {
+        let (mut call, history) = (span(1, step, 0, 0, 1), format!("{step}:{}", "x".repeat(150_000)));
+        call.attributes = vec![
+            text("input.value", history.clone()),
+            text("output.value", format!("{step}.")),
+        ];
+        call.events = vec![Event {
+            name: "gen_ai.choice".to_owned(),
+            attributes: vec![text("content", history)],
+            ..Event::default()
+        }];
+        fixture.send(&[call]);
+    }
+    fixture.flush().await;
+    // Refusals come first, while the cache has no column.
+    for (query, memory_max, expected) in [
+        (r#"{ span.* =~ "7:.*" } | count() > 1"#, 2 << 20, None),
+        (r#"{ event.* =~ "7:.*" } | count() > 1"#, 2 << 20, None),
+        (
+            r#"{ span.output.value = "7." } | select(span.input.value)"#,
+            2 << 20,
+            Some(1),
+        ),
+        (r#"{ span.input.value =~ "7:.*" }"#, 9 << 20, Some(1)),
+        (r#"{ event.content =~ "7:.*" }"#, 9 << 20, Some(1)),
+    ] {
+        let request = SearchRequest {
+            window: TimeRange::ALWAYS,
+            limit: 10,
+            spans_per_spanset: 3,
+            after: None,
+        };
+        let plan = Arc::new(SearchPlan::new(&query::parse(query).unwrap(), request).unwrap());
+        let context = fixture.context(Budget::new(Limits {
+            memory_max,
+            ..Limits::default()
+        }));
+        match search::search::search(&fixture.snapshot().await, &plan, &context, None).await {
+            Ok(answer) => assert_eq!(Some(answer.traces.len()), expected, "{query}"),
+            Err(error) => assert!(
+                expected.is_none() && error.to_string().contains("query_memory_max"),
+                "{query}: {error}"
+            ),
+        }
+    }
 }
 
 /// Total bytes of all objects.

@@ -8,6 +8,7 @@ use block::{Field, RowGroup};
 use model::Scope;
 use model::column::{Column, Dict, OwnedValues};
 use model::proto::Malformed;
+use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRef};
 
 use super::{RowGroupChunk, TailAttributes};
@@ -18,6 +19,8 @@ use crate::chunk::nested::{self, Messages, Nested, ResourceField};
 /// Each lookup of a tail attribute reads the whole tail. After this many lookups the tail is decoded into columns once,
 /// because `compare()` requests hundreds of keys.
 const TAIL_PASSES_MAX: usize = 4;
+
+type ListedKeys = Result<Vec<Arc<str>>, Malformed>;
 
 impl RowGroupChunk {
     /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
@@ -73,8 +76,8 @@ impl RowGroupChunk {
                 let texts = listed.iter().filter_map(|key| std::str::from_utf8(key).ok());
                 Ok(texts.map(Arc::from).collect())
             }
-            (None, Scope::Event) => nested::nested_keys(self.messages(Field::Events)?.raw(), Nested::Events),
-            (None, _) => nested::nested_keys(self.messages(Field::Links)?.raw(), Nested::Links),
+            (None, Scope::Event) => self.keys_in(Field::Events, |raw| nested::nested_keys(raw, Nested::Events))?,
+            (None, _) => self.keys_in(Field::Links, |raw| nested::nested_keys(raw, Nested::Links))?,
         };
         Ok(self.cache_keys(group, scope, keys.map_err(damaged)?))
     }
@@ -84,9 +87,9 @@ impl RowGroupChunk {
         if !self.fence().is_some_and(|fence| fence.tail_is_open) {
             return Ok(Vec::new());
         }
-        let tail = self.messages(Field::Tail)?;
+        let keys = self.keys_in(Field::Tail, nested::tail_keys)?;
         self.fetch_context.budget.check()?;
-        nested::tail_keys(tail.raw()).map_err(|error| corrupt("attributes of a block", error))
+        keys.map_err(|error| corrupt("attributes of a block", error))
     }
 
     /// Decodes a column of the events or links in `field`.
@@ -98,14 +101,12 @@ impl RowGroupChunk {
         }
         let messages = self.fetch_fields(&[field], |row_group| {
             if field != Field::Events || !row_group.is_streamed(field) {
-                return whole_messages(row_group, field);
+                return whole_messages(row_group, field).map(Ok);
             }
-            let (mut kept, rows) = (Messages::default(), 0..row_group.len() as u32);
-            row_group.each_row(field, &rows, |row, events| {
-                kept.push_events_for(column, row, events).map(drop)
-            })?;
-            Ok(kept)
-        })?;
+            self.stream(row_group, field, Messages::with_capacity, |kept, row, events| {
+                kept.push_events_for(column, row, events)
+            })
+        })??;
         let starts = match column {
             ColumnRef::EventTimeSinceStart => self.columns(&ColumnRef::Start)?,
             _ => Vec::new(),
@@ -117,8 +118,19 @@ impl RowGroupChunk {
         messages.into_columns(column, start).map_err(damaged)
     }
 
-    fn messages(&self, field: Field) -> query::Result<Messages> {
-        self.fetch_fields(&[field], |row_group| whole_messages(row_group, field))
+    /// The keys that `list` finds in the raw fields of all rows, ascending.
+    fn keys_in(&self, field: Field, list: impl Fn(RawRows<'_>) -> ListedKeys) -> query::Result<ListedKeys> {
+        self.fetch_fields(&[field], |row_group| {
+            if !row_group.is_streamed(field) {
+                return Ok(list(whole_messages(row_group, field)?.raw()));
+            }
+            let mut keys = nested::Keys::default();
+            row_group.each_row(field, &(0..row_group.len() as u32), |row, bytes| {
+                let (rows, offsets) = (&[row], &[0, bytes.len() as u32]);
+                list(RawRows { rows, offsets, bytes }).map(|listed| keys.0.extend(listed))
+            })?;
+            Ok(Ok(keys.finish()))
+        })
     }
 
     pub(super) fn scope_text(&self, number: u32) -> query::Result<Vec<Column>> {
@@ -135,7 +147,7 @@ impl RowGroupChunk {
 
 /// Whether each value of the key may be the whole history of an agent. Such a column takes tens of megabytes, while
 /// flattened messages repeat as whole values, which a dictionary holds once.
-fn is_history(key: &[u8]) -> bool {
+pub(super) fn is_history(key: &[u8]) -> bool {
     model::llm_messages::is_key(key) && !model::key_pattern::is_numbered(key)
 }
 
