@@ -81,6 +81,13 @@ impl Extraction<'_> {
         Ok(())
     }
 
+    /// The keys of a scope but for LLM messages, which would crowd out the others and put prompts into alerts.
+    fn compared_keys(&self, scope: Scope) -> Result<Vec<Arc<str>>> {
+        let mut keys = self.chunk.attribute_key_list(scope)?.to_vec();
+        keys.retain(|key| !model::llm_messages::is_key(key.as_bytes()));
+        Ok(keys)
+    }
+
     pub(super) fn add_attributes(
         &mut self,
         rows: &[u32],
@@ -89,7 +96,7 @@ impl Extraction<'_> {
     ) -> Result<()> {
         let mut found = Vec::new();
         for scope in [Scope::Resource, Scope::Span] {
-            let keys = self.chunk.attribute_key_list(scope)?;
+            let keys = self.compared_keys(scope)?;
             let columns = keys
                 .iter()
                 .take(KEYS_MAX)
@@ -147,7 +154,7 @@ impl Extraction<'_> {
             let [beginnings, parts] = NO_INPUTS.map(str::split_whitespace);
             !{ beginnings }.any(|start| key.starts_with(start)) && !{ parts }.any(|part| key.contains(part))
         };
-        let keys = self.chunk.attribute_key_list(Scope::Span)?;
+        let keys = self.compared_keys(Scope::Span)?;
         let keys = Vec::from_iter(keys.iter().filter(is_input));
         let (keys, skipped) = keys.split_at(keys.len().min(INPUT_KEYS_MAX));
         self.found.skipped_keys.extend(skipped.iter().map(ToString::to_string));

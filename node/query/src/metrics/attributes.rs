@@ -167,6 +167,10 @@ pub(crate) fn compare_rows(
     };
     for scope in [Scope::Span, Scope::Resource] {
         for key in ctx.chunk.attribute_keys(scope)? {
+            // One run of an agent may have more keys of messages than can be compared.
+            if model::llm_messages::is_key(key.as_bytes()) {
+                continue;
+            }
             let mut counts = AttributeCounts::default();
             // Not retained, or every column of the chunk would be in memory at once.
             for column in ctx.chunk.columns_once(&ColumnRef::Attribute(scope, key.clone()))? {

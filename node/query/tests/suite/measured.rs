@@ -391,6 +391,19 @@ fn the_exemplars_hint_overrides_the_request() {
 }
 
 #[test]
+fn messages_of_agents_are_not_compared() {
+    let query = query::parse("{ } | compare({ status = error })").unwrap();
+    let request = MetricsRequest {
+        intervals: Intervals::range(1000, 2000, 1000).unwrap(),
+        exemplars: 0,
+    };
+    let messages = Vec::from_iter((0..1_500).map(|n| format!("span.llm.input_messages.{n}.message.content=1")));
+    let spans = read_spans(&format!("1.1 1000+1 a span.n=7 {}", messages.join(" ")));
+    let all = describe(&execute(&query, request, &[spans]).series);
+    assert!(all.contains("span.n=7") && !all.contains("messages"), "{all}");
+}
+
+#[test]
 fn of_too_many_values_the_most_frequent_of_each_side_are_compared() {
     let query = query::parse("{ } | compare({ status = error }, 1)").unwrap();
     let request = MetricsRequest {
