@@ -6,9 +6,10 @@ use comparison::answer::{Answer, Kind, Split, Verdict};
 use comparison::rollout::Thresholds;
 use comparison::selection::{Roots, Selection, TRACES_MAX};
 use model::SpanTable;
+use query::source::TimeRange;
 use traffic::template::{Layout, Templates};
 
-use crate::fixture::{NOW, SECOND, collect, search, table, window};
+use crate::fixture::{NOW, SECOND, collect, each_second, search, table, window};
 
 static HALF_AN_HOUR: LazyLock<SpanTable> = LazyLock::new(|| {
     let layout = Layout {
@@ -19,14 +20,18 @@ static HALF_AN_HOUR: LazyLock<SpanTable> = LazyLock::new(|| {
 });
 
 fn explain(query: &str, seconds: u64) -> Answer {
+    explain_in(&HALF_AN_HOUR, query, window(seconds, 0))
+}
+
+fn explain_in(table: &SpanTable, query: &str, window: TimeRange) -> Answer {
     let selection = Selection {
         search: search(query),
-        window: window(seconds, 0),
+        window,
         split: None,
-        now_unix_nanos: NOW,
+        now_unix_nanos: window.end_unix_nanos,
     };
-    let roots = Roots::of(&collect(&selection.scan_for_roots(), [&*HALF_AN_HOUR], TRACES_MAX)).unwrap();
-    let sample = collect(&selection.scan_for_facts(&roots), [&*HALF_AN_HOUR], TRACES_MAX);
+    let roots = Roots::of(&collect(&selection.scan_for_roots(), [table], TRACES_MAX)).unwrap();
+    let sample = collect(&selection.scan_for_facts(&roots), [table], TRACES_MAX);
     let answer = selection.explain(&roots, &sample, &Thresholds::default());
     answer
         .findings
@@ -85,4 +90,22 @@ fn without_a_baseline_the_slowest_traces_are_selected_and_their_version_is_repor
 fn an_arbitrary_selection_is_not_different() {
     let answer = explain(r#"{ span.session.id =~ "[01].*" && name = "GET /search" }"#, 3600);
     assert_eq!(answer.result.verdict, Verdict::Same);
+}
+
+#[test]
+fn messages_of_agents_do_not_crowd_out_other_attributes() {
+    let messages = Vec::from_iter((0..300).map(|n| format!("llm.input_messages.{n}.message.role=user"))).join(" ");
+    let runs = each_second(0..200, |second| {
+        let outcome = if second % 4 == 0 { "tier=free !" } else { "tier=paid" };
+        format!("1 0 support/1/a server chat 0 10 {messages} {outcome}")
+    });
+    let window = TimeRange {
+        start_unix_nanos: NOW,
+        end_unix_nanos: NOW + 200 * SECOND,
+    };
+    let findings = explain_in(&runs, "{ status = error }", window).findings;
+    assert!(
+        findings.iter().any(|finding| finding.message.contains("tier")),
+        "{findings:?}"
+    );
 }
