@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use model::table::{Interner, SparseBytes};
+use model::otlp::{self, span_field};
+use model::table::{DeduplicatedBytes, Interner, SparseBytes};
 use model::{AttributeColumn, AttributeData, ValueRef, ValueType};
 
 use crate::resource;
@@ -66,6 +67,8 @@ enum Columns<'t> {
     /// One column for each value type.
     Attribute(Vec<(&'t AttributeColumn, usize)>),
     Urls(Option<(&'t AttributeColumn, usize)>),
+    /// The attributes with LLM messages, the wanted key, and its text in the row that was read last.
+    LlmMessages(&'t DeduplicatedBytes, Box<str>, String),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -88,6 +91,9 @@ impl<'t> SourceValues<'t> {
             Source::UrlHost(key) => {
                 let column = table.attribute(key.as_bytes(), ValueType::String);
                 Columns::Urls(column.map(|column| (column, position(column.rows()))))
+            }
+            Source::Attribute(key) if model::llm_messages::is_key(key.as_bytes()) => {
+                Columns::LlmMessages(&table.llm_messages().attributes, key.clone(), String::new())
             }
             Source::Attribute(key) => {
                 let types = [
@@ -115,6 +121,7 @@ impl<'t> SourceValues<'t> {
                 Columns::Messages(messages, at) => mark(&messages.rows()[*at..]),
                 Columns::Attribute(columns) => columns.iter().for_each(|(column, at)| mark(&column.rows()[*at..])),
                 Columns::Urls(column) => column.iter().for_each(|(column, at)| mark(&column.rows()[*at..])),
+                Columns::LlmMessages(messages, ..) => mark(&messages.rows()[position(messages.rows())..]),
                 Columns::Parents(parents) => {
                     for (bits, parent) in present.iter_mut().zip(slice.rows_of(parents)) {
                         *bits |= bit_of(source) * u32::from(*parent == [0; 8]);
@@ -131,7 +138,7 @@ impl<'t> SourceValues<'t> {
 
     /// The source's value at `row`, if any. Rows must ascend from call to call.
     #[inline]
-    pub(crate) fn get(&mut self, source: usize, row: u32) -> Option<SourceValue<'t>> {
+    pub(crate) fn get(&mut self, source: usize, row: u32) -> Option<SourceValue<'_>> {
         if self.present.get((row - self.start) as usize)? & bit_of(source) == 0 {
             return None;
         }
@@ -139,6 +146,10 @@ impl<'t> SourceValues<'t> {
             Columns::Parents(parents) => (*parents.get(row as usize)? == [0; 8]).then_some(SourceValue::Root),
             Columns::Messages(messages, at) => {
                 advance_to(messages.rows(), at, row).then(|| SourceValue::Text(messages.at(*at)))
+            }
+            Columns::LlmMessages(messages, key, text) => {
+                *text = message_text(messages, key, row)?;
+                Some(SourceValue::Text(text.as_bytes()))
             }
             Columns::Urls(column) => {
                 let (column, at) = column.as_mut()?;
@@ -162,6 +173,15 @@ impl<'t> SourceValues<'t> {
             }
         }
     }
+}
+
+#[cold]
+fn message_text(messages: &DeduplicatedBytes, key: &str, row: u32) -> Option<String> {
+    let mut fields = Vec::new();
+    messages.write(row, &mut fields);
+    let mut pairs = otlp::attributes(&fields, span_field::ATTRIBUTES).map_while(Result::ok);
+    let (_, value) = pairs.find(|(other, _)| *other == key.as_bytes())?;
+    resource::text(ValueRef::from_any_value(value).ok()?).map(String::from)
 }
 
 /// Advances `at` to `row`, and returns whether `rows` has it.

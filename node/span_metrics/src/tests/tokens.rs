@@ -1,4 +1,4 @@
-//! Tests the tokens of model calls.
+//! Tests the tokens and messages of model calls.
 
 use super::{Attribute, CLIENT, Fixture, Span, at, by_key, span, span_options, text};
 
@@ -24,4 +24,22 @@ fn tokens_count_once_by_service_and_model() {
         tokens(17),
         by_key([("support | large", 1000.0), ("support | small", 20.0)])
     );
+}
+
+#[test]
+fn a_key_of_messages_can_be_a_dimension() {
+    let mut options = span_options();
+    options.generator.span_metrics.dimensions = vec!["final_result".to_owned()];
+    let step = |id, result| Span {
+        attributes: vec![("input.value", text("a loan")), ("final_result", result)],
+        ..span(id, 0, "support", "decide", CLIENT, 0, 10)
+    };
+    let mut fixture = Fixture::new(options);
+    fixture.send(
+        &[step(1, text("yes")), step(2, Attribute::Int(7)), step(3, text("yes"))],
+        at(2),
+    );
+    let [_, calls] =
+        [2, 17].map(|seconds| fixture.counters("traces_spanmetrics_calls_total", &["final_result"], at(seconds)));
+    assert_eq!(calls, by_key([("yes", 2.0), ("7", 1.0)]));
 }
