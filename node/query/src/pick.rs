@@ -38,7 +38,7 @@ pub struct SpanPick {
     predicate: Predicate,
     above: Levels,
     below: Levels,
-    text: String,
+    text: Box<str>,
     bindings: Box<Bindings>,
 }
 
@@ -63,7 +63,7 @@ impl SpanPick {
             predicate: Predicate::compile(filter.as_ref())?,
             above,
             below,
-            text: query.to_string(),
+            text: query.to_string().into(),
             bindings: Box::new(Bindings::new(query)?),
         })
     }
