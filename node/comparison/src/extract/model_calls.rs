@@ -17,7 +17,7 @@ impl Extraction<'_> {
             return Ok(values);
         }
         let measures = [
-            (Measure::Steps, ""),
+            (Measure::Steps, "model"),
             (Measure::Tokens, "input"),
             (Measure::Tokens, "output"),
         ];

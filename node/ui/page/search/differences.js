@@ -31,9 +31,11 @@ export async function showDifferences(place, q, window, selection) {
 function item(finding, query) {
   const { kind, service, what, operation, detail, filter, requests, traces, effects = [] } = finding;
   const values = [finding.old, finding.new];
+  const counts = values.map(short).join(' → ');
   const change = {
     time: [!!finding.times && el('b', times(finding.times), ' '), values.map(inMillis).join(' → ')],
-    calls: el('b', `${values.map(short).join(' → ')} calls${what ? '' : ' one after the other'}`),
+    calls: el('b', counts, what ? ' calls' : detail === 'model' ? ' model calls' : ' calls one after the other'),
+    tokens: el('b', `${counts} ${detail} tokens`),
     errors: el('span.error', `! ${detail || 'failed'}`),
     attribute: null,
   }[kind];
