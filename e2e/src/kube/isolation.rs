@@ -1,4 +1,4 @@
-//! What sets machines apart on one host: namespaces, cgroups, and the network between them.
+//! The isolation of machines on one host: namespaces, cgroups, and the network between them.
 //!
 //! ```text
 //!  10.177.255.1 (the host: API server) ── switch ── 10.177.255.2 + N (machine N) ── bridge ── 10.177.N.0/24 (its pods)

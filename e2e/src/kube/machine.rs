@@ -1,6 +1,6 @@
 //! A standard Kubernetes node: kubelet, containerd with runc, the CNI bridge plugin, kube-proxy and CoreDNS.
 //!
-//! It runs in its own network, mount and PID namespaces, and under its own cgroup. Invariant: when the namespaces' init
+//! A machine has its own network, mount and PID namespaces, and its own cgroup. Invariant: when the namespaces' init
 //! process exits, everything in them is destroyed, including containers, mounts and firewall rules, as by a power cut.
 //! Its folder stays, with its images.
 

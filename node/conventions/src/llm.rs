@@ -91,7 +91,7 @@ pub const OTHER_STEPS: [&str; 14] = [
 /// Words in the kinds of model calls.
 pub const MODEL_CALLS: [&str; 5] = ["llm", "chat", "completion", "generate", "embed"];
 
-/// What a span's kind says about it.
+/// Whether a span is a model call, judged by its kind alone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Step {
     ModelCall,

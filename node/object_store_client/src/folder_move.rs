@@ -33,7 +33,7 @@ const MOVED: &str = "moved.json";
 const PART_BYTES: usize = 8 << 20;
 const OBJECTS_AT_ONCE: usize = 4;
 
-/// What one pass has copied.
+/// The totals of one pass.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Copied {
     pub objects: u64,

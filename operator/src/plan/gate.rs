@@ -3,7 +3,6 @@
 use super::ClusterView;
 use crate::admin::{Drain, MemberState};
 
-/// What happens to the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disruption {
     Restart,
