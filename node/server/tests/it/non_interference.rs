@@ -271,7 +271,10 @@ async fn check(nodes: u32, is_flushed: bool) {
         let before = scans().await;
         let rates = Ask::get("/api/metrics/query", &[("q", "{ } | rate() by (name)")]);
         until("other nodes scan for a view", async || {
-            ask(&one[0], TEAM, &rates).await;
+            // Homes of blocks are random, and a node that is home to most of them scans alone.
+            for node in &one {
+                ask(node, TEAM, &rates).await;
+            }
             scans().await > before
         })
         .await;
