@@ -9,6 +9,7 @@ use anyhow::bail;
 use clap::Args;
 use serde::Serialize;
 use settings::NodeSettings;
+use settings::storage::StorageType;
 use shard::fsck::{Depth, Findings};
 use shard::incomplete_uploads::IncompleteUpload;
 use shard::store::Store;
@@ -162,8 +163,27 @@ fn show(findings: &Findings, out: &mut (dyn Write + Send)) -> std::io::Result<()
 
 /// The store, and the id of the cluster that owns its prefix.
 pub(super) async fn open_store(settings: &NodeSettings) -> anyhow::Result<(Store, u128)> {
+    let folder = object_store_client::folder(settings);
+    if settings.storage.r#type == StorageType::Filesystem && !folder.is_dir() {
+        bail!(
+            "there is no folder {}: check `storage` and `node.data_dir` in the settings",
+            folder.display()
+        );
+    }
     let objects = object_store_client::open(settings)?;
     let cluster = Node::owner_of(settings, &*objects).await?;
     let store = Store::new(objects, object_store_client::prefix(settings));
     Ok((store.with_uploads(object_store_client::unfinished(settings)?), cluster))
+}
+
+#[cfg(test)]
+mod tests {
+    #[tokio::test]
+    async fn a_missing_folder_is_reported_and_not_created() {
+        let (scratch, mut settings) = (tempfile::tempdir().unwrap(), settings::NodeSettings::default());
+        settings.node.data_dir = scratch.path().join("data");
+        let error = super::open_store(&settings).await.unwrap_err().to_string();
+        assert!(error.starts_with("there is no folder"), "{error}");
+        assert!(!settings.node.data_dir.exists());
+    }
 }
