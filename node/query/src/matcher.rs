@@ -111,7 +111,7 @@ impl Matcher {
     }
 
     /// A text that every accepted text contains.
-    fn needle(&self) -> Option<&[u8]> {
+    pub(crate) fn needle(&self) -> Option<&[u8]> {
         match self {
             Matcher::Regex(regex) => Some(&regex.needle),
             Matcher::Compare(CompareOp::Eq, Static::Str(text)) => Some(text.as_bytes()),

@@ -178,6 +178,12 @@ pub trait Chunk: Send + Sync {
         self.columns(column)
     }
 
+    /// [`Chunk::columns_once`] for a caller that uses only the values at `rows`, as in [`Chunk::columns_at`].
+    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> Result<Vec<ColumnCow<'_>>> {
+        let _ = rows;
+        self.columns_once(column)
+    }
+
     /// Reads a column for a caller that caches a derived result instead ([`Chunk::remember`]): storage does not cache
     /// the column.
     fn columns_uncached(&self, column: &ColumnRef) -> Result<Vec<ColumnCow<'_>>> {
@@ -245,6 +251,18 @@ pub trait Chunk: Send + Sync {
     /// called. `bytes` is its memory use. Storage whose spans never change overrides both methods.
     fn remember(&self, name: &str, note: Note, bytes: usize) {
         let _ = (name, note, bytes);
+    }
+
+    /// The cached filter of a column's values, if any. A hit is charged as a read of the column.
+    fn column_filter(&self, column: &ColumnRef) -> Result<Option<Note>> {
+        let _ = column;
+        Ok(None)
+    }
+
+    /// Caches a filter of a whole column, unless it is cached. `build` returns it with its bytes of memory.
+    fn keep_column_filter(&self, column: &ColumnRef, build: &dyn Fn() -> (Note, usize)) -> Result<()> {
+        let _ = (column, build);
+        Ok(())
     }
 
     /// All attribute keys that occur in this scope, each once, in any order. Must not read the columns of single

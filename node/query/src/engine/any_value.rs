@@ -1,6 +1,7 @@
 //! Conditions on any attribute (`.*`): expands them to the keys that a chunk has.
 //!
 //! A key is read only if the chunk's lists and filters leave a match possible. Its columns are dropped before the next is read.
+//! The first pattern that reads a stored column leaves its [`Trigrams`] in the cache, for all later patterns.
 
 use model::Scope;
 
@@ -8,6 +9,7 @@ use super::context::Context;
 use super::filter::match_group;
 use super::physical::LogicalType;
 use super::read::{Group, Reader, intrinsic_column};
+use super::trigrams::Trigrams;
 use crate::error::Result;
 use crate::field::{Field, Intrinsic, Name, PRECEDENCE, scope_repeats};
 use crate::matcher::Matcher;
@@ -35,7 +37,20 @@ fn candidates(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher) -> Res
     }
     ctx.budget.check()?;
     fields.retain(|field| may_match_field(field, matcher, ctx.chunk));
-    Ok(fields)
+    if !Trigrams::apply_to(matcher) {
+        return Ok(fields);
+    }
+    let mut kept = Vec::new();
+    for field in fields {
+        let note = column_of(&field).map_or(Ok(None), |column| ctx.chunk.column_filter(&column))?;
+        let trigrams = note.as_ref().and_then(|note| note.downcast_ref::<Trigrams>());
+        kept.extend(
+            trigrams
+                .is_none_or(|trigrams| trigrams.may_satisfy(matcher))
+                .then_some(field),
+        );
+    }
+    Ok(kept)
 }
 
 fn column_of(field: &Field) -> Option<ColumnRef> {
@@ -63,6 +78,10 @@ pub(super) fn rows(ctx: &Context<'_>, scope: Option<Scope>, matcher: &Matcher, w
                 each: matches!(column, ColumnRef::Attribute(scope, _) if scope_repeats(*scope)),
             };
             found.add_all(&match_group(within, &group, matcher, false)?.1);
+            if Trigrams::apply_to(matcher) {
+                let build = || Trigrams::of(&group.columns).into_note();
+                ctx.chunk.keep_column_filter(column, &build)?;
+            }
         }
     }
     Ok(found)

@@ -172,6 +172,9 @@ impl<'p, 'c> Run<'p, 'c> {
 
     /// Ordinals of traces that are complete in the chunk and may match, ascending.
     pub(crate) fn candidates(&self) -> Result<Vec<u32>> {
+        if let Some(counted) = self.traces_by_count()? {
+            return Ok(counted);
+        }
         let whole = match (self.first_rows()?, self.plan.steps.first()) {
             (Some(rows), _) => self.ctx.traces_of_rows(rows)?,
             (None, Some(Step::Spanset(first))) => self.first_ordinals(first)?,

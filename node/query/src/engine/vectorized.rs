@@ -8,9 +8,10 @@ use super::context::Context;
 use super::pipeline::Run;
 use crate::ast::{Flavour, Relation, SpansetOp};
 use crate::error::{Error, Result};
-use crate::plan::{SpansetStep, Step};
+use crate::plan::{Scalar, ScalarStep, SpansetStep, Step};
 use crate::rowset::RowSet;
 use crate::source::Preorder;
+use crate::value::Static;
 
 /// Only corrupt storage causes this error.
 const OUTSIDE: Error = Error::inconsistent("a parent distance points before the first row");
@@ -27,6 +28,35 @@ impl Run<'_, '_> {
             _ => None,
         };
         Ok(self.first_rows.get_or_init(|| rows).as_ref())
+    }
+
+    /// If the second step compares `count()` with a number: the ascending ordinals of the traces that pass it.
+    pub(super) fn traces_by_count(&self) -> Result<Option<Vec<u32>>> {
+        let Some(Step::Scalar(ScalarStep {
+            op,
+            lhs: Scalar::Aggregate(_, None, _),
+            rhs: Scalar::Static(Static::Int(bound)),
+        })) = self.plan.steps.get(1)
+        else {
+            return Ok(None);
+        };
+        let Some(rows) = self.first_rows()? else {
+            return Ok(None);
+        };
+        let traces = self.ctx.traces()?;
+        let mut counts = vec![0; traces.ids.len()];
+        for batch in rows.batches() {
+            self.ctx.budget.check()?;
+            for run in batch.runs() {
+                for of_trace in traces.ordinals[run.start as usize..run.end as usize].chunk_by(|a, b| a == b) {
+                    counts[of_trace[0] as usize] += of_trace.len() as i64;
+                }
+            }
+        }
+        let passing = (0..)
+            .zip(counts)
+            .filter(|(_, count)| *count > 0 && op.accepts(count.cmp(bound)));
+        Ok(Some(passing.map(|(ordinal, _)| ordinal).collect()))
     }
 
     fn is_vectorizable(&self, step: &SpansetStep) -> Result<bool> {
