@@ -212,6 +212,14 @@ async fn block_cases(client: &reqwest::Client, node: &Node) -> anyhow::Result<Ve
             search("{resource.service.name = \"cart\"} >> {status = error}")?,
             Some(24.0),
         ),
+        case("count() > 1000", search("{} | count() > 1000")?, None),
+        case("pattern on any attribute", search("{.* =~ \".*ORD-nope.*\"}")?, None),
+        case(
+            "rate of descendants",
+            metrics("{kind = server} >> {status = error} | rate()")?,
+            None,
+        ),
+        case("compare() of errors", metrics("{} | compare({status = error})")?, None),
         case("count() > 20", search("{} | count() > 20")?, None),
         case(
             "rate by service",

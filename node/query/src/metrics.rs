@@ -235,6 +235,8 @@ pub struct MetricsPlan {
     reads_parts: bool,
     is_in_former_syntax: bool,
     is_of_level_two: bool,
+    /// See [`MetricsPlan::of_side`].
+    pub(crate) only_side: Option<attributes::Side>,
     /// See [`MetricsPlan::within`].
     view: Option<std::sync::Arc<crate::view::View>>,
 }
@@ -313,6 +315,7 @@ impl MetricsPlan {
             reads_parts: query.fields().iter().any(Field::is_added_by_parts),
             is_in_former_syntax: query.is_in_former_syntax(),
             is_of_level_two: query.is_of_level_two(),
+            only_side: None,
             view: None,
         })
     }
@@ -370,6 +373,13 @@ impl MetricsPlan {
         &self.text
     }
 
+    /// A text that plans share only if they aggregate every chunk alike, given the same intervals. `None` if the plan depends on
+    /// spans outside the chunk.
+    pub fn cache_key(&self) -> Option<String> {
+        let is_local = self.links.is_none() && self.collection.is_none();
+        is_local.then(|| format!("{} {:?} {}", self.exemplars, self.only_side, self.text))
+    }
+
     pub fn intervals(&self) -> Intervals {
         self.intervals
     }
@@ -412,6 +422,23 @@ impl MetricsPlan {
     /// Whether the query is `compare()`.
     pub fn is_comparison(&self) -> bool {
         self.legs.iter().any(|leg| leg.selection.is_some())
+    }
+
+    /// Whether the query is a `compare()` that no hint keeps from reading a sample.
+    pub fn may_sample_sides(&self) -> bool {
+        self.is_comparison()
+            && self.links.is_none()
+            && self.sampling.is_none()
+            && (self.may_estimate || !self.has_sample_hint)
+    }
+
+    /// The plan of a `compare()` that counts only one side. It cannot be sent to other nodes.
+    #[must_use]
+    pub fn of_side(&self, side: attributes::Side) -> MetricsPlan {
+        MetricsPlan {
+            only_side: Some(side),
+            ..self.clone()
+        }
     }
 
     /// Whether the series are buckets of `histogram_over_time()`.

@@ -20,6 +20,7 @@ use self::names::NameLists;
 use self::shared_traces::SharedTraces;
 
 const BLOCKS_MAX: usize = 16 << 10;
+const QUERIES_MAX: usize = 16 << 10;
 const LINKED_BYTES_MAX: u64 = 32 << 20;
 
 /// Shared by all queries of a node.
@@ -32,6 +33,8 @@ pub struct QueryCaches {
     pub(crate) blocks_with_parts: Cache<BlockId, bool>,
     /// For a block and the hash of a tenant's `keep` rules: the traces that the kept traces link to.
     pub linked_traces: Cache<(BlockId, u64), Arc<[TraceId]>, TracesByBytes>,
+    /// Hashes of recent metrics queries: the admission policy of `block_aggregates`.
+    recent_queries: Cache<u64, ()>,
 }
 
 /// Weighs a cached list of traces.
@@ -54,7 +57,16 @@ impl QueryCaches {
             shared_traces: SharedTraces::default(),
             blocks_with_parts: Cache::new(BLOCKS_MAX),
             linked_traces: Cache::with_weighter(256, LINKED_BYTES_MAX, TracesByBytes),
+            recent_queries: Cache::new(QUERIES_MAX),
         }
+    }
+
+    /// Notes a query, and returns whether it was noted before.
+    pub(crate) fn is_repeated(&self, query: &str) -> bool {
+        let hash = twox_hash::XxHash3_64::oneshot(query.as_bytes());
+        let is_known = self.recent_queries.get(&hash).is_some();
+        self.recent_queries.insert(hash, ());
+        is_known
     }
 
     /// Evicts what was derived from blocks that are not in the catalog, whose objects are `objects`.

@@ -7,6 +7,9 @@
 //! A block's rows are ordered by trace id, so a row group is a random sample of its block's traces over the block's whole
 //! time. A block that reaches into two steps is a stratum by itself, because no other block divides its spans in the same way.
 //!
+//! A `compare()` reads every column, so it takes a smaller sample, at any range and without the hint. If one side has few spans
+//! in it, that side alone is read again from more row groups, up to all: a rare error keeps its culprit.
+//!
 //! Invariants: every stratum is sampled, and its weights add up to its spans in the catalog. The same blocks give the same
 //! sample. An estimate says that it is one.
 //!
@@ -18,25 +21,36 @@ use std::sync::Arc;
 use catalog::BlockRecord;
 use model::weight::ONE;
 use query::budget::Limits;
-use query::metrics::{Intervals, MetricsPartial, MetricsPlan};
+use query::metrics::attributes::Side;
+use query::metrics::{MetricsPartial, MetricsPlan};
 
+use crate::block_aggregates::BlockAggregates;
 use crate::context::QueryContext;
 use crate::error::{Result, unreadable};
 use crate::job::row_group_jobs;
 use crate::metrics_query::{MetricsAnswer, measure_live, measure_sample};
 use crate::scan_plan::CONCURRENT_OPENS;
 use crate::snapshot::Snapshot;
+use crate::stats::ScanStats;
 
 /// The beginning of the note with which an estimate says that it is one.
 pub const NOTE: &str = "estimated from a sample of";
-/// The spans of a sample: a quarter of a second for a rate, and a few seconds for `compare()`.
+/// The spans of a sample: a quarter of a second for a rate.
 const SAMPLE_SPANS: u64 = 10_000_000;
+/// The spans of a sample for `compare()`, and the most that it reads in full.
+const COMPARED_SPANS: u64 = 1_000_000;
+const COMPARED_IN_FULL_MAX: u64 = 4 * COMPARED_SPANS;
+/// The spans of each side that a comparison wants: a value's share then has a standard error of 3.5 points at most.
+const SIDE_SPANS: f64 = 200.0;
+/// With at most this many blocks a comparison samples each, so that it misses no short incident.
+const COMPARED_BLOCKS_MAX: usize = 128;
 /// The spans that a block is assumed to add to a sample at least: one full row group.
 const ROW_GROUP_SPANS: f64 = block::format::MERGED_ROW_GROUP_ROWS as f64;
 
 /// The share of the stored spans that an estimate should read; `None` if the query is to be scanned in full.
 pub fn share(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan, limits: &Limits) -> Option<f64> {
-    if !(plan.is_long_range() && plan.may_estimate()) {
+    let is_hinted = plan.is_long_range() && plan.may_estimate();
+    if !(is_hinted || plan.may_sample_sides()) {
         return None;
     }
     let blocks = snapshots
@@ -45,8 +59,14 @@ pub fn share(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan, limits: &Limits) -
     let (spans, bytes) = blocks.fold((0.0, 0.0), |(spans, bytes), record| {
         (spans + record.spans as f64, bytes + record.bytes as f64)
     });
+    let sample_spans = match plan.is_comparison() && spans > COMPARED_IN_FULL_MAX as f64 {
+        // Over a long range only the size of the sample spreads it over many blocks.
+        true if !plan.is_long_range() => COMPARED_SPANS,
+        false if !is_hinted => return None,
+        _ => SAMPLE_SPANS,
+    };
     // A span is charged once for each filter, and a query may read every column.
-    let by_spans = SAMPLE_SPANS.min(limits.spans_max / 8) as f64 / spans;
+    let by_spans = sample_spans.min(limits.spans_max / 8) as f64 / spans;
     let share = by_spans.min(limits.bytes_max as f64 / 2.0 / bytes);
     (share < 1.0).then_some(share)
 }
@@ -64,11 +84,17 @@ fn evenly(count: usize, all: usize, phase: f64) -> impl Iterator<Item = usize> {
     (0..count).map(move |at| (((at as f64 + phase) * all as f64 / count as f64) as usize).min(all - 1))
 }
 
-fn pick_blocks(snapshot: &Snapshot, intervals: &Intervals, share: f64) -> Vec<Pick> {
+fn pick_blocks(snapshot: &Snapshot, plan: &MetricsPlan, share: f64) -> Vec<Pick> {
+    let intervals = plan.intervals();
+    let are_few = snapshot
+        .blocks_in(intervals.window())
+        .nth(COMPARED_BLOCKS_MAX)
+        .is_none();
+    let takes_each = share >= 1.0 || (plan.is_comparison() && !plan.is_long_range() && are_few);
     let (mut by_step, mut strata) = (BTreeMap::<u32, Vec<&Arc<BlockRecord>>>::new(), Vec::new());
     for record in snapshot.blocks_in(intervals.window()).filter(|record| record.spans > 0) {
         match [record.min_unix_nanos, record.max_unix_nanos].map(|time| intervals.index(time)) {
-            [Some(first), Some(last)] if first == last => by_step.entry(first).or_default().push(record),
+            [Some(first), Some(last)] if first == last && !takes_each => by_step.entry(first).or_default().push(record),
             _ => strata.push(vec![record]),
         }
     }
@@ -107,8 +133,58 @@ pub async fn answer(
 ) -> Result<MetricsAnswer> {
     let (intervals, budget) = (plan.intervals(), &context.budget);
     let mut answer = measure_live(snapshot, plan, context).await?;
+    let mut spans = 0;
+    for record in snapshot.blocks_in(intervals.window()) {
+        answer.stats.blocks += 1;
+        answer.stats.block_bytes += record.bytes;
+        spans += record.spans;
+    }
+    let (mut sum, sampled) = sample(snapshot, plan, share, context, &mut answer.stats).await?;
+    let mut note = format!("{NOTE} {sampled} of {spans} stored spans");
+    for (side, name) in [(Side::Selection, "selection"), (Side::Baseline, "baseline")] {
+        let Some(leg) = sum.legs.first_mut().filter(|_| plan.is_comparison() && sampled < spans) else {
+            break;
+        };
+        let all = leg.comparison.spans(side) as f64 / ONE as f64;
+        let share = sampled as f64 / spans as f64;
+        if all * share < SIDE_SPANS {
+            // A side that the sample has missed may have as many spans as half a sampled one stands for.
+            let share = (SIDE_SPANS / all.max(0.5 / share)).min(1.0);
+            let of_side = Arc::new(plan.of_side(side));
+            leg.comparison.clear(side);
+            let (again, sampled) = sample(snapshot, &of_side, share, context, &mut answer.stats).await?;
+            sum.merge(again, budget.limits().series_max);
+            note = format!("{note}, and the {name} from {sampled}");
+        }
+    }
+    answer.partial.merge(sum, budget.limits().series_max);
+    if sampled < spans || plan.needs_whole_trace() {
+        // The numbers include foreign spans.
+        if context.view.is_some() {
+            note = format!("{NOTE} the stored spans");
+        }
+        let hint = if plan.may_estimate() {
+            "sample=true"
+        } else {
+            "sample=false reads all"
+        };
+        answer.stats.missing.push(format!("{note} ({hint})"));
+    }
+    answer.stats.missing.extend(snapshot.thinned_note(intervals.window()));
+    Ok(answer)
+}
+
+/// The weighted aggregates of about `share` of the stored spans, and the number of those spans.
+async fn sample(
+    snapshot: &Arc<Snapshot>,
+    plan: &Arc<MetricsPlan>,
+    share: f64,
+    context: &QueryContext,
+    stats: &mut ScanStats,
+) -> Result<(MetricsPartial, u64)> {
+    let (budget, cache) = (&context.budget, BlockAggregates::new(snapshot, plan, context));
     let (mut sum, mut held, mut sampled) = (MetricsPartial::new(plan), 0, 0);
-    for picks in pick_blocks(snapshot, &intervals, share).chunks(CONCURRENT_OPENS) {
+    for picks in pick_blocks(snapshot, plan, share).chunks(CONCURRENT_OPENS) {
         let opening: Vec<_> = picks
             .iter()
             .map(|pick| context.blocks.open(&snapshot.view, &pick.record))
@@ -118,7 +194,7 @@ pub async fn answer(
             let block = match opened {
                 Ok(block) => block,
                 Err(error) => {
-                    answer.stats.missing.push(unreadable(record, &error));
+                    stats.missing.push(unreadable(record, &error));
                     continue;
                 }
             };
@@ -134,22 +210,10 @@ pub async fn answer(
             jobs.extend(row_group_jobs(&block, Some(record.id), groups));
             sampled += rows;
         }
-        let partial = measure_sample(snapshot, plan, (jobs, weights), context, &mut answer.stats).await?;
+        let partial = measure_sample(snapshot, plan, (jobs, weights), (context, cache.clone()), stats).await?;
         sum.merge(partial, budget.limits().series_max);
         budget.release(std::mem::replace(&mut held, sum.held_bytes()));
         budget.hold(held)?;
     }
-    answer.partial.merge(sum, budget.limits().series_max);
-    let mut spans = 0;
-    for record in snapshot.blocks_in(intervals.window()) {
-        answer.stats.blocks += 1;
-        answer.stats.block_bytes += record.bytes;
-        spans += record.spans;
-    }
-    if sampled < spans || plan.needs_whole_trace() {
-        let note = format!("{NOTE} {sampled} of {spans} stored spans (sample=true)");
-        answer.stats.missing.push(note);
-    }
-    answer.stats.missing.extend(snapshot.thinned_note(intervals.window()));
-    Ok(answer)
+    Ok((sum, sampled))
 }

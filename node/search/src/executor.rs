@@ -126,6 +126,17 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Whether the operator records results by block. A remote scan then has row groups of one block only.
+    fn records_blocks(&self) -> bool {
+        false
+    }
+
+    /// Called with another node's results before they are merged, if the operator [records blocks](Self::records_blocks).
+    fn record_remote(&self, _block: BlockId, _found: &RemoteMatches) {}
+
+    /// Called once for each job of a block that has succeeded.
+    fn record_cost(&self, _block: BlockId, _cost: &ScanStats) {}
+
     /// Sends the partial result to the query's observer.
     fn report_progress(
         &self,
@@ -361,6 +372,9 @@ impl<W: ScanOperator> Shared<W> {
 
     /// Returns whether the query continues.
     fn end_job(&self, at: usize, outcome: query::Result<ScanStats>) -> bool {
+        if let (Some(block), Ok(cost)) = (self.jobs[at].home(), &outcome) {
+            self.operator.record_cost(block, cost);
+        }
         let continues = self.count_job(at, outcome);
         self.job_events.notify_waiters();
         continues

@@ -7,6 +7,7 @@
 //!
 //! Out of scope: how spans are stored (`shard`), query semantics (`query`), which nodes take part in a scan (`server`).
 
+mod block_aggregates;
 pub mod caches;
 pub mod chunk;
 pub mod compare;

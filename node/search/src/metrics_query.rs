@@ -14,6 +14,7 @@ use query::codec::{WithComparisons, decode};
 use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_joining};
 use query::source::{Chunk, TimeRange};
 
+use crate::block_aggregates::{Aggregates, BlockAggregates};
 use crate::context::QueryContext;
 use crate::copies::CopyFinder;
 use crate::error::Result;
@@ -49,6 +50,7 @@ struct MetricsScan {
     observer: Option<MetricsObserver>,
     /// See [`measure_sample`]; empty in any other scan.
     weights: BTreeMap<BlockId, u64>,
+    cache: Option<Arc<BlockAggregates>>,
 }
 
 struct Sums {
@@ -133,12 +135,15 @@ pub(crate) async fn scan_window(
     observer: Option<MetricsObserver>,
 ) -> Result<MetricsAnswer> {
     let window = plan.intervals().window();
-    let scan = Arc::new(MetricsScan::new(plan, split_handling.clone(), observer));
+    let scan = Arc::new(MetricsScan {
+        cache: BlockAggregates::new(snapshot, plan, context),
+        ..MetricsScan::new(plan, split_handling.clone(), observer)
+    });
     let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
     scan.merge_scanned(snapshot, context, &mut stats).await?;
     while let Some((jobs, stage)) = planner.next(&mut stats).await {
         scan.stages.enter(stage);
-        executor::run(snapshot, context, &scan, jobs, &mut stats).await?;
+        scan.run_stage(snapshot, context, jobs, &mut stats).await?;
         planner.check_projected_bytes(&context.budget)?;
     }
     let jobs = scan.joins(context.scheduler.at_once());
@@ -171,14 +176,15 @@ pub(crate) async fn measure_sample(
     snapshot: &Arc<Snapshot>,
     plan: &Arc<MetricsPlan>,
     (jobs, weights): (Vec<Job>, BTreeMap<BlockId, u64>),
-    context: &QueryContext,
+    (context, cache): (&QueryContext, Option<Arc<BlockAggregates>>),
     stats: &mut ScanStats,
 ) -> Result<MetricsPartial> {
     let scan = Arc::new(MetricsScan {
         weights,
+        cache,
         ..MetricsScan::new(plan, SplitTraceHandling::Ignore, None)
     });
-    executor::run(snapshot, context, &scan, jobs, stats).await?;
+    scan.run_stage(snapshot, context, jobs, stats).await?;
     let mut sums = scan.sums.lock();
     context.budget.release(std::mem::take(&mut sums.held));
     Ok(std::mem::take(&mut sums.partial))
@@ -240,7 +246,37 @@ impl MetricsScan {
             }),
             observer,
             weights: BTreeMap::new(),
+            cache: None,
         }
+    }
+
+    /// Runs those jobs of the current stage whose results are not cached.
+    async fn run_stage(
+        self: &Arc<Self>,
+        snapshot: &Arc<Snapshot>,
+        context: &QueryContext,
+        mut jobs: Vec<Job>,
+        stats: &mut ScanStats,
+    ) -> Result<()> {
+        if let Some(cache) = self.cache.clone() {
+            let scan = Arc::clone(self);
+            let looking_up = context.compute(&snapshot.tenant, move |budget| {
+                let add = |block, Aggregates { mut partial, joins }| {
+                    partial.scale(scan.weights.get(&block).copied().unwrap_or(model::weight::ONE));
+                    scan.merge_remote(remote_scan::RemoteMatches::Metrics(partial, joins), budget)
+                        .map(drop)
+                };
+                Ok((cache.look_up(&mut jobs, &scan.stages.current(), budget, add)?, jobs))
+            });
+            let cost;
+            (cost, jobs) = looking_up.await?;
+            stats.count(cost);
+        }
+        executor::run(snapshot, context, self, jobs, stats).await?;
+        if let Some(cache) = &self.cache {
+            cache.finish(stats);
+        }
+        Ok(())
     }
 
     /// Begins with the leaders' aggregates.
@@ -347,11 +383,14 @@ impl ScanOperator for MetricsScan {
             are_first: &|_| Vec::new(),
         };
         let mut found = metrics_chunk_joining(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        let joins = Vec::from_iter(found.split.iter().map(|candidate| candidate.trace_id));
+        if let Some((cache, block)) = self.cache.as_ref().zip(home) {
+            cache.record(block, &found.partial, &joins);
+        }
         if let Some(weight) = home.and_then(|block| self.weights.get(&block)) {
             found.partial.scale(*weight);
         }
-        part.joins
-            .extend(found.split.iter().map(|candidate| candidate.trace_id));
+        part.joins.extend(joins);
         part.add(found.partial, found.held_bytes, budget)?;
         if self.observer.is_some() {
             // Merge before the job counts as done, so that progress reports include its results.
@@ -411,6 +450,22 @@ impl ScanOperator for MetricsScan {
             joins: joins.into_iter().collect(),
         };
         self.merge(&mut part, budget).map(|()| true)
+    }
+
+    fn records_blocks(&self) -> bool {
+        self.cache.is_some()
+    }
+
+    fn record_remote(&self, block: BlockId, found: &remote_scan::RemoteMatches) {
+        if let (Some(cache), remote_scan::RemoteMatches::Metrics(partial, joins)) = (&self.cache, found) {
+            cache.record(block, partial, joins);
+        }
+    }
+
+    fn record_cost(&self, block: BlockId, cost: &ScanStats) {
+        if let Some(cache) = &self.cache {
+            cache.record_cost(block, cost);
+        }
     }
 
     fn report_progress(&self, _: &mut Part, _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {

@@ -45,6 +45,10 @@ pub trait RemoteScanners: fmt::Debug + Send + Sync {
     fn share_delay(&self) -> BoxFuture<'static, ()>;
     /// Whether all nodes can hide traces and scan for comparisons, including TraceQL's `compare()`.
     fn is_scaled_out(&self) -> bool;
+    /// Whether all nodes count the stored copies of a span once, so that their results may be cached.
+    fn fold_copies(&self) -> bool {
+        true
+    }
     /// The node that scans this block; `None`: this node.
     fn home_of(&self, block: BlockId) -> Option<NodeId>;
     /// Sends an encoded [`RemoteScanRequest`] and returns the response; `None` on failure or timeout.

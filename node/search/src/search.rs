@@ -353,7 +353,10 @@ impl Search {
         let open = |of: &RowGroupFinds| reads.row_group(&of.block, of.group);
         let chunks: Vec<RowGroupChunk> = batch.iter().map(open).collect();
         if chunks.len() > 1 {
-            match prefetch_all(chunks.iter(), &query::expected_of_finds()) {
+            match prefetch_all(
+                chunks.iter().map(|chunk| (chunk, Vec::new())),
+                &query::expected_of_finds(),
+            ) {
                 // Read errors are reported when the data is used.
                 Err(error) if !is_unreadable(&error) => return Err(error),
                 Ok(()) | Err(_) => {}

@@ -241,7 +241,7 @@ impl Groups {
             traces: true,
             ..Expected::default()
         };
-        prefetch_all(self.open.values(), &expected)?;
+        prefetch_all(self.open.values().map(|chunk| (chunk, Vec::new())), &expected)?;
         let mut found = Found::new();
         for (group, chunk) in &self.open {
             budget.check()?;

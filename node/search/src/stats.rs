@@ -21,6 +21,8 @@ pub struct ScanStats {
     pub blocks_outside: u32,
     /// Blocks inside the window that were answered from their summaries.
     pub blocks_summarised: u32,
+    /// Blocks whose aggregates were cached. The other figures include the scans that made them.
+    pub blocks_cached: u32,
     /// Row groups that were read.
     pub row_groups: u32,
     /// Row groups pruned by their index and filters.
@@ -75,6 +77,7 @@ impl ScanStats {
             block_bytes: _,
             blocks_outside: _,
             blocks_summarised: _,
+            blocks_cached: _,
             row_groups,
             row_groups_skipped,
             jobs,
@@ -129,6 +132,7 @@ impl ScanStats {
         self.block_bytes += other.block_bytes;
         self.blocks_outside += other.blocks_outside;
         self.blocks_summarised += other.blocks_summarised;
+        self.blocks_cached += other.blocks_cached;
         self.row_groups += other.row_groups;
         self.row_groups_skipped += other.row_groups_skipped;
         self.jobs += other.jobs;

@@ -1,6 +1,7 @@
 //! Reads attributes without a column of their own from the tail column.
 
 use hashbrown::HashMap;
+use hashbrown::hash_map::EntryRef;
 use model::column::Column;
 use model::{ValueRef, ValueType};
 
@@ -48,12 +49,9 @@ impl RowGroup {
             let mut walk = model::proto::Fields::new(fields);
             while let Some(entry) = walk.next_field()? {
                 let pair = model::otlp::read_key_value(entry.bytes()?)?;
-                if is_wanted(pair.key) {
-                    push(
-                        found.entry_ref(pair.key).or_default(),
-                        row,
-                        ValueRef::from_any_value(pair.value)?,
-                    );
+                let builders = found.entry_ref(pair.key);
+                if matches!(builders, EntryRef::Occupied(_)) || is_wanted(pair.key) {
+                    push(builders.or_default(), row, ValueRef::from_any_value(pair.value)?);
                 }
             }
             Ok(())

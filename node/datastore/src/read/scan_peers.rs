@@ -60,6 +60,7 @@ pub(crate) struct ScanPeers {
     share_delay: Duration,
     backoff: PeerBackoff,
     is_scaled_out: bool,
+    fold_copies: bool,
 }
 
 impl std::fmt::Debug for ScanPeers {
@@ -90,6 +91,7 @@ impl ScanPeers {
             share_delay,
             backoff,
             is_scaled_out: view.state.feature_level >= feature_level::SCALE_OUT,
+            fold_copies: view.state.feature_level >= feature_level::PINNED_SNAPSHOTS,
         })
     }
 
@@ -128,6 +130,10 @@ impl RemoteScanners for ScanPeers {
 
     fn is_scaled_out(&self) -> bool {
         self.is_scaled_out
+    }
+
+    fn fold_copies(&self) -> bool {
+        self.fold_copies
     }
 
     fn home_of(&self, block: BlockId) -> Option<NodeId> {

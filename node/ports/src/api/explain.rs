@@ -43,6 +43,7 @@ fn page(mut out: String, found: &str, stats: &ScanStats, took: Duration) -> Enco
         block_bytes,
         blocks_outside,
         blocks_summarised,
+        blocks_cached,
         row_groups,
         row_groups_skipped,
         jobs,
@@ -58,6 +59,9 @@ fn page(mut out: String, found: &str, stats: &ScanStats, took: Duration) -> Enco
         out,
         "blocks: {blocks} inside the window ({block_bytes} bytes), {blocks_outside} outside and not read"
     );
+    if *blocks_cached > 0 {
+        let _ = writeln!(out, "{blocks_cached} blocks from cached aggregates");
+    }
     if *blocks_summarised > 0 {
         let _ = writeln!(out, "{blocks_summarised} blocks from summaries");
     }

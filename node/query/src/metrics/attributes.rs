@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
+use std::ops::Range;
 
 use model::Scope;
 use model::column::{ColumnView, Rows, Values, slice_at};
@@ -13,6 +14,7 @@ use model::column::{ColumnView, Rows, Values, slice_at};
 use super::Intervals;
 use super::groups::encode_field;
 use super::partial::GroupKey;
+use super::series_cells::SeriesCells;
 use super::weight::Weights;
 use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
@@ -20,7 +22,7 @@ use crate::error::Result;
 use crate::field::{Field, Intrinsic};
 use crate::limits;
 use crate::rowset::RowSet;
-use crate::source::ColumnRef;
+use crate::source::{ColumnRef, Expected, Resources};
 use crate::value::Static;
 
 /// Whether a span matches the selecting filter of `compare()`.
@@ -69,6 +71,17 @@ fn most_frequent(sums: &[[u64; 2]]) -> Option<Vec<bool>> {
 }
 
 impl AttributeCounts {
+    /// Counts a value, or every element of a list.
+    fn add(&mut self, value: &Static, sides: &[Counts; 2]) {
+        for value in value.items() {
+            add_sides(&mut self.totals, sides);
+            let known = self.values.entry(GroupKey(vec![value.clone().shown()]));
+            known
+                .and_modify(|known| add_sides(known, sides))
+                .or_insert_with(|| sides.clone());
+        }
+    }
+
     fn drop_rare_values(&mut self) {
         if self.values.len() <= limits::COMPARE_VALUES_MAX {
             return;
@@ -94,6 +107,24 @@ pub(super) fn add_sides(mine: &mut [Counts; 2], theirs: &[Counts; 2]) {
 }
 
 impl Comparison {
+    /// The spans of a side, in fixed point.
+    pub fn spans(&self, side: Side) -> u64 {
+        let kinds = self.attributes.get(&Field::intrinsic(Intrinsic::Kind));
+        kinds.map_or(0, |kinds| kinds.totals[side as usize].values().sum())
+    }
+
+    /// Removes the counts of a side.
+    pub fn clear(&mut self, side: Side) {
+        let clear = |sides: &mut [Counts; 2]| {
+            sides[side as usize].clear();
+            !sides.iter().all(Counts::is_empty)
+        };
+        self.attributes.retain(|_, counts| {
+            counts.values.retain(|_, sides| clear(sides));
+            clear(&mut counts.totals)
+        });
+    }
+
     pub(crate) fn merge(&mut self, other: Comparison) {
         for (field, theirs) in other.attributes {
             let mine = self.attributes.entry(field).or_default();
@@ -125,12 +156,17 @@ const COMPARED: [Intrinsic; 6] = [
     Intrinsic::RootService,
 ];
 
+/// Attributes that are fetched together; their stored bytes are held meanwhile.
+const PREFETCHED_MAX: usize = 64;
+/// The most entries of a table by value, interval and side: 2 MiB.
+const TABLE_MAX: usize = 1 << 18;
+
 /// Where the rows of a chunk are counted.
 struct Cells {
     /// For each row: its interval, its side, and its weight, which is 0 if it is not counted.
     by_row: Vec<(u32, Side, u64)>,
-    /// The interval of all counted rows, if they share one.
-    only_interval: Option<u32>,
+    /// The intervals of the counted rows.
+    intervals: Range<u32>,
 }
 
 /// Counts the attribute values of `rows`; the rows in `selected` are the selection, and the rest the baseline.
@@ -141,22 +177,33 @@ pub(crate) fn compare_rows(
     intervals: &Intervals,
     weights: &Weights<'_>,
 ) -> Result<Comparison> {
-    let (starts, mut by_row) = (ctx.starts()?, vec![(0, Side::Baseline, 0); ctx.rows]);
-    let (mut first, mut last) = (u32::MAX, 0);
-    for row in rows.iter() {
-        if let Some(index) = intervals.index(starts.get(row).cast_unsigned()) {
+    let mut expected = Expected {
+        traces: true,
+        structure: true,
+        columns: vec![ColumnRef::Start],
+        ..Expected::default()
+    };
+    expected.fields(&COMPARED.map(Field::intrinsic));
+    ctx.chunk.expect(&expected)?;
+    let (series_cells, mut by_row) = (
+        SeriesCells::new(ctx, intervals, None)?,
+        vec![(0, Side::Baseline, 0); ctx.rows],
+    );
+    let (mut first, mut end, listed) = (u32::MAX, 0, Vec::from_iter(rows.iter()));
+    for &row in &listed {
+        if let Some((_, index)) = series_cells.at(row) {
             let side = if selected.contains(row) {
                 Side::Selection
             } else {
                 Side::Baseline
             };
             by_row[row as usize] = (index, side, weights.of(row));
-            (first, last) = (first.min(index), last.max(index));
+            (first, end) = (first.min(index), end.max(index + 1));
         }
     }
     let cells = Cells {
         by_row,
-        only_interval: (first == last).then_some(first),
+        intervals: first..end,
     };
     let mut comparison = Comparison::default();
     let mut add = |field: Field, mut counts: AttributeCounts| {
@@ -166,18 +213,36 @@ pub(crate) fn compare_rows(
         }
     };
     for scope in [Scope::Span, Scope::Resource] {
-        for key in ctx.chunk.attribute_keys(scope)? {
-            // One run of an agent may have more keys of messages than can be compared.
-            if model::llm_messages::is_key(key.as_bytes()) {
+        let mut keys = ctx.chunk.attribute_keys(scope)?;
+        // One run of an agent may have more keys of messages than can be compared.
+        keys.retain(|key| !model::llm_messages::is_key(key.as_bytes()));
+        for keys in keys.chunks(PREFETCHED_MAX) {
+            if scope == Scope::Resource
+                && let Some(resources) = ctx.chunk.resources(keys)?
+            {
+                for (key, counts) in keys.iter().zip(cells.count_resources(&resources)) {
+                    ctx.budget.check()?;
+                    add(Field::attribute(Some(scope), key), counts);
+                }
                 continue;
             }
-            let mut counts = AttributeCounts::default();
-            // Not retained, or every column of the chunk would be in memory at once.
-            for column in ctx.chunk.columns_once(&ColumnRef::Attribute(scope, key.clone()))? {
-                ctx.budget.check()?;
-                cells.count_column(column.view(), &mut counts);
+            let expected = Expected {
+                columns: keys
+                    .iter()
+                    .map(|key| ColumnRef::Attribute(scope, key.clone()))
+                    .collect(),
+                ..Expected::default()
+            };
+            ctx.chunk.expect(&expected)?;
+            for (key, column) in keys.iter().zip(&expected.columns) {
+                let mut counts = AttributeCounts::default();
+                // Not retained, or every column of the chunk would be in memory at once.
+                for column in ctx.chunk.columns_once_at(column, &listed)? {
+                    ctx.budget.check()?;
+                    cells.count_column(column.view(), &mut counts);
+                }
+                add(Field::attribute(Some(scope), key), counts);
             }
-            add(Field::attribute(Some(scope), &key), counts);
         }
     }
     for which in COMPARED {
@@ -187,7 +252,7 @@ pub(crate) fn compare_rows(
             Static::Str(text) if text.is_empty() && which != Intrinsic::Name => Static::Nil,
             value => value.clone(),
         };
-        let coded = cells.counted(Rows::All, encoded.codes.iter().map(|code| *code as usize));
+        let coded = cells.counted(Rows::All, &encoded.codes, encoded.values.len());
         cells.count(coded, encoded.values.len(), true, value_of, &mut counts);
         add(field, counts);
     }
@@ -195,34 +260,25 @@ pub(crate) fn compare_rows(
 }
 
 impl Cells {
-    /// The values of a column that are counted, each with its row.
-    fn counted<T>(
-        &self,
-        rows: Rows<'_>,
-        values: impl Iterator<Item = T> + Clone,
-    ) -> impl Iterator<Item = (usize, T)> + Clone {
-        values.enumerate().filter_map(move |(at, value)| {
-            let row = match rows {
-                Rows::All => at,
-                Rows::Sparse(rows) => *rows.get(at)? as usize,
-            };
-            (self.by_row.get(row)?.2 > 0).then_some((row, value))
-        })
+    /// The row and the code of each counted value of a column, if its code is below `end`.
+    fn counted(&self, rows: Rows<'_>, codes: &[u32], end: usize) -> Vec<(u32, u32)> {
+        let mut counted: Vec<(u32, u32)> = match rows {
+            Rows::All => (0..codes.len() as u32).zip(codes.iter().copied()).collect(),
+            Rows::Sparse(rows) => rows.iter().copied().zip(codes.iter().copied()).collect(),
+        };
+        counted.retain(|(row, code)| {
+            (*code as usize) < end && self.by_row.get(*row as usize).is_some_and(|cell| cell.2 > 0)
+        });
+        counted
     }
 
     fn count_column(&self, view: ColumnView<'_>, counts: &mut AttributeCounts) {
         match view.values {
             Values::Dict { ids, dict } => {
-                let coded = self.counted(view.rows, ids.iter().map(|id| *id as usize));
+                let coded = self.counted(view.rows, ids, dict.len());
                 let value_of = |id| dict_value(&dict, id, LogicalType::Plain);
                 let is_text = matches!(dict, model::column::DictView::Bytes { .. });
-                self.count(
-                    coded.filter(|(_, id)| *id < dict.len()),
-                    dict.len(),
-                    !is_text,
-                    value_of,
-                    counts,
-                );
+                self.count(coded, dict.len(), !is_text, value_of, counts);
             }
             Values::Int(values) => self.count_by(view, |at| values[at], counts),
             Values::Double(values) => self.count_by(view, |at| values[at].to_bits(), counts),
@@ -237,77 +293,96 @@ impl Cells {
     /// Counts a column without a dictionary, whose values are equal where their `key`s are.
     fn count_by<K: Hash + Eq>(&self, view: ColumnView<'_>, key: impl Fn(usize) -> K, counts: &mut AttributeCounts) {
         let (mut codes, mut first_positions) = (HashMap::new(), Vec::new());
-        let coded = self.counted(view.rows, 0..view.values.len()).map(|(row, at)| {
-            let code = codes.entry(key(at)).or_insert_with(|| {
-                first_positions.push(at);
-                first_positions.len() - 1
+        let len = view.values.len();
+        let mut coded = self.counted(view.rows, &Vec::from_iter(0..len as u32), len);
+        for (_, at) in &mut coded {
+            *at = *codes.entry(key(*at as usize)).or_insert_with(|| {
+                first_positions.push(*at as usize);
+                first_positions.len() as u32 - 1
             });
-            (row, *code)
-        });
-        let coded = Vec::from_iter(coded);
+        }
         let value_of = |code: usize| value_at(&view.values, first_positions[code], LogicalType::Plain);
         let is_raw = matches!(view.values, Values::Raw { .. });
-        self.count(coded.iter().copied(), first_positions.len(), is_raw, value_of, counts);
+        self.count(coded, first_positions.len(), is_raw, value_of, counts);
     }
 
     /// Counts rows by a code below `codes`, and decodes only the codes that are kept. With `may_be_lists`, a code may stand for
     /// no value or for several, so all that occur are decoded.
     fn count(
         &self,
-        coded: impl Iterator<Item = (usize, usize)> + Clone,
+        mut coded: Vec<(u32, u32)>,
         codes: usize,
         may_be_lists: bool,
         value_of: impl Fn(usize) -> Static,
         counts: &mut AttributeCounts,
     ) {
         let mut sums = vec![[0; 2]; codes];
-        for (row, code) in coded.clone() {
-            let (_, side, weight) = self.by_row[row];
-            sums[code][side as usize] += weight;
+        for (row, code) in &coded {
+            let (_, side, weight) = self.by_row[*row as usize];
+            sums[*code as usize][side as usize] += weight;
         }
         let is_kept = most_frequent(&sums).filter(|_| !may_be_lists);
         counts.too_many |= is_kept.is_some();
-        // The code `codes` stands for all that are dropped.
-        let kept = |code: usize| match &is_kept {
-            Some(is_kept) if !is_kept[code] => codes,
-            _ => code,
-        };
-        let mut by_code: BTreeMap<usize, [Counts; 2]> = BTreeMap::new();
-        let mut add = |code: usize, side: usize, index: u32, count: u64| {
-            *by_code.entry(code).or_default()[side].entry(index).or_default() += count;
-        };
-        match self.only_interval {
-            Some(index) => {
-                let mut dropped = [0; 2];
-                for (code, side) in (0..codes).flat_map(|code| [(code, 0), (code, 1)]) {
-                    match sums[code][side] {
-                        0 => {}
-                        sum if kept(code) == codes => dropped[side] += sum,
-                        sum => add(code, side, index, sum),
-                    }
+        let is_listed = |code: &usize| sums[*code] != [0; 2] && is_kept.as_ref().is_none_or(|is_kept| is_kept[*code]);
+        let listed = Vec::from_iter((0..codes).filter(is_listed));
+        // The last position stands for all codes that are dropped.
+        let mut positions = vec![listed.len(); codes];
+        listed.iter().enumerate().for_each(|(at, code)| positions[*code] = at);
+        coded
+            .iter_mut()
+            .for_each(|(_, code)| *code = positions[*code as usize] as u32);
+        let mut by_position = self.by_code(&coded, listed.len() + 1);
+        add_sides(&mut counts.totals, &by_position.pop().unwrap_or_default());
+        for (code, sides) in listed.into_iter().zip(by_position) {
+            counts.add(&value_of(code), &sides);
+        }
+    }
+
+    /// The counts of each attribute, from one pass over the rows.
+    fn count_resources(&self, resources: &Resources) -> impl Iterator<Item = AttributeCounts> {
+        let known = resources
+            .values
+            .iter()
+            .flatten()
+            .map(|dict| dict.view().len())
+            .min()
+            .unwrap_or(0);
+        let by_id = self.by_code(&self.counted(Rows::All, &resources.ids, known), known);
+        resources.values.iter().map(move |dict| {
+            let mut counts = AttributeCounts::default();
+            for (id, sides) in by_id.iter().enumerate() {
+                if let Some(dict) = dict.as_ref().filter(|_| !sides.iter().all(Counts::is_empty)) {
+                    counts.add(&dict_value(&dict.view(), id, LogicalType::Plain), sides);
                 }
-                (0..2)
-                    .filter(|side| dropped[*side] > 0)
-                    .for_each(|side| add(codes, side, index, dropped[side]));
             }
-            None => coded.for_each(|(row, code)| {
+            counts
+        })
+    }
+
+    /// The counts of each code below `codes`.
+    fn by_code(&self, coded: &[(u32, u32)], codes: usize) -> Vec<[Counts; 2]> {
+        let coded = coded.iter().map(|(row, code)| (*row as usize, *code as usize));
+        let (mut by_code, width) = (vec![<[Counts; 2]>::default(); codes], self.intervals.len().max(1));
+        if 2 * codes * width > TABLE_MAX {
+            for (row, code) in coded {
                 let (index, side, weight) = self.by_row[row];
-                add(kept(code), side as usize, index, weight);
-            }),
-        }
-        for (code, sides) in by_code {
-            if code == codes {
-                add_sides(&mut counts.totals, &sides);
-                continue;
+                *by_code[code][side as usize].entry(index).or_default() += weight;
             }
-            // Every element of a list counts.
-            for value in value_of(code).items() {
-                add_sides(&mut counts.totals, &sides);
-                add_sides(
-                    counts.values.entry(GroupKey(vec![value.clone().shown()])).or_default(),
-                    &sides,
-                );
-            }
+            return by_code;
         }
+        let mut table = vec![0; 2 * codes * width];
+        for (row, code) in coded {
+            let (index, side, weight) = self.by_row[row];
+            table[(2 * code + side as usize) * width + (index - self.intervals.start) as usize] += weight;
+        }
+        for (counts, sums) in by_code.iter_mut().flatten().zip(table.chunks(width)) {
+            counts.extend(
+                self.intervals
+                    .clone()
+                    .zip(sums.iter().copied())
+                    .filter(|(_, sum)| *sum > 0),
+            );
+        }
+        by_code
     }
 }

@@ -406,9 +406,50 @@ impl MetricsPartial {
         }
     }
 
+    /// Renumbers the intervals so that `from` becomes `to`. No interval with spans may lie before `from`.
+    pub fn shift(&mut self, from: u32, to: u32) {
+        for leg in self.legs.iter_mut().filter(|_| from != to) {
+            for (index, _) in leg.groups.values_mut().flat_map(|timeline| &mut timeline.0) {
+                *index = *index - from + to;
+            }
+            for attribute in leg.comparison.attributes.values_mut() {
+                for counts in attribute.values.values_mut().chain([&mut attribute.totals]).flatten() {
+                    *counts = counts
+                        .iter()
+                        .map(|(index, count)| (index - from + to, *count))
+                        .collect();
+                }
+            }
+        }
+    }
+
     /// Whether series had to be left out.
     pub fn is_cut(&self) -> bool {
         self.legs.iter().any(|leg| leg.cut.is_some())
+    }
+
+    /// [`MetricsPartial::held_bytes`] for a result that outlives its chunks: with the text of labels, and the nodes of small maps.
+    pub fn heap_bytes(&self) -> usize {
+        const NODE_BYTES: usize = 160;
+        let label_bytes = |key: &GroupKey| -> usize {
+            let items = key.0.iter().flat_map(Static::items);
+            items
+                .map(|item| 48 + if let Static::Str(text) = item { text.len() } else { 0 })
+                .sum()
+        };
+        let mut bytes = self.held_bytes();
+        for leg in &self.legs {
+            let attributes = &leg.comparison.attributes;
+            let values = attributes.values().flat_map(|counts| counts.values.keys());
+            bytes += leg
+                .groups
+                .keys()
+                .chain(values)
+                .map(|key| label_bytes(key) + NODE_BYTES)
+                .sum::<usize>();
+            bytes += (1 + attributes.len()) * 6 * NODE_BYTES;
+        }
+        bytes
     }
 
     /// Approximate memory use in bytes, for the query's budget.

@@ -10,7 +10,7 @@ use std::fmt;
 use model::column::{Rows, Values};
 use model::{SpanId, TraceId};
 
-use super::attributes::compare_rows;
+use super::attributes::{Side, compare_rows};
 use super::exemplars::{self, ExemplarCandidates};
 use super::groups::group_rows;
 use super::partial::{LegPartial, MetricsPartial, seconds};
@@ -115,7 +115,8 @@ fn measure_chunk(
     found.inspected.spans = ctx.rows as u64;
     // Structural relations between spans are computed from their rows.
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
-    let traces = elsewhere.is_some() || plan.legs.iter().any(needs_traces);
+    // Most chunks have no span of a side that is read alone.
+    let traces = elsewhere.is_some() || (plan.only_side.is_none() && plan.legs.iter().any(needs_traces));
     chunk.expect(&expected_first(&ctx, plan, traces))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
     match &plan.collection {
@@ -199,23 +200,20 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expect
 
 /// The columns needed for measuring.
 fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg) -> Expected {
-    let mut expected = Expected {
-        traces: plan.exemplars > 0,
-        ..Expected::default()
-    };
+    let mut expected = Expected::default();
+    if let Some(selection) = &leg.selection {
+        expected.filter(selection);
+        return expected;
+    }
     if plan.exemplars > 0 {
+        expected.traces = true;
         expected.columns.extend([ColumnRef::SpanId, ColumnRef::Start]);
     }
-    if leg.selection.is_some() {
-        expected.column(ColumnRef::Start);
-    } else if only_interval(ctx, &plan.intervals).is_none() {
+    if only_interval(ctx, &plan.intervals).is_none() {
         expect_starts(plan, &mut expected);
     }
     expected.fields(&leg.first.by);
     expected.fields(leg.measured.iter().flat_map(|program| &program.fields));
-    if let Some(selection) = &leg.selection {
-        expected.filter(selection);
-    }
     expected
 }
 
@@ -344,8 +342,16 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
                 *from <= start && start <= *to
             }));
         }
-        let weights = Weights::new(ctx, plan.extrapolates)?;
-        partial.comparison = compare_rows(ctx, rows, &selected, &plan.intervals, &weights)?;
+        let mut rows = rows.clone();
+        match plan.only_side {
+            None => {}
+            Some(Side::Baseline) => rows.remove_all(&selected),
+            Some(Side::Selection) => rows.intersect_with(&selected),
+        }
+        if !rows.is_empty() {
+            let weights = Weights::new(ctx, plan.extrapolates)?;
+            partial.comparison = compare_rows(ctx, &rows, &selected, &plan.intervals, &weights)?;
+        }
         return Ok(());
     }
     let weights = Weights::new(ctx, plan.extrapolates)?;

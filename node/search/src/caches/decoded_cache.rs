@@ -10,6 +10,9 @@
 //! A row group's entries also include notes: results that queries derived from all its rows, such as an attribute's
 //! sorted values.
 //!
+//! A quarter of the capacity is set aside for extracts: filters, aggregates and few rows. They save far more time for each byte
+//! than whole columns do, and the columns of the scan that makes them would evict them before their first use.
+//!
 //! Out of scope: stored bytes ([`shard::column_cache`]), indexes and filters ([`shard::blocks`]).
 
 use std::sync::Arc;
@@ -17,8 +20,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::TraceId;
 use model::column::{Column, ColumnRef, Note, Seconds};
-use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, Weighter};
 use shard::range_cache::Objects;
 
 /// Memory overhead per entry: its slot in the cache, and the headers of its allocations.
@@ -27,6 +30,12 @@ const ENTRY_BYTES: usize = 320;
 const COLUMN_BYTES: usize = 192;
 /// The size of a column of 64k rows, used to estimate the number of entries.
 const TYPICAL_BYTES: u64 = 256 << 10;
+/// The size of an extract, likewise.
+const TYPICAL_EXTRACT_BYTES: u64 = 4 << 10;
+/// The most rows of a column that count as an extract.
+const EXTRACT_ROWS_MAX: usize = 1024;
+/// Few, because an entry has to fit into one shard, and a block's aggregates may take megabytes.
+const EXTRACT_SHARDS: usize = 4;
 
 /// The trace of each row of a row group, and each trace's id and start time.
 #[derive(Debug)]
@@ -102,10 +111,16 @@ pub enum Part {
     Column(ColumnRef),
     /// Selected rows of a column, for a query that read only a few.
     Rows(ColumnRef, Arc<[u32]>),
+    /// See [`query::source::Chunk::column_filter`].
+    Filter(ColumnRef),
     Traces,
     Trees,
     Seconds,
     Note(Arc<str>),
+    /// The traces with copies of a span, in a block of an earlier release.
+    Copies,
+    /// See `block_aggregates`. The key has the offset of the block's first row group.
+    Aggregates(Arc<str>),
 }
 
 /// Identifies the row group by its object and offset.
@@ -121,21 +136,23 @@ struct ByBytes;
 
 impl Weighter<Key, CachedItem> for ByBytes {
     fn weight(&self, key: &Key, item: &CachedItem) -> u64 {
-        let rows = match &key.part {
+        let of_key = match &key.part {
             Part::Rows(_, rows) => size_of_val(&**rows),
+            Part::Aggregates(name) => name.len(),
             _ => 0,
         };
         let columns = match &item.decoded {
             Decoded::Columns(columns) => columns.len() * COLUMN_BYTES,
             _ => 0,
         };
-        (item.decoded.heap_bytes() + rows + columns + size_of_val(&*item.read_columns) + ENTRY_BYTES) as u64
+        (item.decoded.heap_bytes() + of_key + columns + size_of_val(&*item.read_columns) + ENTRY_BYTES) as u64
     }
 }
 
 #[derive(Debug)]
 pub struct DecodedCache {
     entries: Cache<Key, CachedItem, ByBytes>,
+    extracts: Cache<Key, CachedItem, ByBytes>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
@@ -144,20 +161,40 @@ impl DecodedCache {
     /// Keeps at most `capacity` bytes.
     pub fn new(capacity: u64) -> Self {
         let entries = usize::try_from(capacity / TYPICAL_BYTES).unwrap_or(usize::MAX).max(64);
+        let options = OptionsBuilder::new()
+            .shards(EXTRACT_SHARDS)
+            .weight_capacity(capacity / 4)
+            .estimated_items_capacity(
+                usize::try_from(capacity / 4 / TYPICAL_EXTRACT_BYTES)
+                    .unwrap_or(usize::MAX)
+                    .max(64),
+            )
+            .build()
+            .expect("both capacities are set");
         Self {
-            entries: Cache::with_weighter(entries, capacity, ByBytes),
+            entries: Cache::with_weighter(entries, capacity - capacity / 4, ByBytes),
+            extracts: Cache::with_options(options, ByBytes, Default::default(), Default::default()),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
         }
     }
 
     pub fn kept_bytes(&self) -> u64 {
-        self.entries.weight()
+        self.entries.weight() + self.extracts.weight()
+    }
+
+    fn partition(&self, key: &Key) -> &Cache<Key, CachedItem, ByBytes> {
+        match &key.part {
+            Part::Filter(_) | Part::Copies | Part::Aggregates(_) => &self.extracts,
+            Part::Rows(_, rows) if rows.len() <= EXTRACT_ROWS_MAX => &self.extracts,
+            _ => &self.entries,
+        }
     }
 
     /// Evicts the entries of every object that is not in `objects`.
     pub(super) fn keep_only(&self, objects: &Objects) {
         self.entries.retain(|key, _| objects.has(&key.object));
+        self.extracts.retain(|key, _| objects.has(&key.object));
     }
 
     /// Parts of row groups that were found in the cache.
@@ -172,20 +209,20 @@ impl DecodedCache {
 
     /// Looks up `key`. A miss is counted only when the decoded value is inserted.
     pub fn get(&self, key: &Key) -> Option<CachedItem> {
-        let item = self.entries.get(key);
+        let item = self.partition(key).get(key);
         self.hits.fetch_add(u64::from(item.is_some()), Ordering::Relaxed);
         item
     }
 
     /// Whether `key` is cached. Counts no hit and does not affect eviction.
     pub fn has(&self, key: &Key) -> bool {
-        self.entries.contains_key(key)
+        self.partition(key).contains_key(key)
     }
 
     /// Inserts a freshly decoded value and counts the miss.
     pub fn keep(&self, key: Key, decoded: Decoded, read_columns: Arc<[usize]>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.entries.insert(key, CachedItem { decoded, read_columns });
+        self.partition(&key).insert(key, CachedItem { decoded, read_columns });
     }
 }
 
@@ -236,7 +273,16 @@ mod tests {
     fn the_cache_stays_within_its_capacity() {
         let capacity = 1 << 20;
         let cache = DecodedCache::new(capacity);
+        let extracts = [
+            Part::Filter(ColumnRef::Name),
+            Part::Copies,
+            Part::Aggregates("rate".into()),
+        ]
+        .map(|part| key("a", 0, part));
         for offset in 0..2_000 {
+            for extract in extracts.iter().filter(|_| offset == 1_000) {
+                cache.keep(extract.clone(), column(10), Arc::default());
+            }
             cache.keep(
                 key("a", offset, Part::Column(ColumnRef::Start)),
                 column(1_000),
@@ -247,6 +293,10 @@ mod tests {
             (capacity / 4..=capacity).contains(&cache.kept_bytes()),
             "{}",
             cache.kept_bytes()
+        );
+        assert!(
+            extracts.iter().all(|extract| cache.has(extract)),
+            "columns evict no extract"
         );
         // Larger than the whole cache.
         cache.keep(key("b", 0, Part::Traces), column(1 << 20), Arc::default());

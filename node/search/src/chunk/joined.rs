@@ -264,11 +264,24 @@ impl<'a> JoinedChunk<'a> {
         Ok(())
     }
 
+    /// Prefetches from the row groups that have wanted rows, unless those rows are cached.
+    fn prefetch(&self, expected: &Expected, wanted: Option<&[u32]>) -> query::Result<()> {
+        let groups = self.sources.iter().enumerate().filter_map(|(number, source)| {
+            let InputChunk::Group(group) = source.input else {
+                return None;
+            };
+            let rows = Vec::from_iter(self.runs(number, wanted).into_iter().flat_map(|run| run.rows));
+            (!rows.is_empty()).then_some((group, rows))
+        });
+        prefetch_all(groups, expected)
+    }
+
     fn gather(&self, column: &ColumnRef, wanted: Option<&[u32]>, reuse: Use) -> query::Result<Vec<Column>> {
-        self.expect(&Expected {
+        let expected = Expected {
             columns: vec![column.clone()],
             ..Expected::default()
-        })?;
+        };
+        self.prefetch(&expected, wanted)?;
         let mut gather = ColumnGather::default();
         self.each_source(wanted, |input, runs, rows| {
             let columns = match reuse {
@@ -283,16 +296,20 @@ impl<'a> JoinedChunk<'a> {
 
     /// Parent ids. A row group stores only those that its trees do not imply; the others are span ids of its rows.
     fn parent_ids(&self, wanted: Option<&[u32]>) -> query::Result<Vec<Column>> {
-        self.expect(&Expected {
-            columns: vec![ColumnRef::SpanId, ColumnRef::ParentSpanId],
-            structure: true,
+        let expected = Expected {
+            columns: vec![ColumnRef::SpanId, ColumnRef::ParentSpanId, ColumnRef::ParentDistance],
             ..Expected::default()
-        })?;
+        };
+        self.prefetch(&expected, wanted)?;
         let (mut rows, mut parents) = (Vec::new(), Vec::new());
         self.each_source(wanted, |input, runs, source_rows| {
             let chunk = input.chunk();
             rows.extend(runs.iter().flat_map(|run| (run.at..).take(run.rows.len())));
-            let Some(trees) = chunk.preorder()? else {
+            let distances = match input {
+                InputChunk::Group(group) => group.parent_distances(source_rows)?,
+                InputChunk::Table(_) => None,
+            };
+            let Some(distances) = distances else {
                 let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
                 parents.extend(
                     source_rows
@@ -301,8 +318,13 @@ impl<'a> JoinedChunk<'a> {
                 );
                 return Ok(());
             };
-            let distance = |row: u32| trees.parent_distance.get(row as usize).copied().unwrap_or(0).min(row);
-            let mut parent_rows: Vec<u32> = source_rows.iter().map(|row| row - distance(*row)).collect();
+            let distances = || {
+                source_rows
+                    .iter()
+                    .zip(&distances)
+                    .map(|(row, distance)| (row, *distance.min(row)))
+            };
+            let mut parent_rows: Vec<u32> = distances().map(|(row, distance)| row - distance).collect();
             parent_rows.sort_unstable();
             parent_rows.dedup();
             // Parents are among the rows of whole traces, whose ids were cached by the search for duplicates.
@@ -311,13 +333,13 @@ impl<'a> JoinedChunk<'a> {
                 false => chunk.columns_at(&ColumnRef::SpanId, &parent_rows)?,
             };
             let stored_parents = chunk.columns_at(&ColumnRef::ParentSpanId, source_rows)?;
-            let parent = |row: &u32| {
-                id_at(&stored_parents, *row).or_else(|| match distance(*row) {
+            let parent = |row: &u32, distance| {
+                id_at(&stored_parents, *row).or_else(|| match distance {
                     0 => None,
                     distance => id_at(&ids, row - distance),
                 })
             };
-            parents.extend(source_rows.iter().map(|row| parent(row).unwrap_or_default()));
+            parents.extend(distances().map(|(row, distance)| parent(row, distance).unwrap_or_default()));
             Ok(())
         })?;
         let rows = (rows.len() < self.ordinals.len()).then_some(rows);
@@ -387,11 +409,15 @@ impl Chunk for JoinedChunk<'_> {
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
-        let groups = self.sources.iter().filter_map(|source| match source.input {
-            InputChunk::Group(group) => Some(group),
-            InputChunk::Table(_) => None,
-        });
-        prefetch_all(groups, expected)
+        // This chunk builds its trees from ids, and has no starts by the second.
+        let mut expected = expected.clone();
+        if std::mem::take(&mut expected.structure) {
+            expected.columns.push(ColumnRef::ParentDistance);
+        }
+        if std::mem::take(&mut expected.seconds) {
+            expected.columns.push(ColumnRef::Start);
+        }
+        self.prefetch(&expected, None)
     }
 
     fn traces(&self) -> query::Result<TraceRows<'_>> {

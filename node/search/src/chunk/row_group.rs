@@ -259,7 +259,9 @@ impl RowGroupChunk {
     fn read(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
         let read = |fields: &[Field], field| self.fetch_fields(fields, |row_group| row_group.field(field));
         match self.stored(column)? {
-            Stored::Field(field @ Field::Duration) => Ok(vec![plain_ints(read(&[field], field)?)]),
+            Stored::Field(field @ (Field::Duration | Field::ParentDistance)) => {
+                Ok(vec![plain_ints(read(&[field], field)?)])
+            }
             Stored::Field(field) => Ok(vec![read(&[field], field)?]),
             Stored::Start => Ok(vec![read(&[Field::TraceStart, Field::Start], Field::Start)?]),
             Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Tail.ordinal()]) {
@@ -325,6 +327,31 @@ impl RowGroupChunk {
         }
     }
 
+    /// The distance of each of the ascending `rows` to its parent, without the trees of other rows. `None` if trees are built
+    /// from ids.
+    pub(super) fn parent_distances(&self, rows: &[u32]) -> query::Result<Option<Vec<u32>>> {
+        if !self.block.index().servers_stand_below_clients() {
+            let of = |trees: Preorder<'_>| rows.iter().map(|row| trees.parent_distance[*row as usize]).collect();
+            return Ok(self.preorder()?.map(of));
+        }
+        let columns = self.columns_at(&ColumnRef::ParentDistance, rows)?;
+        let distance = |row: &u32| {
+            let view = columns.first()?.view();
+            let at = match view.rows {
+                Rows::All => *row as usize,
+                Rows::Sparse(rows) => rows.binary_search(row).ok()?,
+            };
+            match view.values {
+                Values::Int(distances) => u32::try_from(*distances.get(at)?).ok(),
+                _ => None,
+            }
+        };
+        let distances: Option<_> = rows.iter().map(distance).collect();
+        distances.map(Some).ok_or(query::Error::Inconsistent {
+            what: "a row without a parent distance",
+        })
+    }
+
     fn loaded_traces(&self) -> query::Result<&Traces> {
         if let Some(traces) = self.traces.get() {
             return Ok(traces);
@@ -384,26 +411,6 @@ impl RowGroupChunk {
         Ok(Some(read))
     }
 
-    /// [`Chunk::columns_once`] for a caller that reads only the values at `rows`. If there are few rows, only their
-    /// values are cached.
-    pub(super) fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
-        if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
-            return self.columns_once(column);
-        }
-        let before = self.columns_used();
-        let columns = match self.few_rows(column, rows)? {
-            Some(columns) => columns,
-            None => {
-                let columns = only_rows(&self.read(column)?, rows, self.row_count());
-                let part = Part::Rows(column.clone(), rows.into());
-                self.store_in_cache(&part, Decoded::Columns(Arc::clone(&columns)), before);
-                columns
-            }
-        };
-        self.drop_prefetched(column)?;
-        Ok(owned(&columns))
-    }
-
     fn is_cached(&self, part: &Part) -> bool {
         let place = self.cache_entry(part);
         place.is_some_and(|(cache, key)| cache.has(&key))
@@ -426,7 +433,7 @@ impl RowGroupChunk {
         let read = |fields: &[Field]| self.fetch_fields(fields, |row_group| row_group.field_at(fields[0], rows));
         Ok(Some(match self.stored(column)? {
             Stored::Field(Field::StatusMessage | Field::TraceState) => return Ok(None),
-            Stored::Field(Field::Duration) => vec![plain_ints(read(&[Field::Duration])?)],
+            Stored::Field(field @ (Field::Duration | Field::ParentDistance)) => vec![plain_ints(read(&[field])?)],
             Stored::Field(field) => vec![read(&[field])?],
             Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
             Stored::Attribute(key, columns) => {
@@ -501,13 +508,14 @@ impl Chunk for RowGroupChunk {
     }
 
     fn expect(&self, expected: &Expected) -> query::Result<()> {
+        self.expect_tail(&expected.columns);
         // Prefetching a single column gains nothing.
         let uncharged = self.uncharged_columns(expected)?;
         if uncharged.len() <= 1 {
             return Ok(());
         }
         self.charge(&uncharged)?;
-        let columns = self.missing_columns(expected)?;
+        let columns = self.missing_columns(expected, &[])?;
         if columns.len() > 1 {
             let fetched = self.wait(self.block.block().row_group(self.group, Columns::Some(&columns)))?;
             self.keep_prefetched(columns, fetched)?;
@@ -613,6 +621,25 @@ impl Chunk for RowGroupChunk {
         Ok(owned(&read))
     }
 
+    /// If there are few rows, only their values are cached.
+    fn columns_once_at(&self, column: &ColumnRef, rows: &[u32]) -> query::Result<Vec<ColumnCow<'_>>> {
+        if self.is_decoded(column) || 2 * rows.len() > self.row_count() {
+            return self.columns_once(column);
+        }
+        let before = self.columns_used();
+        let columns = match self.few_rows(column, rows)? {
+            Some(columns) => columns,
+            None => {
+                let columns = only_rows(&self.read(column)?, rows, self.row_count());
+                let part = Part::Rows(column.clone(), rows.into());
+                self.store_in_cache(&part, Decoded::Columns(Arc::clone(&columns)), before);
+                columns
+            }
+        };
+        self.drop_prefetched(column)?;
+        Ok(owned(&columns))
+    }
+
     fn columns_uncached(&self, column: &ColumnRef) -> query::Result<Vec<ColumnCow<'_>>> {
         if let Some(columns) = self.cached_column(column)? {
             return Ok(owned(&columns));
@@ -668,6 +695,29 @@ impl Chunk for RowGroupChunk {
 
     fn remember(&self, name: &str, note: Note, bytes: usize) {
         self.store_in_cache(&Part::Note(name.into()), Decoded::Note { note, bytes }, 0);
+    }
+
+    fn column_filter(&self, column: &ColumnRef) -> query::Result<Option<Note>> {
+        Ok(match self.cached(&Part::Filter(column.clone()))? {
+            Some(Decoded::Note { note, .. }) => Some(note),
+            _ => None,
+        })
+    }
+
+    fn keep_column_filter(&self, column: &ColumnRef, build: &dyn Fn() -> (Note, usize)) -> query::Result<()> {
+        let entry = self.cache_entry(&Part::Filter(column.clone()));
+        let Some((cache, key)) = entry.filter(|(cache, key)| !cache.has(key)) else {
+            return Ok(());
+        };
+        let read_columns = match self.stored(column)? {
+            Stored::Field(field) | Stored::Nested(field) => vec![field.ordinal()],
+            Stored::Attribute(_, columns) => columns,
+            // The block's index has these values.
+            _ => return Ok(()),
+        };
+        let (note, bytes) = build();
+        cache.keep(key, Decoded::Note { note, bytes }, read_columns.into());
+        Ok(())
     }
 
     fn attribute_keys(&self, scope: Scope) -> query::Result<Vec<Arc<str>>> {

@@ -74,13 +74,15 @@ impl PendingJobs {
         })
     }
 
-    fn take_for(&mut self, node: NodeId) -> Vec<usize> {
+    /// The node's newest job, and further ones that `fit` it.
+    fn take_for(&mut self, node: NodeId, fit: impl Fn(usize, usize) -> bool) -> Vec<usize> {
         let Some(pending) = self.remote.get_mut(&node) else {
             return Vec::new();
         };
         // Batches shrink, so that jobs remain for the first worker that becomes idle.
         let count = pending.len().div_ceil(2 * CONCURRENT_SCANS).min(GROUPS_MAX);
-        std::iter::from_fn(|| pending.pop_first()).take(count).collect()
+        let first = pending.first().copied().unwrap_or_default();
+        pending.extract_if(.., |at| fit(first, *at)).take(count).collect()
     }
 }
 
@@ -171,7 +173,9 @@ impl<W: ScanOperator> Shared<W> {
                 let mut state = self.state.lock();
                 let taken = match state.failure {
                     Some(_) => Vec::new(),
-                    None => state.pending.take_for(node),
+                    None => state.pending.take_for(node, |one, other| {
+                        !self.operator.records_blocks() || self.jobs[one].home() == self.jobs[other].home()
+                    }),
                 };
                 state.in_flight.extend(taken.iter().copied());
                 taken
@@ -278,6 +282,11 @@ impl<W: ScanOperator> Shared<W> {
             home.is_some_and(|block| unknown_blocks.contains(&block))
         };
         let (returned, done): (Vec<usize>, Vec<usize>) = taken.iter().copied().partition(is_unknown);
+        if self.operator.records_blocks()
+            && let Some(block) = done.first().and_then(|at| self.jobs[*at].home())
+        {
+            self.operator.record_remote(block, &found);
+        }
         let budget = &self.context.budget;
         match stats
             .charge(budget)
@@ -340,9 +349,9 @@ mod tests {
         pending.remote.insert(NodeId(1), [4, 7, 8, 10, 11].into());
         pending.remote.insert(NodeId(2), [3, 9].into());
         pending.remote.insert(NodeId(3), BTreeSet::new());
-        assert_eq!(pending.take_for(NodeId(1)), [4, 7]);
-        assert_eq!(pending.take_for(NodeId(1)), [8]);
-        assert!(pending.take_for(NodeId(4)).is_empty());
+        assert_eq!(pending.take_for(NodeId(1), |one, other| one % 2 == other % 2), [4, 8]);
+        assert_eq!(pending.take_for(NodeId(1), |_, _| true), [7]);
+        assert!(pending.take_for(NodeId(4), |_, _| true).is_empty());
         let taken: Vec<usize> = std::iter::from_fn(|| pending.take()).collect();
         assert_eq!(taken, [0, 1, 2, 3, 9, 10, 11]);
         assert!(pending.is_empty());

@@ -280,9 +280,13 @@ pub(crate) async fn check_stored(fixture: &Fixture, case: &Case) -> Result<(), T
         let Ok(query) = query::parse(text) else {
             continue;
         };
+        // From the second run on the blocks' aggregates are cached, and the window moves over them.
         for intervals in [
             Intervals::range(1001, 1004, *step).unwrap(),
             Intervals::range(998, 1010, 1000).unwrap(),
+            Intervals::range(990, 2000, *step * 3).unwrap(),
+            Intervals::range(970, 2000, *step * 3).unwrap(),
+            Intervals::range(1004, 2000, *step * 3).unwrap(),
         ] {
             let expected = series::series(&query, &intervals, &case.spans);
             let (found, answer) = fixture.measure(text, intervals).await;

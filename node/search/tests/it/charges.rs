@@ -80,3 +80,22 @@ async fn numbers_in_text_are_compared_by_value_and_still_prune() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pattern_on_any_attribute_finds_the_same_with_the_filters_of_earlier_ones() {
+    let shared = stored().await;
+    for (pattern, is_there) in [
+        (".*nope.*", false),
+        (".*1999.*", true),
+        ("op-1", true),
+        ("503", true),
+        (".*none.*", false),
+    ] {
+        let query = format!(r#"{{ .* =~ "{pattern}" }} | count_over_time()"#);
+        let (found, warm) = shared.measure(&query, minute()).await;
+        let (expected, cold) = stored().await.measure(&query, minute()).await;
+        assert_eq!((&found, warm.stats.bytes), (&expected, cold.stats.bytes), "{query}");
+        let counted: f64 = found.series.iter().map(|series| series.samples[0].1).sum();
+        assert_eq!(counted > 0.0, is_there, "{query}");
+    }
+}

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use model::weight::ONE;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
 use query::metrics::Intervals;
+use query::metrics::attributes::Side;
 use search::estimate;
 
 use crate::fixture::{Fixture, NOW, SECOND, metrics_plan, span};
@@ -67,6 +69,34 @@ async fn a_sample_of_each_step_is_scaled_to_its_spans() {
         assert_eq!(
             answer.stats.missing,
             ["estimated from a sample of 540 of 2160 stored spans (sample=true)"]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_comparison_reads_a_rare_side_from_all_blocks() {
+    let mut fixture = Fixture::new();
+    for block in 0..12_u64 {
+        // Only the first block has errors, and they have a name of their own.
+        let spans = (0..100).map(|number| Span {
+            trace_id: u128::from(1 + block * 1_000 + number).to_be_bytes().to_vec(),
+            ..span(0, 0, 0, block, u8::from(block > 0 || number >= 3))
+        });
+        fixture.send(&Vec::from_iter(spans));
+        fixture.flush().await;
+    }
+    let intervals = Intervals::instant(NOW - DAY, NOW + DAY).unwrap();
+    let plan = Arc::new(metrics_plan("{ } | compare({ status = error })", intervals).into_long_range());
+    for _ in 0..3 {
+        let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::default()));
+        let answer = estimate::answer(&snapshot, &plan, 0.25, &context).await.unwrap();
+        let sides = [Side::Selection, Side::Baseline].map(|side| answer.partial.legs[0].comparison.spans(side) / ONE);
+        assert_eq!(sides, [3, 1_200]);
+        assert_eq!(
+            answer.stats.missing,
+            [
+                "estimated from a sample of 300 of 1200 stored spans, and the selection from 1200 (sample=false reads all)"
+            ]
         );
     }
 }

@@ -7,6 +7,7 @@
 extern crate vivace_search as search;
 
 mod against_naive;
+mod block_aggregates;
 mod charges;
 mod cold_search;
 mod corpus;

@@ -127,7 +127,7 @@ async fn answers_are_the_same_whichever_node_scans_a_block() {
     let works = [(0, false), (2, false), (1, false)];
     // Repeated, because returned jobs race with exiting threads.
     let hangs = [(2, true), (1, true)].repeat(5);
-    for (fails_every, hangs) in works.into_iter().chain(hangs) {
+    for (round, (fails_every, hangs)) in works.into_iter().chain(hangs).enumerate() {
         let peers = Arc::new(FakePeers {
             catalog: Arc::clone(&fixture.catalog),
             context: fixture.context(Budget::default()),
@@ -142,7 +142,17 @@ async fn answers_are_the_same_whichever_node_scans_a_block() {
             assert_eq!(&answer.traces, expected, "{query}");
         }
         for (query, expected) in metrics_queries.iter().zip(&local_results.1) {
-            assert_eq!(&fixture.measure(query, intervals).await.0, expected, "{query}");
+            // A new query is scanned, then scanned and recorded, and then answered from the cache.
+            for is_cached in [false, false, true] {
+                let (series, answer) = fixture
+                    .measure(&format!("{query} with(round={round})"), intervals)
+                    .await;
+                assert_eq!(
+                    (&series, answer.stats.blocks_cached),
+                    (expected, 20 * u32::from(is_cached)),
+                    "{query}"
+                );
+            }
         }
         // Every query sends at least one scan.
         let (scans, queries) = (

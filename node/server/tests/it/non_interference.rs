@@ -269,8 +269,12 @@ async fn check(nodes: u32, is_flushed: bool) {
                 .sum::<u64>()
         };
         let before = scans().await;
-        let rates = Ask::get("/api/metrics/query", &[("q", "{ } | rate() by (name)")]);
+        let mut round = 0;
         until("other nodes scan for a view", async || {
+            // A repeated query would be answered from cached aggregates.
+            round += 1;
+            let query = format!("{{ }} | rate() by (name) with(round={round})");
+            let rates = Ask::get("/api/metrics/query", &[("q", &query)]);
             // Homes of blocks are random, and a node that is home to most of them scans alone.
             for node in &one {
                 ask(node, TEAM, &rates).await;

@@ -11,7 +11,7 @@ use model::proto::Malformed;
 use model::table::RawRows;
 use query::source::{Chunk as _, ColumnRef};
 
-use super::{RowGroupChunk, TailAttributes};
+use super::{RowGroupChunk, Stored, TailAttributes};
 use crate::caches::names::NameList;
 use crate::chunk::corrupt;
 use crate::chunk::nested::{self, Messages, Nested, ResourceField};
@@ -26,6 +26,14 @@ impl RowGroupChunk {
     /// Counts a request for a tail attribute; true once decoding the whole tail is cheaper than one pass per key.
     pub(super) fn wants_whole_tail(&self, key: &[u8]) -> bool {
         !is_history(key) && self.tail_requests.fetch_add(1, Ordering::Relaxed) >= TAIL_PASSES_MAX
+    }
+
+    /// Skips the passes for single keys if more tail attributes are announced than those would serve.
+    pub(super) fn expect_tail(&self, columns: &[ColumnRef]) {
+        let is_in_tail = |column: &&ColumnRef| matches!(self.stored(column), Ok(Stored::Attribute(_, stored)) if stored.contains(&Field::Tail.ordinal()));
+        if columns.len() > TAIL_PASSES_MAX && columns.iter().filter(is_in_tail).nth(TAIL_PASSES_MAX).is_some() {
+            self.tail_requests.fetch_max(TAIL_PASSES_MAX, Ordering::Relaxed);
+        }
     }
 
     /// The tail without its histories, decoded into columns.

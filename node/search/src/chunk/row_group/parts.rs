@@ -10,10 +10,8 @@ use model::parts::{self, Completion};
 use query::source::{Chunk as _, ColumnRef, Distinct};
 
 use super::{RowGroupChunk, read_error};
+use crate::caches::decoded_cache::{Decoded, Part};
 use crate::chunk::folded::{Cell, unfinished_column};
-
-/// The name under which [`RowGroupChunk::traces_with_copies`] is cached.
-const COPIES_NOTE: &str = "traces with copies";
 
 impl RowGroupChunk {
     /// Whether the block's writer has left each span one row.
@@ -32,9 +30,8 @@ impl RowGroupChunk {
         if self.is_folded() {
             return Ok(HashSet::new());
         }
-        if let Some(known) = self
-            .recall(COPIES_NOTE)?
-            .and_then(|note| note.downcast::<HashSet<TraceId>>().ok())
+        if let Some(Decoded::Note { note, .. }) = self.cached(&Part::Copies)?
+            && let Ok(known) = note.downcast::<HashSet<TraceId>>()
         {
             return Ok(HashSet::clone(&known));
         }
@@ -42,12 +39,20 @@ impl RowGroupChunk {
             let (ordinals, traces) = rows.traces()?;
             let read = |field| rows.field(field).map(|column| [ColumnCow::Owned(Arc::new(column))]);
             let (ids, kinds) = (read(Field::SpanId)?, read(Field::Kind)?);
-            let key =
-                |(row, trace): (u32, &u32)| ((*trace, Cell::at(&ids, row).id()), Cell::at(&kinds, row).int() as u8);
-            let repeated = parts::repeated((0..).zip(&ordinals).map(key));
-            Ok(HashSet::from_iter(
-                repeated.iter().map(|(trace, _)| traces[*trace as usize]),
-            ))
+            let (mut found, mut sorted, mut end) = (HashSet::new(), Vec::new(), 0);
+            for trace in ordinals.chunk_by(|a, b| a == b) {
+                let rows = end..end + trace.len() as u32;
+                end = rows.end;
+                // Sorting a trace's ids rules out nearly all traces, faster than hashing them.
+                sorted.clear();
+                sorted.extend(rows.clone().map(|row| u64::from_le_bytes(Cell::at(&ids, row).id())));
+                sorted.sort_unstable();
+                let keys = rows.map(|row| (Cell::at(&ids, row).id(), Cell::at(&kinds, row).int() as u8));
+                if !sorted.is_sorted_by(|a, b| a < b) && !parts::repeated(keys).is_empty() {
+                    found.insert(traces[trace[0] as usize]);
+                }
+            }
+            Ok(found)
         };
         let columns = [Field::TraceId, Field::SpanId, Field::Kind].map(Field::ordinal);
         let reading = self
@@ -55,7 +60,8 @@ impl RowGroupChunk {
             .block()
             .read_row_group(self.group, Columns::Some(&columns), find);
         let found: HashSet<TraceId> = self.fetch_context.wait(reading).map_err(read_error)?;
-        self.remember(COPIES_NOTE, Arc::new(found.clone()), found.allocation_size());
+        let (note, bytes) = (Arc::new(found.clone()), found.allocation_size());
+        self.store_in_cache(&Part::Copies, Decoded::Note { note, bytes }, self.columns_used());
         Ok(found)
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use block::{Columns, Field, RowGroup};
 use futures::StreamExt as _;
 use model::Scope;
-use query::source::{ColumnRef, Expected};
+use query::source::{Chunk as _, ColumnRef, Expected};
 
 use super::{RowGroupChunk, SHARED_ID_HINTS, Stored};
 use crate::caches::decoded_cache::Part;
@@ -13,16 +13,16 @@ use crate::caches::decoded_cache::Part;
 /// Maximum number of row groups fetched concurrently.
 const CONCURRENT_READS: usize = 16;
 
-/// Concurrently prefetches the expected columns of chunks that one thread scans together. A read error is reported
-/// later, when the column is used.
+/// Concurrently prefetches the expected columns of chunks that one thread scans together, each with the rows that will
+/// be read, if they are known. A read error is reported later, when the column is used.
 pub(crate) fn prefetch_all<'c>(
-    chunks: impl Iterator<Item = &'c RowGroupChunk>,
+    chunks: impl Iterator<Item = (&'c RowGroupChunk, Vec<u32>)>,
     expected: &Expected,
 ) -> query::Result<()> {
     let mut missing: Vec<(&RowGroupChunk, Vec<usize>)> = Vec::new();
-    for chunk in chunks {
+    for (chunk, rows) in chunks {
         chunk.charge(&chunk.uncharged_columns(expected)?)?;
-        let columns = chunk.missing_columns(expected)?;
+        let columns = chunk.missing_columns(expected, &rows)?;
         if !columns.is_empty() {
             missing.push((chunk, columns));
         }
@@ -82,9 +82,12 @@ impl RowGroupChunk {
         Ok(columns)
     }
 
-    /// The file's columns that are still to be fetched for `expected`.
-    pub(super) fn missing_columns(&self, expected: &Expected) -> query::Result<Vec<usize>> {
-        let mut columns = self.expected_columns(expected, &|part| self.is_cached(part))?;
+    /// The file's columns that are still to be fetched for `expected`, at `rows` if any are given.
+    pub(super) fn missing_columns(&self, expected: &Expected, rows: &[u32]) -> query::Result<Vec<usize>> {
+        let are_few = !rows.is_empty() && 2 * rows.len() <= self.row_count();
+        let has_rows = |column: &ColumnRef| are_few && self.is_cached(&Part::Rows(column.clone(), rows.into()));
+        let is_cached = |part: &Part| self.is_cached(part) || matches!(part, Part::Column(column) if has_rows(column));
+        let mut columns = self.expected_columns(expected, &is_cached)?;
         let prefetched = self.prefetched.lock();
         columns.retain(|column| !prefetched.iter().any(|(_, fetched)| fetched.has(&[*column])));
         Ok(columns)
