@@ -7,7 +7,8 @@ use futures::StreamExt as _;
 use model::Scope;
 use query::source::{Chunk as _, ColumnRef, Expected};
 
-use super::{RowGroupChunk, SHARED_ID_HINTS, Stored};
+use super::trees::SHARED_ID_HINTS;
+use super::{RowGroupChunk, Stored};
 use crate::caches::decoded_cache::Part;
 
 /// Maximum number of row groups fetched concurrently.

@@ -1,0 +1,129 @@
+//! The traces of a row group and their trees: the trace and the parent of each row.
+
+use std::sync::Arc;
+
+use block::{Field, RowGroup};
+use model::column::{ColumnCow, ColumnView, Rows, Values};
+use query::source::{Chunk as _, ColumnRef, Preorder};
+
+use super::RowGroupChunk;
+use crate::caches::decoded_cache::{Decoded, Part, Traces, Trees};
+
+/// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
+pub(super) const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
+
+impl RowGroupChunk {
+    fn load_traces(&self) -> query::Result<Traces> {
+        self.fetch_fields(&[Field::TraceId, Field::TraceStart], |row_group| {
+            let (ordinals, ids) = row_group.traces()?;
+            let starts = row_group.trace_starts()?;
+            Ok(Traces { ordinals, ids, starts })
+        })
+    }
+
+    fn load_trees(&self) -> query::Result<Trees> {
+        let (descendants, parent_distance) =
+            self.fetch_fields(&[Field::Descendants, Field::ParentDistance], RowGroup::structure)?;
+        if !self.block.index().servers_stand_below_clients() {
+            let traces = &self.loaded_traces()?.ordinals;
+            let may_share = |row_group: &RowGroup| row_group.may_share_ids(traces, &descendants, &parent_distance);
+            if self.fetch_fields(&SHARED_ID_HINTS, may_share)? {
+                let fields = [Field::Kind, Field::SpanId, Field::ParentDistance, Field::ParentSpanId];
+                let parent_ids = self.fetch_fields(&fields, |row_group| match row_group.shares_ids(traces)? {
+                    true => row_group.parent_ids().map(Some),
+                    false => Ok(None),
+                })?;
+                if let Some(ids) = parent_ids {
+                    return Ok(Trees::ParentIds(ids));
+                }
+            }
+        }
+        Ok(Trees::Preorder {
+            descendants,
+            parent_distance,
+        })
+    }
+
+    /// The parent ids of all rows, if trees are built from ids.
+    pub(super) fn parent_ids(&self, column: &ColumnRef) -> Option<ColumnCow<'_>> {
+        match self.trees.get().map(|trees| &**trees) {
+            Some(Trees::ParentIds(ids)) if *column == ColumnRef::ParentSpanId => {
+                Some(ColumnCow::Borrowed(ColumnView {
+                    rows: Rows::All,
+                    values: Values::Fixed8(ids),
+                }))
+            }
+            _ => None,
+        }
+    }
+
+    /// The distance of each of the ascending `rows` to its parent, without the trees of other rows. `None` if trees are built
+    /// from ids.
+    pub(crate) fn parent_distances(&self, rows: &[u32]) -> query::Result<Option<Vec<u32>>> {
+        if !self.block.index().servers_stand_below_clients() {
+            let of = |trees: Preorder<'_>| rows.iter().map(|row| trees.parent_distance[*row as usize]).collect();
+            return Ok(self.preorder()?.map(of));
+        }
+        let columns = self.columns_at(&ColumnRef::ParentDistance, rows)?;
+        let distance = |row: &u32| {
+            let view = columns.first()?.view();
+            let at = match view.rows {
+                Rows::All => *row as usize,
+                Rows::Sparse(rows) => rows.binary_search(row).ok()?,
+            };
+            match view.values {
+                Values::Int(distances) => u32::try_from(*distances.get(at)?).ok(),
+                _ => None,
+            }
+        };
+        let distances: Option<_> = rows.iter().map(distance).collect();
+        distances.map(Some).ok_or(query::Error::Inconsistent {
+            what: "a row without a parent distance",
+        })
+    }
+
+    pub(super) fn loaded_traces(&self) -> query::Result<&Traces> {
+        if let Some(traces) = self.traces.get() {
+            return Ok(traces);
+        }
+        let loaded = match self.cached(&Part::Traces)? {
+            Some(Decoded::Traces(traces)) => traces,
+            _ => {
+                let before = self.columns_used();
+                let loaded = Arc::new(self.load_traces()?);
+                self.store_in_cache(&Part::Traces, Decoded::Traces(Arc::clone(&loaded)), before);
+                loaded
+            }
+        };
+        self.hold(loaded.heap_bytes())?;
+        // If another thread set it first, the value is the same.
+        Ok(self.traces.get_or_init(|| loaded))
+    }
+
+    /// See [`query::source::Chunk::preorder`].
+    pub(super) fn loaded_trees(&self) -> query::Result<Option<Preorder<'_>>> {
+        if self.trees.get().is_none() {
+            let loaded = match self.cached(&Part::Trees)? {
+                Some(Decoded::Trees(trees)) => trees,
+                _ => {
+                    let before = self.columns_used();
+                    let loaded = Arc::new(self.load_trees()?);
+                    self.store_in_cache(&Part::Trees, Decoded::Trees(Arc::clone(&loaded)), before);
+                    loaded
+                }
+            };
+            self.hold(loaded.heap_bytes())?;
+            let _ = self.trees.set(loaded);
+        }
+        Ok(match self.trees.get().map(|trees| &**trees) {
+            Some(Trees::Preorder {
+                descendants,
+                parent_distance,
+            }) => Some(Preorder {
+                descendants,
+                parent_distance,
+            }),
+            Some(Trees::ParentIds(_)) | None => None,
+        })
+    }
+}
