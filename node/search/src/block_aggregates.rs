@@ -63,7 +63,7 @@ pub(crate) struct BlockAggregates {
     snapshot: Arc<Snapshot>,
     context: QueryContext,
     intervals: Intervals,
-    query: String,
+    query: Arc<str>,
     recordings: Mutex<BTreeMap<BlockId, Recording>>,
 }
 
@@ -93,7 +93,7 @@ impl BlockAggregates {
                 snapshot: Arc::clone(snapshot),
                 context: context.clone(),
                 intervals: plan.intervals(),
-                query,
+                query: query.into(),
                 recordings: Mutex::default(),
             })
         })
@@ -177,12 +177,12 @@ impl BlockAggregates {
             .filter(|trace| block.may_contain_trace(trace));
         let split = Vec::from_iter(BTreeSet::from_iter(split).into_iter().flat_map(|trace| trace.0));
         let split = twox_hash::XxHash3_128::oneshot(&split);
-        let name = format!("{groups:?} {from} {to} {boundaries:?} {split} {}", self.query);
+        let inputs = format!("{groups:?} {from} {to} {boundaries:?} {split}");
         Some(Recording {
             key: Key {
                 object: Arc::clone(block.block().object()),
                 offset: fences.first()?.offset,
-                part: Part::Aggregates(name.into()),
+                part: Part::Aggregates(Arc::clone(&self.query), inputs),
             },
             first_interval,
             jobs: groups.len() as u32,

@@ -119,8 +119,8 @@ pub enum Part {
     Note(Arc<str>),
     /// The traces with copies of a span, in a block of an earlier release.
     Copies,
-    /// See `block_aggregates`. The key has the offset of the block's first row group.
-    Aggregates(Arc<str>),
+    /// See `block_aggregates`: the query, and the inputs that differ by block. The key has the offset of the block's first row group.
+    Aggregates(Arc<str>, String),
 }
 
 /// Identifies the row group by its object and offset.
@@ -138,7 +138,7 @@ impl Weighter<Key, CachedItem> for ByBytes {
     fn weight(&self, key: &Key, item: &CachedItem) -> u64 {
         let of_key = match &key.part {
             Part::Rows(_, rows) => size_of_val(&**rows),
-            Part::Aggregates(name) => name.len(),
+            Part::Aggregates(query, inputs) => query.len() + inputs.len(),
             _ => 0,
         };
         let columns = match &item.decoded {
@@ -185,7 +185,7 @@ impl DecodedCache {
 
     fn partition(&self, key: &Key) -> &Cache<Key, CachedItem, ByBytes> {
         match &key.part {
-            Part::Filter(_) | Part::Copies | Part::Aggregates(_) => &self.extracts,
+            Part::Filter(_) | Part::Copies | Part::Aggregates(..) => &self.extracts,
             Part::Rows(_, rows) if rows.len() <= EXTRACT_ROWS_MAX => &self.extracts,
             _ => &self.entries,
         }
@@ -276,7 +276,7 @@ mod tests {
         let extracts = [
             Part::Filter(ColumnRef::Name),
             Part::Copies,
-            Part::Aggregates("rate".into()),
+            Part::Aggregates("rate".into(), String::new()),
         ]
         .map(|part| key("a", 0, part));
         for offset in 0..2_000 {

@@ -257,9 +257,7 @@ impl RowGroupChunk {
     fn read(&self, column: &ColumnRef) -> query::Result<Vec<Column>> {
         let read = |fields: &[Field], field| self.fetch_fields(fields, |row_group| row_group.field(field));
         match self.stored(column)? {
-            Stored::Field(field @ (Field::Duration | Field::ParentDistance)) => {
-                Ok(vec![plain_ints(read(&[field], field)?)])
-            }
+            Stored::Field(field @ Field::Duration) => Ok(vec![plain_ints(read(&[field], field)?)]),
             Stored::Field(field) => Ok(vec![read(&[field], field)?]),
             Stored::Start => Ok(vec![read(&[Field::TraceStart, Field::Start], Field::Start)?]),
             Stored::Attribute(key, columns) => match columns.strip_suffix(&[Field::Tail.ordinal()]) {
@@ -344,7 +342,7 @@ impl RowGroupChunk {
         let read = |fields: &[Field]| self.fetch_fields(fields, |row_group| row_group.field_at(fields[0], rows));
         Ok(Some(match self.stored(column)? {
             Stored::Field(Field::StatusMessage | Field::TraceState) => return Ok(None),
-            Stored::Field(field @ (Field::Duration | Field::ParentDistance)) => vec![plain_ints(read(&[field])?)],
+            Stored::Field(field @ Field::Duration) => vec![plain_ints(read(&[field])?)],
             Stored::Field(field) => vec![read(&[field])?],
             Stored::Start => vec![read(&[Field::Start, Field::TraceStart])?],
             Stored::Attribute(key, columns) => {

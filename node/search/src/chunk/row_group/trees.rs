@@ -8,6 +8,7 @@ use query::source::{Chunk as _, ColumnRef, Preorder};
 
 use super::RowGroupChunk;
 use crate::caches::decoded_cache::{Decoded, Part, Traces, Trees};
+use crate::chunk::folded::Cell;
 
 /// Extra fields read to build the trees of a block in an earlier format: see [`RowGroup::may_share_ids`].
 pub(super) const SHARED_ID_HINTS: [Field; 2] = [Field::Kind, Field::ParentSpanId];
@@ -65,16 +66,9 @@ impl RowGroupChunk {
             return Ok(self.preorder()?.map(of));
         }
         let columns = self.columns_at(&ColumnRef::ParentDistance, rows)?;
-        let distance = |row: &u32| {
-            let view = columns.first()?.view();
-            let at = match view.rows {
-                Rows::All => *row as usize,
-                Rows::Sparse(rows) => rows.binary_search(row).ok()?,
-            };
-            match view.values {
-                Values::Int(distances) => u32::try_from(*distances.get(at)?).ok(),
-                _ => None,
-            }
+        let distance = |row: &u32| match Cell::at(&columns, *row) {
+            Cell::Int(distance) => u32::try_from(distance).ok(),
+            _ => None,
         };
         let distances: Option<_> = rows.iter().map(distance).collect();
         distances.map(Some).ok_or(query::Error::Inconsistent {
