@@ -7,8 +7,8 @@
 //! A block's rows are ordered by trace id, so a row group is a random sample of its block's traces over the block's whole
 //! time. A block that reaches into two steps is a stratum by itself, because no other block divides its spans in the same way.
 //!
-//! A `compare()` reads every column, so it takes a smaller sample, at any range and without the hint. If one side has few spans
-//! in it, that side alone is read again from more row groups, up to all: a rare error keeps its culprit.
+//! A `compare()` reads every column, so it is sampled at any range and without the hint. If one side has few spans in the
+//! sample, that side alone is read again from more row groups, as far as the limits allow: a rare error keeps its culprit.
 //!
 //! Invariants: every stratum is sampled, and its weights add up to its spans in the catalog. The same blocks give the same
 //! sample. An estimate says that it is one.
@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use catalog::BlockRecord;
 use model::weight::ONE;
-use query::budget::Limits;
+use query::budget::{Budget, Limits};
 use query::metrics::attributes::Side;
 use query::metrics::{MetricsPartial, MetricsPlan};
 
@@ -40,8 +40,10 @@ const SAMPLE_SPANS: u64 = 10_000_000;
 /// The spans of a sample for `compare()`, and the most that it reads in full.
 const COMPARED_SPANS: u64 = 1_000_000;
 const COMPARED_IN_FULL_MAX: u64 = 4 * COMPARED_SPANS;
-/// The spans of each side that a comparison wants: a value's share then has a standard error of 3.5 points at most.
+/// The spans of each side that a comparison wants: if they are independent, a share has a standard error of 3.5 points.
 const SIDE_SPANS: f64 = 200.0;
+/// The part of a block's bytes that the filters of a query are assumed to read.
+const FILTERED_BYTES: f64 = 1.0 / 16.0;
 /// With at most this many blocks a comparison samples each, so that it misses no short incident.
 const COMPARED_BLOCKS_MAX: usize = 128;
 /// The spans that a block is assumed to add to a sample at least: one full row group.
@@ -69,6 +71,17 @@ pub fn share(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan, limits: &Limits) -
     let by_spans = sample_spans.min(limits.spans_max / 8) as f64 / spans;
     let share = by_spans.min(limits.bytes_max as f64 / 2.0 / bytes);
     (share < 1.0).then_some(share)
+}
+
+/// The share of the stored `spans` and `bytes` from which to read a side that has `of_side` spans. It leaves room in the budget,
+/// because a refusal would lose the first sample too.
+fn side_share(of_side: f64, spans: u64, bytes: u64, budget: &Budget) -> f64 {
+    let limits = budget.limits();
+    // Only row groups with a span of the side are read whole.
+    let read = (FILTERED_BYTES + of_side * ROW_GROUP_SPANS / spans as f64).min(1.0) * bytes as f64;
+    let by_bytes = limits.bytes_max.saturating_sub(budget.bytes_spent()) as f64 / 2.0 / read;
+    let by_spans = (limits.spans_max / 8) as f64 / spans as f64;
+    (SIDE_SPANS / of_side).min(by_bytes).min(by_spans).min(1.0)
 }
 
 /// A block of the sample.
@@ -147,12 +160,12 @@ pub async fn answer(
         };
         let all = leg.comparison.spans(side) as f64 / ONE as f64;
         let share = sampled as f64 / spans as f64;
-        if all * share < SIDE_SPANS {
-            // A side that the sample has missed may have as many spans as half a sampled one stands for.
-            let share = (SIDE_SPANS / all.max(0.5 / share)).min(1.0);
+        // A side that the sample has missed may have as many spans as half a sampled one stands for.
+        let larger = side_share(all.max(0.5 / share), spans, answer.stats.block_bytes, budget);
+        if larger > share {
             let of_side = Arc::new(plan.of_side(side));
             leg.comparison.clear(side);
-            let (again, sampled) = sample(snapshot, &of_side, share, context, &mut answer.stats).await?;
+            let (again, sampled) = sample(snapshot, &of_side, larger, context, &mut answer.stats).await?;
             sum.merge(again, budget.limits().series_max);
             note = format!("{note}, and the {name} from {sampled}");
         }

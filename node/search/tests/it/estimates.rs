@@ -74,7 +74,7 @@ async fn a_sample_of_each_step_is_scaled_to_its_spans() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_comparison_reads_a_rare_side_from_all_blocks() {
+async fn a_comparison_reads_a_rare_side_from_all_blocks_that_its_limits_allow() {
     let mut fixture = Fixture::new();
     for block in 0..12_u64 {
         // Only the first block has errors, and they have a name of their own.
@@ -99,4 +99,14 @@ async fn a_comparison_reads_a_rare_side_from_all_blocks() {
             ]
         );
     }
+    // The first sample fits into this limit, and a scan of all blocks does not.
+    let context = fixture.context(Budget::new(Limits {
+        spans_max: 1_000,
+        ..Limits::default()
+    }));
+    let plan = Arc::new(metrics_plan("{ } | compare({ status = ok })", intervals).into_long_range());
+    let answer = estimate::answer(&fixture.snapshot().await, &plan, 0.25, &context)
+        .await
+        .unwrap();
+    assert_eq!(answer.stats.row_groups, 3);
 }
