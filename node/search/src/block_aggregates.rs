@@ -60,7 +60,6 @@ struct Recording {
 
 /// One query's use of the cache.
 pub(crate) struct BlockAggregates {
-    snapshot: Arc<Snapshot>,
     context: QueryContext,
     intervals: Intervals,
     query: Arc<str>,
@@ -69,9 +68,11 @@ pub(crate) struct BlockAggregates {
 
 impl BlockAggregates {
     /// `None` for a query that is new, or whose results are not those of blocks alone.
-    pub(crate) fn new(snapshot: &Arc<Snapshot>, plan: &MetricsPlan, context: &QueryContext) -> Option<Arc<Self>> {
+    pub(crate) fn new(snapshot: &Snapshot, plan: &MetricsPlan, context: &QueryContext) -> Option<Arc<Self>> {
         let is_current = context.scanners.as_ref().is_none_or(|scanners| scanners.fold_copies());
-        if !is_current || snapshot.only_in_blocks.is_some() || snapshot.blocks().next().is_none() {
+        // Other nodes may hide erased traces by lists of their own, which no key can name.
+        let hides_traces = !snapshot.hidden.is_empty() || snapshot.only_in_blocks.is_some();
+        if !is_current || hides_traces || snapshot.blocks().next().is_none() {
             return None;
         }
         let (limits, view) = (
@@ -90,7 +91,6 @@ impl BlockAggregates {
         );
         context.caches.is_repeated(&query).then(|| {
             Arc::new(Self {
-                snapshot: Arc::clone(snapshot),
                 context: context.clone(),
                 intervals: plan.intervals(),
                 query: query.into(),
@@ -149,11 +149,11 @@ impl BlockAggregates {
 
     /// An empty recording; `None` if the block's aggregates cannot be cached.
     fn recording(&self, block: &OpenBlock, groups: &BTreeSet<usize>, stage: &Stage) -> Option<Recording> {
-        let (fences, hidden) = (block.index().fences(), &self.snapshot.hidden);
+        let fences = block.index().fences();
         let split = [&*stage.split.listed, &*stage.split.claimed, &stage.split.tail];
-        let probes = hidden.len() + split.iter().map(|traces| traces.len()).sum::<usize>();
+        let probes = split.iter().map(|traces| traces.len()).sum::<usize>();
         let rows: usize = groups.iter().map(|group| fences[*group].rows as usize).sum();
-        if probes > FREE_PROBES + rows / ROWS_PER_PROBE || hidden.iter().any(|trace| block.may_contain_trace(trace)) {
+        if probes > FREE_PROBES + rows / ROWS_PER_PROBE {
             return None;
         }
         let (intervals, window) = (self.intervals, self.intervals.window());

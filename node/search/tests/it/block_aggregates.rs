@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use query::metrics::Intervals;
 
-use crate::fixture::{Fixture, NOW, SECOND, span};
+use crate::fixture::{Fixture, NOW, SECOND, span, trace_id};
 
 const DESCENDANTS: &str = r#"{ name = "op-0" } >> { name = "op-1" } | count_over_time()"#;
 
@@ -90,5 +90,14 @@ async fn a_late_or_resent_span_has_its_block_scanned_again() {
                 "{query}"
             );
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_cache_is_not_used_while_traces_are_hidden() {
+    let mut fixture = stored().await;
+    for (is_hidden, expected) in [(false, 0), (false, 0), (false, 4), (true, 0), (true, 0), (false, 4)] {
+        fixture.hidden = is_hidden.then(|| trace_id(7)).into_iter().collect();
+        assert_eq!(cached_blocks(&fixture, DESCENDANTS, steps(-90, 10)).await, expected);
     }
 }
