@@ -101,3 +101,12 @@ async fn the_cache_is_not_used_while_traces_are_hidden() {
         assert_eq!(cached_blocks(&fixture, DESCENDANTS, steps(-90, 10)).await, expected);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_instant_query_scans_the_blocks_that_its_range_cuts_anew() {
+    let fixture = stored().await;
+    for (from, to, expected) in [(10, 200, 0), (10, 200, 0), (10, 200, 4), (20, 200, 3), (20, 210, 3)] {
+        let range = Intervals::instant(NOW + from * SECOND, NOW + to * SECOND).unwrap();
+        assert_eq!(cached_blocks(&fixture, DESCENDANTS, range).await, expected);
+    }
+}
