@@ -13,8 +13,10 @@ use crate::metrics::encode_values;
 /// The allocator's view of the heap, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct AllocatorStats {
-    /// Allocated and not freed.
+    /// Allocated and not returned to the allocator's arenas.
     pub allocated: u64,
+    /// The part of `allocated` that is freed, and that threads keep for their next allocations.
+    pub thread_caches: u64,
     /// Also the allocator's metadata, the unused parts of pages, and freed pages that it has not returned yet.
     pub resident: u64,
 }
@@ -29,11 +31,12 @@ pub fn set_allocator(stats: fn() -> Option<AllocatorStats>) {
 /// Encodes the bytes of each owner, and as the owner `other` the allocated bytes that none of them claims.
 pub fn encode(encoder: &mut DescriptorEncoder<'_>, owners: &[(&str, u64)], anonymous: u64) -> std::fmt::Result {
     let allocator = ALLOCATOR.get().and_then(|stats| stats()).unwrap_or_default();
-    let owned = owners.iter().map(|(_, bytes)| bytes).sum();
+    let thread_caches = ("thread_caches", allocator.thread_caches);
+    let owned = owners.iter().chain([&thread_caches]).map(|(_, bytes)| bytes).sum();
     let other = ("other", allocator.allocated.saturating_sub(owned));
     let help = "Heap bytes by owner; `other` is the allocated rest";
     let mut family = encoder.encode_descriptor("memory_bytes", help, None, MetricType::Gauge)?;
-    for &(owner, bytes) in owners.iter().chain([&other]) {
+    for &(owner, bytes) in owners.iter().chain([&thread_caches, &other]) {
         let gauge = ConstGauge::new(i64::try_from(bytes).unwrap_or(i64::MAX));
         gauge.encode(family.encode_family(&[("owner", owner)])?)?;
     }
@@ -78,6 +81,7 @@ mod tests {
         set_allocator(|| {
             Some(AllocatorStats {
                 allocated: 100,
+                thread_caches: 5,
                 resident: 120,
             })
         });
@@ -91,7 +95,8 @@ mod tests {
         let expected = [
             r#"bytes{owner="a"} 30"#,
             r#"bytes{owner="b"} 50"#,
-            r#"bytes{owner="other"} 20"#,
+            r#"bytes{owner="thread_caches"} 5"#,
+            r#"bytes{owner="other"} 15"#,
             "allocated_bytes 100",
             "allocator_resident_bytes 120",
             "anonymous_bytes 140",

@@ -188,7 +188,7 @@ impl Log {
                 unreachable!("capacity for {count} entries was checked under the same lock");
             };
             let len = entry.payload.len() as u32;
-            state.note_cached(group, entry.index, position, len);
+            state.note_cached(group, entry.index, position, len, (self.options.stopwatch)());
             let slot = Slot {
                 at: position,
                 len,

@@ -41,7 +41,7 @@ pub struct WalOptions {
     /// Called once, before any caller gets the error, when a write or sync failed. A process that serves should abort
     /// here: after a failed sync the disk's contents are unknown.
     pub on_fatal: Box<dyn Fn(&WalError) + Send + Sync>,
-    /// Monotonic time for [`crate::Wal::writing_for`] and [`crate::Wal::gather`]; the log itself never reads a clock.
+    /// Monotonic time for [`crate::Wal::writing_for`], [`crate::Wal::gather`] and the cache; the log itself never reads a clock.
     pub stopwatch: Box<dyn Fn() -> Duration + Send + Sync>,
 }
 

@@ -95,6 +95,9 @@ pub(crate) struct CacheQueue {
 
 /// Below this length the cache's queue is not searched for purged entries.
 const SWEEP_LEN_MIN: usize = 1024;
+/// A payload leaves the cache at this age. A group that is rarely purged would otherwise fill the cache over hours, with
+/// entries that no follower still needs.
+const CACHE_AGE_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
 struct CachedEntry {
@@ -102,6 +105,8 @@ struct CachedEntry {
     index: u64,
     at: Position,
     len: u32,
+    /// By the stopwatch.
+    since: Duration,
 }
 
 impl CachedEntry {
@@ -243,8 +248,14 @@ impl State {
     }
 
     /// Queues the entry's cached payload for eviction.
-    pub(crate) fn note_cached(&mut self, group: GroupKey, index: u64, at: Position, len: u32) {
-        let cached = CachedEntry { group, index, at, len };
+    pub(crate) fn note_cached(&mut self, group: GroupKey, index: u64, at: Position, len: u32, since: Duration) {
+        let cached = CachedEntry {
+            group,
+            index,
+            at,
+            len,
+            since,
+        };
         self.recent.bytes += cached.cost();
         self.recent.entries.push_back(cached);
     }
@@ -281,14 +292,14 @@ impl State {
         slots * size_of::<Slot>() + self.recent.entries.capacity() * size_of::<CachedEntry>() + payloads.sum::<usize>()
     }
 
-    /// Evicts durable payloads, oldest first, until the cache is within its bound.
-    pub(crate) fn evict(&mut self, bytes_max: usize) {
+    /// Evicts durable payloads, oldest first, until the cache is within its bound and has no old ones.
+    pub(crate) fn evict(&mut self, bytes_max: usize, now: Duration) {
         if self.recent.entries.len() >= SWEEP_LEN_MIN.max(2 * self.recent.swept_len) {
             self.sweep();
         }
-        while self.recent.bytes > bytes_max
-            && let Some(cached) = self.recent.entries.pop_front_if(|cached| cached.at < self.durable)
-        {
+        while let Some(cached) = self.recent.entries.pop_front_if(|cached| {
+            cached.at < self.durable && (self.recent.bytes > bytes_max || cached.since + CACHE_AGE_MAX < now)
+        }) {
             self.recent.bytes -= cached.cost();
             if let Some(slot) = self
                 .groups

@@ -200,7 +200,7 @@ impl Log {
             state.release(&pending.releases);
             completions.extend(pending.done);
         }
-        state.evict(self.options.cache_bytes_max);
+        state.evict(self.options.cache_bytes_max, (self.options.stopwatch)());
         state.retire();
         if let Some(header) = batch.runs.iter().rev().find_map(|run| run.open) {
             state.pool.trim(self.options.pool_segments_max as usize, header.oldest);
@@ -336,7 +336,13 @@ impl Log {
                     slot.payload = Some(payload);
                 }
                 group.moved_below = group.moved_below.max(live_record.index.saturating_add(1));
-                state.note_cached(live_record.group, live_record.index, at, len);
+                state.note_cached(
+                    live_record.group,
+                    live_record.index,
+                    at,
+                    len,
+                    (self.options.stopwatch)(),
+                );
             }
         }
         true

@@ -366,3 +366,21 @@ fn purged_entries_leave_no_memory_behind() {
     }
     assert!((1..150_000).contains(&wal.heap_bytes()), "{}", wal.heap_bytes());
 }
+
+#[test]
+fn a_group_that_is_never_purged_keeps_only_its_recent_payloads_in_memory() {
+    static MINUTES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+    let options = WalOptions {
+        cache_bytes_max: 64 << 20,
+        stopwatch: Box::new(|| std::time::Duration::from_secs(60 * MINUTES.load(Relaxed))),
+        ..small()
+    };
+    let (wal, _) = open_ok(&SimVfs::new(1), options);
+    for index in 0..100 {
+        MINUTES.store(index, Relaxed);
+        append(&wal, 1, index, 5_000);
+        drain(&wal);
+    }
+    assert!((30_000..50_000).contains(&wal.heap_bytes()), "{}", wal.heap_bytes());
+    assert_eq!(wal.read(GroupKey(1), 0..100, usize::MAX).unwrap().len(), 100);
+}
