@@ -266,7 +266,7 @@ shards:
 # How batches become log entries.
 replication:
   linger: 10ms # the wait for more batches while an entry is in flight
-  # tick: 150ms # a busy node sends small batches together, once a tick: less CPU, longer waits; absent: none
+  # tick: 150ms # a busy node sends small batches together, once a tick: less CPU, longer waits; absent: by load
   batch_bytes: 1MiB
 
 # The log on disk.

@@ -8,5 +8,7 @@ pub const IMPORTS_AND_THINNING: u32 = 1;
 pub const SCALE_OUT: u32 = 2;
 /// Leaders keep one snapshot for all steps of a query, comparisons have facts about peers and queues, and nodes scan for views.
 pub const PINNED_SNAPSHOTS: u32 = 3;
+/// A forwarded write says whether its request is small, so that the leader may hold it for others.
+pub const SMALL_WRITES: u32 = PINNED_SNAPSHOTS;
 /// The newest level that this program knows.
 pub const NEWEST: u32 = PINNED_SNAPSHOTS;

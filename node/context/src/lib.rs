@@ -23,6 +23,7 @@ use crate::span_counters::{OwnMetrics, SpanCounters};
 use access::Access;
 use access::tenant::Tenancy;
 use process::cpu::CpuPool;
+use process::scheduling_delay::SchedulingDelay;
 use process::{cores, memory};
 use telemetry::metrics::Metrics;
 use telemetry::notice::Notices;
@@ -50,6 +51,7 @@ pub struct NodeContext {
     pub metrics: Arc<Metrics>,
     pub notices: Arc<Notices>,
     pub cpu: CpuPool,
+    pub scheduling_delay: Arc<SchedulingDelay>,
     /// The runtime of the query threads, which have a lower priority than ingest; `None` in tests.
     pub query_runtime: Option<tokio::runtime::Handle>,
 }
@@ -99,6 +101,7 @@ impl NodeContext {
             metrics,
             notices,
             cpu: CpuPool::new(cores()),
+            scheduling_delay: Arc::default(),
             query_runtime: None,
             budgets,
             settings: Arc::new(settings),

@@ -2,6 +2,7 @@
 
 pub(crate) mod importer;
 mod pacer;
+pub(crate) mod pacing;
 pub(crate) mod proposal_batcher;
 pub(crate) mod router;
 pub(crate) mod state_machine;
@@ -10,10 +11,8 @@ pub(crate) mod writer;
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-
 use self::importer::Importer;
-use self::pacer::Pacer;
+use self::pacing::{Pacing, Stage};
 use self::router::Router;
 use self::trace_limits::TraceLimiter;
 use self::writer::Writer;
@@ -45,7 +44,7 @@ impl WritePath {
             router: Arc::clone(&router),
             importer: Importer::new(context, ring, storage),
             heads_max,
-            pacer: Mutex::new(Pacer::of_gateway(context.settings.replication.tick_duration())),
+            pacing: Pacing::new(Stage::Gateway, context),
         });
         Self { router, writer }
     }

@@ -145,7 +145,7 @@ calls! {
     Propose { command: Bytes } -> LogIndex = Request::Propose(command), Response::At(index) => index;
     RingIndex {} -> LogIndex = Request::RingIndex, Response::At(index) => index;
 
-    Store { group: GroupKey, frame: Bytes } -> TraceExcess = Request::StoreLimited { group, frame },
+    Store { group: GroupKey, frame: Bytes, is_small: bool } -> TraceExcess = Request::StoreLimited { group, frame, is_small },
         Response::Done => TraceExcess::default(), Response::Stored(left_out) => left_out;
     StoreWhole { group: GroupKey, frame: Bytes } -> () = Request::Store { group, frame }, Response::Done => ();
 

@@ -71,7 +71,12 @@ pub enum PeerRequest {
     /// [`Self::StoreLimited`].
     Store { group: GroupKey, frame: Bytes },
     /// To the leader of a generation: store the spans within the per-trace limits, and report the rest.
-    StoreLimited { group: GroupKey, frame: Bytes },
+    StoreLimited {
+        group: GroupKey,
+        frame: Bytes,
+        /// The leader may hold the sub-batch for others. Needs [`admin_protocol::feature_level::SMALL_WRITES`].
+        is_small: bool,
+    },
 }
 
 /// A peer's response.
@@ -211,9 +216,13 @@ impl PeerRequest {
                 out.put_u8(20);
                 out.put_slice(request);
             }
-            Self::Store { group, frame } | Self::StoreLimited { group, frame } => {
+            Self::Store { group, frame } | Self::StoreLimited { group, frame, .. } => {
                 out.reserve(frame.len() + 16);
-                out.put_u8(if matches!(self, Self::Store { .. }) { 3 } else { 10 });
+                out.put_u8(match self {
+                    Self::StoreLimited { is_small: true, .. } => 11,
+                    Self::StoreLimited { .. } => 10,
+                    _ => 3,
+                });
                 put_group(&mut out, *group);
                 out.put_slice(frame);
             }
@@ -239,9 +248,10 @@ impl PeerRequest {
                 group: reader.group()?,
                 frame: reader.rest(),
             },
-            10 => Self::StoreLimited {
+            kind @ (10 | 11) => Self::StoreLimited {
                 group: reader.group()?,
                 frame: reader.rest(),
+                is_small: kind == 11,
             },
             30 => Self::Job(reader.rest()),
             4 => Self::RingIndex,
@@ -655,6 +665,15 @@ mod tests {
                     generation: Generation(4),
                 },
                 frame: Bytes::from_static(b"frame"),
+                is_small: false,
+            },
+            PeerRequest::StoreLimited {
+                group: GroupKey {
+                    shard: ShardId(3),
+                    generation: Generation(4),
+                },
+                frame: Bytes::from_static(b"frame"),
+                is_small: true,
             },
         ]
     }

@@ -6,6 +6,7 @@
 //! the callers' own budgets.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -102,6 +103,20 @@ impl<T, R> BatchQueue<T, R> {
         }
     }
 
+    /// The time since the earliest deadline; zero if that has not come.
+    pub fn overdue(&self) -> Duration {
+        self.state.lock().due.map_or(Duration::ZERO, |due| due.elapsed())
+    }
+
+    /// Makes the queued items due at once.
+    pub fn hasten(&self) {
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        if state.due.is_some_and(|due| now < due) {
+            state.due = Some(now);
+            self.changed.notify_one();
+        }
+    }
+
     /// Removes the next batch, due or not. It is empty if all its callers have stopped waiting.
     pub fn take(&self) -> (Vec<T>, Vec<oneshot::Sender<R>>) {
         let mut state = self.state.lock();
@@ -137,8 +152,6 @@ impl<T, R> State<T, R> {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt as _;
 
     use super::*;
@@ -162,6 +175,19 @@ mod tests {
         assert!(queue.wait().await);
         assert_eq!(queue.take().0, ["e"]);
         assert!(!queue.wait().await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hastened_batch_is_due_at_once_and_the_next_one_is_not() {
+        let queue = BatchQueue::<_, ()>::new(100);
+        let _waiting = queue.push("a", 10, after(50));
+        queue.hasten();
+        tokio::time::advance(Duration::from_millis(3)).await;
+        assert_eq!(queue.wait().now_or_never(), Some(true));
+        assert_eq!((queue.overdue().as_millis(), queue.take().0), (3, vec!["a"]));
+        queue.hasten();
+        let _waiting = queue.push("b", 10, after(50));
+        assert_eq!((queue.wait().now_or_never(), queue.overdue()), (None, Duration::ZERO));
     }
 
     #[tokio::test]

@@ -71,8 +71,8 @@ section! {
     pub struct ReplicationSettings {
         /// How long the leader waits for more batches while an entry is in flight.
         linger: Period = Period::millis(10),
-        /// The interval at which a busy node forwards and proposes small batches together. It saves CPU, and senders
-        /// wait for it. Absent: none.
+        /// A fixed interval at which a busy node forwards and proposes batches together. It saves CPU, and senders
+        /// wait for it. Absent: only small requests wait, for 8 ms at most unless CPU is short. 0s: none waits.
         #[serde(skip_serializing_if = "Option::is_none")]
         tick: Option<Period> = None,
         /// Uncompressed bytes at which the leader proposes without waiting.

@@ -18,6 +18,7 @@ use super::ring::RingClient;
 use crate::admin_api::Admin;
 use crate::read::live_tails::{LiveTails, LogBound};
 use crate::read::reader::Reader;
+use crate::write::pacing::RequestSize;
 use crate::write::proposal_batcher::WriteError;
 use crate::write::router::{ExcessSupport, Router};
 use backend::api_error::{ApiError, Kind};
@@ -168,11 +169,22 @@ impl PeerServiceParts {
                 let response = shards.reader.serve_live_scan(&request).await;
                 response.map_or_else(PeerResponse::Refused, PeerResponse::ScanResult)
             }
-            (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => {
-                self.stored(router.store_forwarded(group, frame, ExcessSupport::Unreported).await)
-            }
-            (PeerRequest::StoreLimited { group, frame }, Some(ShardServices { router, .. })) => {
-                self.stored(router.store_forwarded(group, frame, ExcessSupport::Reported).await)
+            (PeerRequest::Store { group, frame }, Some(ShardServices { router, .. })) => self.stored(
+                router
+                    .store_forwarded(group, frame, RequestSize::Full, ExcessSupport::Unreported)
+                    .await,
+            ),
+            (PeerRequest::StoreLimited { group, frame, is_small }, Some(ShardServices { router, .. })) => {
+                let size = if is_small {
+                    RequestSize::Small
+                } else {
+                    RequestSize::Full
+                };
+                self.stored(
+                    router
+                        .store_forwarded(group, frame, size, ExcessSupport::Reported)
+                        .await,
+                )
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Adaptive batching (linger): decides whether a write waits for the next tick, to share a message and a sync with others.
+//! Batching by a fixed tick (`replication.tick`): decides whether a write waits for the next one, to share a message and a sync with others.
 //!
 //! Waiting pays if other writes arrive meanwhile. It harms senders that wait for each answer before they send again:
 //! they fall silent, and their throughput drops. So a [`Pacer`] holds writes only while that brings company all through

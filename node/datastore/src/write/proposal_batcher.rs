@@ -5,10 +5,11 @@
 //! | while | until |
 //! |---|---|
 //! | the shard is idle | not at all |
-//! | an entry is in flight | `replication.linger` has passed, or another sub-batch finds none in flight |
-//! | the shard is busy with small sub-batches ([`Pacer`]) | the next tick, or the entry is worth its cost |
+//! | an entry is in flight | an entry commits, or `replication.linger` has passed |
+//! | the shard is busy with small requests ([`Pacing`]) | the next tick, or the entry is worth its cost |
 //!
-//! The other leaders propose at the same tick, so the log then waits a tenth of a tick for their entries, and syncs once.
+//! The other leaders propose at the same tick. If `replication.tick` is set, the log then waits a tenth of it for their entries,
+//! and syncs once.
 //!
 //! Invariants: entries are compressed and submitted one after the other, because the small ones of a replicated shard
 //! continue a stream ([`EntryStream`]); any failure ends that stream.
@@ -21,14 +22,13 @@ use admin_protocol::feature_level;
 use bytes::Bytes;
 use consensus::{ConsensusError, Group, Payload, Submitted};
 use model::{Clock, NodeId};
-use parking_lot::Mutex;
 use shard::command::ShardCommand;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 use wire::frame::{EntryBuilder, EntryStream, SubBatch};
 
-use super::pacer::Pacer;
+use super::pacing::{Pacing, RequestSize, Stage};
 use super::state_machine::ShardMachine;
 use super::writer::INLINE_BYTES_MAX;
 use crate::membership::ring::RingClient;
@@ -36,6 +36,7 @@ use backend::api_error::{ApiError, Kind};
 use context::NodeContext;
 use process::batch_queue::BatchQueue;
 use process::cpu::CpuPool;
+use process::scheduling_delay::SchedulingDelay;
 
 /// Entries in flight at once: enough to overlap compressing with syncing.
 const IN_FLIGHT_MAX: usize = 4;
@@ -76,8 +77,9 @@ pub(crate) struct ProposalBatcher {
     /// The sub-batches' bytes are in the in-flight budget of their receiver or of forwarded writes.
     queue: Arc<Queue>,
     in_flight: Arc<Semaphore>,
-    pacer: Mutex<Pacer>,
-    clock: Arc<dyn Clock>,
+    /// A queued sub-batch waits only for an entry in flight.
+    lingers: Arc<AtomicBool>,
+    pacing: Pacing,
     group: Group<ShardMachine>,
     linger: Duration,
     /// How long after a tick the log waits for other entries.
@@ -92,7 +94,9 @@ struct Task {
     is_replicated: bool,
     clock: Arc<dyn Clock>,
     cpu: CpuPool,
+    delay: Arc<SchedulingDelay>,
     in_flight: Arc<Semaphore>,
+    lingers: Arc<AtomicBool>,
     tasks: TaskTracker,
     stream: Option<OpenStream>,
 }
@@ -114,6 +118,7 @@ impl ProposalBatcher {
         let settings = &context.settings.replication;
         let queue = Arc::new(Queue::new(settings.batch_bytes.as_usize()));
         let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let lingers = Arc::<AtomicBool>::default();
         let task = Task {
             queue: Arc::clone(&queue),
             group: group.clone(),
@@ -121,7 +126,9 @@ impl ProposalBatcher {
             is_replicated: members > 1,
             clock: Arc::clone(&context.clock),
             cpu: context.cpu.clone(),
+            delay: Arc::clone(&context.scheduling_delay),
             in_flight: Arc::clone(&in_flight),
+            lingers: Arc::clone(&lingers),
             tasks: tasks.clone(),
             stream: None,
         };
@@ -129,8 +136,8 @@ impl ProposalBatcher {
         Self {
             queue,
             in_flight,
-            pacer: Mutex::new(Pacer::of_leader(settings.tick_duration())),
-            clock: Arc::clone(&context.clock),
+            lingers,
+            pacing: Pacing::new(Stage::Leader, context),
             group,
             linger: settings.linger.duration(),
             sync_wait: match members {
@@ -144,18 +151,20 @@ impl ProposalBatcher {
     /// Resolves when the sub-batch is committed.
     ///
     /// Cancel: the sub-batch may still be committed.
-    pub(crate) async fn submit(&self, sub_batch: SubBatch) -> Result<(), WriteError> {
-        let bytes = sub_batch.body().len();
+    pub(crate) async fn submit(&self, sub_batch: SubBatch, size: RequestSize) -> Result<(), WriteError> {
+        let (bytes, hold) = (sub_batch.body().len(), self.pacing.hold(size));
         let queued = self.queue.push(sub_batch, bytes, |queued_bytes| {
-            let is_idle = self.in_flight.available_permits() == IN_FLIGHT_MAX;
-            let linger = if is_idle { Duration::ZERO } else { self.linger };
-            let hold = self.pacer.lock().hold(self.clock.unix_nanos());
-            let is_held = queued_bytes < self.worth_bytes && !hold.is_zero();
-            if is_held && queued_bytes == bytes && !self.sync_wait.is_zero() {
-                let from = hold.saturating_sub(self.sync_wait / 4);
-                self.group.wal().gather(from..hold + self.sync_wait);
+            if queued_bytes >= self.worth_bytes || hold.wait.is_zero() {
+                // Set before the check, so that an entry that ends in between sees it.
+                self.lingers.store(true, Ordering::SeqCst);
+                let is_idle = self.in_flight.available_permits() == IN_FLIGHT_MAX;
+                return Instant::now() + if is_idle { Duration::ZERO } else { self.linger };
             }
-            Instant::now() + if is_held { hold } else { linger }
+            if queued_bytes == bytes && !self.sync_wait.is_zero() {
+                let from = hold.wait.saturating_sub(self.sync_wait / 4);
+                self.group.wal().gather(from..hold.wait + self.sync_wait);
+            }
+            Instant::now() + hold.wait
         });
         queued.map_err(|_| stopping())?.await.map_err(|_| stopping())?
     }
@@ -178,22 +187,33 @@ fn stopping() -> WriteError {
 
 impl Task {
     async fn run(mut self) {
-        while self.queue.wait().await {
+        loop {
+            let waiting_since = Instant::now();
+            if !self.queue.wait().await {
+                return;
+            }
+            // A batch that was due earlier has waited for the disk or the followers, not for a CPU.
+            self.delay.observe(self.queue.overdue().min(waiting_since.elapsed()));
             let Ok(permit) = Arc::clone(&self.in_flight).acquire_owned().await else {
                 return;
             };
+            self.lingers.store(false, Ordering::SeqCst);
             let (sub_batches, waiting) = self.queue.take();
             if sub_batches.is_empty() {
                 continue;
             }
             let submitted = self.submit(sub_batches).await;
             let has_failed = self.stream.as_ref().map(|stream| Arc::clone(&stream.has_failed));
+            let (queue, lingers) = (Arc::clone(&self.queue), Arc::clone(&self.lingers));
             self.tasks.spawn(async move {
                 let outcome = async { committed(submitted?).await }.await;
                 if let (Err(_), Some(has_failed)) = (&outcome, has_failed) {
                     has_failed.store(true, Ordering::Relaxed);
                 }
                 drop(permit);
+                if lingers.load(Ordering::SeqCst) {
+                    queue.hasten();
+                }
                 for done in waiting {
                     // The caller may have been cancelled.
                     let _ = done.send(outcome.clone());

@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::feature_level;
 use bytes::Bytes;
 use catalog::GroupKey;
 use consensus::PeerError;
@@ -27,6 +28,7 @@ use tokio::time::Instant;
 use wire::frame::SubBatch;
 use wire::ingest::TraceExcess;
 
+use super::pacing::RequestSize;
 use super::proposal_batcher::WriteError;
 use super::trace_limits::{Admitted, TraceLimiter};
 use super::writer::heads_are_full;
@@ -97,6 +99,7 @@ impl Router {
         shard: ShardId,
         range: HashRange,
         sub_batch: SubBatch,
+        size: RequestSize,
         due: Instant,
     ) -> Result<Option<TraceExcess>, ApiError> {
         let storing = async {
@@ -112,10 +115,10 @@ impl Router {
                 let key = record.key();
                 let target = self.target(record, tries);
                 let outcome = if target == self.ring.node() {
-                    self.store_locally(key, sub_batch.clone()).await
+                    self.store_locally(key, sub_batch.clone(), size).await
                 } else {
                     tokio::select! {
-                        outcome = self.forward(target, key, &sub_batch, due) => outcome,
+                        outcome = self.forward(target, key, &sub_batch, size, due) => outcome,
                         // The hanging node may still have stored the sub-batch.
                         leader = self.shards.other_leader(key, target) => Err(WriteError::NotLeader(Some(leader))),
                     }
@@ -193,19 +196,33 @@ impl Router {
         }
     }
 
-    async fn store_locally(&self, key: GroupKey, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
+    async fn store_locally(
+        &self,
+        key: GroupKey,
+        sub_batch: SubBatch,
+        size: RequestSize,
+    ) -> Result<TraceExcess, WriteError> {
         match self.shards.get(key) {
-            Some(replica) => self.store_limited(&replica, sub_batch).await,
+            Some(replica) => self.store_limited(&replica, sub_batch, size).await,
             // The replica is still being opened.
             None => Err(WriteError::NotLeader(None)),
         }
     }
 
     /// Stores the spans that are within the per-trace limits.
-    async fn store_limited(&self, replica: &Replica, sub_batch: SubBatch) -> Result<TraceExcess, WriteError> {
+    async fn store_limited(
+        &self,
+        replica: &Replica,
+        sub_batch: SubBatch,
+        size: RequestSize,
+    ) -> Result<TraceExcess, WriteError> {
         // A retry skips the limits: its spans are already counted in their traces and would not fit twice.
         if replica.shard.has_stored(sub_batch.header().hash.0) {
-            return replica.batcher.submit(sub_batch).await.map(|()| TraceExcess::default());
+            return replica
+                .batcher
+                .submit(sub_batch, size)
+                .await
+                .map(|()| TraceExcess::default());
         }
         let Admitted {
             sub_batch,
@@ -217,7 +234,7 @@ impl Router {
             .await
             .map_err(WriteError::Refused)?;
         if let Some(sub_batch) = sub_batch {
-            replica.batcher.submit(sub_batch).await?;
+            replica.batcher.submit(sub_batch, size).await?;
         }
         drop(guard);
         Ok(left_out)
@@ -228,16 +245,18 @@ impl Router {
         node: NodeId,
         key: GroupKey,
         sub_batch: &SubBatch,
+        size: RequestSize,
         due: Instant,
     ) -> Result<TraceExcess, WriteError> {
         let Some(peers) = &self.peers else {
             return Err(WriteError::NotLeader(None));
         };
         let (group, frame) = (key, sub_batch.frame().clone());
-        let mut response = peers.forward(node, Store { group, frame }, due, REQUEST_TIMEOUT).await;
-        if matches!(response, Err(CallError::Transport(PeerError::Refused(_))))
-            && self.ring.ring_view().state.feature_level == 0
-        {
+        let level = self.ring.ring_view().state.feature_level;
+        let is_small = size == RequestSize::Small && level >= feature_level::SMALL_WRITES;
+        let store = Store { group, frame, is_small };
+        let mut response = peers.forward(node, store, due, REQUEST_TIMEOUT).await;
+        if matches!(response, Err(CallError::Transport(PeerError::Refused(_)))) && level == 0 {
             // The peer runs an older release that lacks this request and applies no trace limits to forwarded writes.
             let (group, frame) = (key, sub_batch.frame().clone());
             let stored = peers.ask(node, StoreWhole { group, frame }, REQUEST_TIMEOUT).await;
@@ -257,6 +276,7 @@ impl Router {
         &self,
         key: GroupKey,
         frame: Bytes,
+        size: RequestSize,
         support: ExcessSupport,
     ) -> Result<TraceExcess, WriteError> {
         let refused = |refusal| Err(WriteError::Refused(refusal));
@@ -287,13 +307,17 @@ impl Router {
             Some(replica) => match replica.group.leader() {
                 Some(leader) if leader != self.ring.node() => Err(WriteError::NotLeader(Some(leader))),
                 _ => match support {
-                    ExcessSupport::Reported => self.store_limited(&replica, sub_batch).await,
+                    ExcessSupport::Reported => self.store_limited(&replica, sub_batch, size).await,
                     ExcessSupport::Unreported => {
                         let checked = self
                             .limiter
                             .check_live_traces(&replica.shard, &sub_batch.header().tenant);
                         checked.map_err(WriteError::Refused)?;
-                        replica.batcher.submit(sub_batch).await.map(|()| TraceExcess::default())
+                        replica
+                            .batcher
+                            .submit(sub_batch, size)
+                            .await
+                            .map(|()| TraceExcess::default())
                     }
                 },
             },

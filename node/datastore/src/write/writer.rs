@@ -8,7 +8,6 @@ use consensus::ring::{HashRange, NodeState};
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use model::{ShardId, TenantId};
-use parking_lot::Mutex;
 use settings::limits::Oversize;
 use settings::{ByteSize, Limits};
 use shard::catalog_client::CatalogClient as _;
@@ -17,7 +16,7 @@ use wire::frame::BatchHash;
 use wire::ingest::{IngestLimits, Outcome, Routed, scan};
 
 use super::importer::Importer;
-use super::pacer::Pacer;
+use super::pacing::{Pacing, RequestSize};
 use super::router::Router;
 use crate::membership::ring::RingClient;
 use crate::storage::shards::Shards;
@@ -39,7 +38,7 @@ pub(crate) struct Writer {
     pub(crate) router: Arc<Router>,
     pub(crate) importer: Importer,
     pub(crate) heads_max: usize,
-    pub(super) pacer: Mutex<Pacer>,
+    pub(super) pacing: Pacing,
 }
 
 impl Ingest for Writer {
@@ -67,7 +66,6 @@ impl Writer {
         // Capped at the ring's time: with a local clock that is ahead, every span would be past its retention.
         let now = self.context.clock.unix_nanos().min(self.ring.now().unix_nanos);
         let limits = ingest_limits(&limits, now);
-        let due = Instant::now() + self.pacer.lock().hold(self.context.clock.unix_nanos());
         let (mut unstored, mut excesses) = (vec![HashRange::of_shard(0, 1)], Vec::new());
         // Repeats for the hashes whose shards were replaced meanwhile: a new generation would store the others again.
         let mut outcome = loop {
@@ -92,9 +90,12 @@ impl Writer {
             for routed in &routed {
                 self.router.check_live_traces(routed.shard, &tenant)?;
             }
+            let size = RequestSize::new(outcome.received, body.len());
+            let hold = self.pacing.hold(size);
+            let due = Instant::now() + hold.wait;
             let submissions = routed.into_iter().map(|routed| {
                 let range = ranges.range_of(routed.shard);
-                let storing = self.router.store(routed.shard, range, routed.sub_batch, due);
+                let storing = self.router.store(routed.shard, range, routed.sub_batch, size, due);
                 storing.map_ok(move |excess| excess.ok_or(range))
             });
             // If one fails, the sub-batches already stored are deduplicated when the client sends the batch again.
