@@ -253,28 +253,27 @@ fn unpack_group<const W: usize>(group: &[u8; 40]) -> [u32; 8] {
     out
 }
 
-fn unpack_width<const W: usize>(packed: &[u8], out: &mut [u32]) {
+/// The first group of `packed`, which may end before the wide loads do.
+#[inline(always)]
+fn unpack_first<const W: usize>(packed: &[u8]) -> [u32; 8] {
+    match packed.first_chunk::<40>() {
+        Some(group) => unpack_group::<W>(group),
+        None => {
+            let mut group = [0u8; 40];
+            group[..packed.len()].copy_from_slice(packed);
+            unpack_group::<W>(&group)
+        }
+    }
+}
+
+fn unpack_width<const W: usize>(mut packed: &[u8], out: &mut [u32]) {
     let (whole, last) = out.as_chunks_mut::<8>();
-    let mut rest = packed;
-    let mut next = || {
-        let eight = match rest.first_chunk::<40>() {
-            Some(group) => unpack_group::<W>(group),
-            None => {
-                let mut group = [0u8; 40];
-                let take = rest.len().min(40);
-                group[..take].copy_from_slice(&rest[..take]);
-                unpack_group::<W>(&group)
-            }
-        };
-        rest = rest.get(W..).unwrap_or_default();
-        eight
-    };
     for eight in whole {
-        *eight = next();
+        *eight = unpack_first::<W>(packed);
+        packed = packed.get(W..).unwrap_or_default();
     }
     if !last.is_empty() {
-        let eight = next();
-        last.copy_from_slice(&eight[..last.len()]);
+        last.copy_from_slice(&unpack_first::<W>(packed)[..last.len()]);
     }
 }
 

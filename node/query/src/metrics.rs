@@ -47,7 +47,7 @@ pub use finish::{Series, SeriesExemplar, SeriesSet};
 pub use partial::MetricsPartial;
 use weight::Sampling;
 
-pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_joining};
+pub use scan::{ChunkMetrics, Elsewhere, SpanKey, metrics_chunk, metrics_chunk_joining, metrics_chunk_sampling};
 
 /// The time intervals of a metrics query, one per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

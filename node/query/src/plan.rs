@@ -229,6 +229,23 @@ impl Plan {
         may_pass_first(&self.steps, &may_keep)
     }
 
+    /// False only if the plan returns no span of a trace's part that has these marks. Its spans may still help others to match.
+    pub(crate) fn may_return(&self, marks: Marks) -> bool {
+        may_return_first(&self.steps, marks)
+    }
+
+    /// The second step, if it compares `count()` with a number.
+    pub(crate) fn count_filter(&self) -> Option<(CompareOp, i64)> {
+        match self.steps.get(1)? {
+            Step::Scalar(ScalarStep {
+                op,
+                lhs: Scalar::Aggregate(_, None, _),
+                rhs: Scalar::Static(Static::Int(bound)),
+            }) => Some((*op, *bound)),
+            _ => None,
+        }
+    }
+
     /// The filters of the first step, which are evaluated over all spans.
     pub(crate) fn first_filters(&self) -> &[Predicate] {
         &self.leaves[..self.first_leaves]
@@ -309,6 +326,22 @@ fn may_pass(step: &SpansetStep, may_keep: &impl Fn(usize) -> bool) -> bool {
     }
 }
 
+fn may_return_first(steps: &[Step], marks: Marks) -> bool {
+    match steps.first() {
+        Some(Step::Spanset(first)) => may_return(first, marks),
+        _ => true,
+    }
+}
+
+fn may_return(step: &SpansetStep, marks: Marks) -> bool {
+    match step {
+        SpansetStep::Leaf(leaf) => marks.has(*leaf),
+        SpansetStep::Op(SpansetOp::Structural(_, Flavour::Plain | Flavour::Negated), _, rhs) => may_return(rhs, marks),
+        SpansetStep::Op(_, lhs, rhs) => may_return(lhs, marks) || may_return(rhs, marks),
+        SpansetStep::Pipeline(steps) => may_return_first(steps, marks),
+    }
+}
+
 impl SearchPlan {
     /// Plans a checked query. For a metrics query, searches the spans that it would measure, as Tempo does.
     ///
@@ -353,6 +386,15 @@ impl SearchPlan {
         let needs_running = self.needs_running();
         self.plan
             .may_pass(|leaf| marks.has(leaf) || (needs_running && !self.plan.leaves[leaf].needs_running()))
+    }
+
+    /// A lower bound on the spans of a matching trace, from a `count()` in the second step.
+    pub fn spans_min(&self) -> usize {
+        match self.plan.count_filter() {
+            Some((CompareOp::Gt, bound)) => usize::try_from(bound.saturating_add(1)).unwrap_or(0),
+            Some((CompareOp::Ge | CompareOp::Eq, bound)) => usize::try_from(bound).unwrap_or(0),
+            _ => 0,
+        }
     }
 
     /// The sort order of the results.

@@ -70,6 +70,11 @@ pub(crate) trait ScanOperator: Send + Sync + 'static {
     /// Whether the operator reads the rows that the query's view hides. Its result must then reach no answer.
     const IGNORES_VIEW: bool = false;
 
+    /// A trace with fewer spans cannot match, and need not be joined.
+    fn spans_min(&self) -> usize {
+        0
+    }
+
     /// Whether the job can no longer change the result.
     fn can_skip(&self, _job: &Job) -> bool {
         false
@@ -551,6 +556,7 @@ impl<W: ScanOperator> Shared<W> {
                     blocks: &blocks,
                     fetch_context: &fetch_context,
                     at_once: self.threads.lock().max,
+                    spans_min: self.operator.spans_min(),
                 };
                 let joined = joiner.run(traces, |chunk| {
                     if let ChunkOutcome::Inspected(inspected) = self.scan_chunk(job, chunk, part, budget)? {

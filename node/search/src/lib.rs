@@ -16,6 +16,7 @@ mod copies;
 pub mod error;
 pub mod estimate;
 pub mod executor;
+mod exemplar_sample;
 pub mod export;
 pub mod fair_scheduler;
 #[doc(hidden)]

@@ -11,7 +11,7 @@ use model::{BlockId, TraceId};
 use parking_lot::Mutex;
 use query::budget::Budget;
 use query::codec::{WithComparisons, decode};
-use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_joining};
+use query::metrics::{Elsewhere, MetricsPartial, MetricsPlan, metrics_chunk_sampling};
 use query::source::{Chunk, TimeRange};
 
 use crate::block_aggregates::{Aggregates, BlockAggregates};
@@ -19,6 +19,7 @@ use crate::context::QueryContext;
 use crate::copies::CopyFinder;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ProgressObserver, ScanOperator, ScanProgress};
+use crate::exemplar_sample;
 use crate::job::Job;
 use crate::parts;
 use crate::remote_plan::RemotePlan;
@@ -51,6 +52,8 @@ struct MetricsScan {
     /// See [`measure_sample`]; empty in any other scan.
     weights: BTreeMap<BlockId, u64>,
     cache: Option<Arc<BlockAggregates>>,
+    /// See [`exemplar_sample`]. Not for an estimate, which skips row groups, nor under a view: hidden spans would affect the choice.
+    samples_exemplars: bool,
 }
 
 struct Sums {
@@ -137,6 +140,7 @@ pub(crate) async fn scan_window(
     let window = plan.intervals().window();
     let scan = Arc::new(MetricsScan {
         cache: BlockAggregates::new(snapshot, plan, context),
+        samples_exemplars: context.view.is_none(),
         ..MetricsScan::new(plan, split_handling.clone(), observer)
     });
     let mut planner = ScanPlanner::new(snapshot, context, window, split_handling, &mut stats);
@@ -203,7 +207,10 @@ pub(crate) async fn measure_row_groups(
         true => SplitTraceHandling::Join,
         false => SplitTraceHandling::Ignore,
     };
-    let scan = Arc::new(MetricsScan::new(plan, split_handling, None));
+    let scan = Arc::new(MetricsScan {
+        samples_exemplars: context.view.is_none(),
+        ..MetricsScan::new(plan, split_handling, None)
+    });
     scan.stages.enter(Stage {
         split,
         ..Stage::default()
@@ -247,6 +254,7 @@ impl MetricsScan {
             observer,
             weights: BTreeMap::new(),
             cache: None,
+            samples_exemplars: false,
         }
     }
 
@@ -382,7 +390,14 @@ impl ScanOperator for MetricsScan {
             // Never called: split traces are joined.
             are_first: &|_| Vec::new(),
         };
-        let mut found = metrics_chunk_joining(&self.plan, chunk, has_split.then_some(&elsewhere), budget)?;
+        let exemplar_weight = match job {
+            Job::RowGroup { block, group, .. } if self.samples_exemplars => {
+                exemplar_sample::weight(block.index().fences(), *group)
+            }
+            _ => 1,
+        };
+        let elsewhere = has_split.then_some(&elsewhere);
+        let mut found = metrics_chunk_sampling(&self.plan, chunk, elsewhere, exemplar_weight, budget)?;
         let joins = Vec::from_iter(found.split.iter().map(|candidate| candidate.trace_id));
         if let Some((cache, block)) = self.cache.as_ref().zip(home) {
             cache.record(block, &found.partial, &joins);

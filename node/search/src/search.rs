@@ -437,6 +437,10 @@ const CONCURRENT_READS: usize = 8;
 impl ScanOperator for Search {
     type Part = ();
 
+    fn spans_min(&self) -> usize {
+        self.plan.spans_min()
+    }
+
     fn can_skip(&self, job: &Job) -> bool {
         let (latest_start, is_stored) = (
             job.latest_start(),

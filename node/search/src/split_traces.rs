@@ -56,6 +56,8 @@ pub(crate) struct Joiner<'a> {
     pub(crate) fetch_context: &'a FetchContext,
     /// The number of joiners that share the budget's memory.
     pub(crate) at_once: usize,
+    /// Traces with fewer rows are left out, for the price of their trace ids alone.
+    pub(crate) spans_min: usize,
 }
 
 /// Opens the blocks that may hold any of `traces`. Also returns descriptions of the unreadable ones.
@@ -209,7 +211,11 @@ impl Joiner<'_> {
         found.insert(None, runs_in_table(&live.spans, traces));
         let held = live.spans.heap_bytes();
         budget.hold(held)?;
-        let mut parts = parts(traces.len(), &found).into_iter();
+        let rows = rows_by_trace(traces.len(), &found);
+        for runs in found.values_mut() {
+            runs.retain(|run| rows[run.trace as usize] >= self.spans_min);
+        }
+        let mut parts = parts(rows).into_iter();
         let outcome = parts.try_for_each(|part| groups.visit_part(part, traces, &found, &live.spans, budget, visit));
         budget.release(held);
         outcome
@@ -369,12 +375,16 @@ fn runs_in_table(table: &SpanTable, traces: &[TraceId]) -> Vec<Run> {
     runs
 }
 
-/// Splits the traces into ranges of at most [`ROWS_MAX`] rows.
-fn parts(traces: usize, found: &Found) -> Vec<Range<u32>> {
+fn rows_by_trace(traces: usize, found: &Found) -> Vec<usize> {
     let mut rows = vec![0; traces];
     for run in found.values().flatten() {
         rows[run.trace as usize] += run.rows.len();
     }
+    rows
+}
+
+/// Splits traces with these numbers of rows into ranges of at most [`ROWS_MAX`] rows.
+fn parts(rows: Vec<usize>) -> Vec<Range<u32>> {
     let mut parts: Vec<Range<u32>> = Vec::new();
     let mut taken = 0;
     for (trace, rows) in (0..).zip(rows) {

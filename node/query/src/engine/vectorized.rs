@@ -8,10 +8,9 @@ use super::context::Context;
 use super::pipeline::Run;
 use crate::ast::{Flavour, Relation, SpansetOp};
 use crate::error::{Error, Result};
-use crate::plan::{Scalar, ScalarStep, SpansetStep, Step};
+use crate::plan::{SpansetStep, Step};
 use crate::rowset::RowSet;
 use crate::source::Preorder;
-use crate::value::Static;
 
 /// Only corrupt storage causes this error.
 const OUTSIDE: Error = Error::inconsistent("a parent distance points before the first row");
@@ -32,12 +31,7 @@ impl Run<'_, '_> {
 
     /// If the second step compares `count()` with a number: the ascending ordinals of the traces that pass it.
     pub(super) fn traces_by_count(&self) -> Result<Option<Vec<u32>>> {
-        let Some(Step::Scalar(ScalarStep {
-            op,
-            lhs: Scalar::Aggregate(_, None, _),
-            rhs: Scalar::Static(Static::Int(bound)),
-        })) = self.plan.steps.get(1)
-        else {
+        let Some((op, bound)) = self.plan.count_filter() else {
             return Ok(None);
         };
         let Some(rows) = self.first_rows()? else {
@@ -55,7 +49,7 @@ impl Run<'_, '_> {
         }
         let passing = (0..)
             .zip(counts)
-            .filter(|(_, count)| *count > 0 && op.accepts(count.cmp(bound)));
+            .filter(|(_, count)| *count > 0 && op.accepts(count.cmp(&bound)));
         Ok(Some(passing.map(|(ordinal, _)| ordinal).collect()))
     }
 

@@ -5,6 +5,9 @@
 //! span with the smallest id, then the earliest start, then the shortest duration. So the choice does not depend on how
 //! spans are divided into chunks, and a chunk reads the same rows for every query over the same spans, however they are
 //! grouped.
+//!
+//! The exception is a chunk that stands for others ([`super::metrics_chunk_sampling`]). Its hashes are divided by its weight, so
+//! exemplars still follow the density of traces.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::BuildHasherDefault;
@@ -20,10 +23,12 @@ use crate::engine::context::Context;
 use crate::engine::physical::Physical;
 use crate::error::{Error, Result};
 use crate::rowset::RowSet;
-use crate::source::ColumnRef;
+use crate::source::{ColumnRef, Expected};
 
 /// Extra candidate traces, beyond a quarter more than are shown: some candidates are not the best in any interval.
 const EXTRA_TRACES: usize = 4;
+/// With this many matching traces in one random sample, every other sample has some.
+pub(super) const SAMPLED_TRACES_MIN: usize = 64;
 
 /// The smallest hashes of traces with a counted span.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -81,23 +86,37 @@ pub(crate) fn hash(id: &TraceId) -> u64 {
     mix(id as u64 ^ mix((id >> 64) as u64))
 }
 
+/// The parts of a chunk that exemplars are made of.
+pub(super) fn expected() -> Expected {
+    Expected {
+        traces: true,
+        columns: vec![ColumnRef::SpanId, ColumnRef::Start],
+        ..Expected::default()
+    }
+}
+
 /// Chooses exemplars among the counted rows. `cell_of` gives a row's group and interval, `value` its exemplar value.
 pub(super) fn choose_candidates(
     ctx: &Context<'_>,
     shown_max: usize,
+    weight: u32,
     counted: &RowSet,
     cell_of: &dyn Fn(u32) -> Option<(u32, u32)>,
     value: &dyn Fn(u32) -> Result<Option<f64>>,
 ) -> Result<ExemplarCandidates> {
+    let matching = match counted.len() == ctx.rows {
+        true => RowSet::full(ctx.chunk.trace_count()?),
+        false => ctx.traces_of_rows(counted)?,
+    };
+    let weight = match weight {
+        _ if matching.len() < SAMPLED_TRACES_MIN => 1,
+        0 => return Ok(ExemplarCandidates::default()),
+        weight => u64::from(weight),
+    };
     let traces = ctx.traces()?;
     let most = shown_max.saturating_add(shown_max / 4 + EXTRA_TRACES);
-    let mut hashes: Vec<(u64, u32)> = match counted.len() == ctx.rows {
-        true => traces.ids.iter().map(hash).zip(0..).collect(),
-        false => {
-            let hashed = |ordinal: u32| (hash(&traces.ids[ordinal as usize]), ordinal);
-            ctx.traces_of_rows(counted)?.iter().map(hashed).collect()
-        }
-    };
+    let hashed = |ordinal: u32| Some((hash(traces.ids.get(ordinal as usize)?) / weight, ordinal));
+    let mut hashes: Vec<(u64, u32)> = matching.iter().filter_map(hashed).collect();
     if let Some(last) = most.checked_sub(1).filter(|last| *last < hashes.len()) {
         hashes.select_nth_unstable(last);
     }

@@ -125,6 +125,15 @@ pub(super) struct EncodedField {
 
 /// Dictionary-encodes the values of a field.
 pub(super) fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
+    // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
+    let name = format!("codes of {field}");
+    // Waits come from the query's links, not from the chunk.
+    let is_cached = !crate::links::is_wait(field);
+    let known = if is_cached { ctx.chunk.recall(&name)? } else { None };
+    let known = known.and_then(|note| note.downcast::<EncodedField>().ok());
+    if let Some(known) = known.filter(|known| known.codes.len() == ctx.rows) {
+        return Ok(known);
+    }
     let reader = Reader::new(ctx, field, None)?;
     let mut encoder = Encoder {
         texts: HashMap::new(),
@@ -134,15 +143,6 @@ pub(super) fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> R
     if let Reader::Columns { groups, missing } = &reader
         && groups.iter().all(|group| is_single_valued(ctx.rows, group))
     {
-        // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
-        let name = format!("codes of {field}");
-        // Waits come from the query's links, not from the chunk.
-        let is_cached = !crate::links::is_wait(field);
-        let known = if is_cached { ctx.chunk.recall(&name)? } else { None };
-        let known = known.and_then(|note| note.downcast::<EncodedField>().ok());
-        if let Some(known) = known.filter(|known| known.codes.len() == ctx.rows) {
-            return Ok(known);
-        }
         let mut codes = vec![NIL; ctx.rows];
         for group in groups {
             encode_group(ctx, group, &mut codes, &mut encoder)?;

@@ -77,7 +77,7 @@ pub fn metrics_chunk(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), budget)
+    measure_chunk(plan, chunk, elsewhere, plan.needs_whole_trace(), 1, budget)
 }
 
 /// [`metrics_chunk`] for a scan that joins split traces whatever the plan, because their spans may lie in parts.
@@ -87,13 +87,20 @@ pub fn metrics_chunk_joining(
     elsewhere: Option<&Elsewhere<'_>>,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
-    measure_chunk(
-        plan,
-        chunk,
-        elsewhere,
-        plan.needs_whole_trace() || elsewhere.is_some(),
-        budget,
-    )
+    metrics_chunk_sampling(plan, chunk, elsewhere, 1, budget)
+}
+
+/// [`metrics_chunk_joining`] for one of several chunks that are random samples of the same traces. `exemplar_weight` is the number
+/// of those for whose exemplars this one stands, so 0 for all others. A chunk with few matching traces stands for itself.
+pub fn metrics_chunk_sampling(
+    plan: &MetricsPlan,
+    chunk: &dyn Chunk,
+    elsewhere: Option<&Elsewhere<'_>>,
+    exemplar_weight: u32,
+    budget: &Budget,
+) -> Result<ChunkMetrics> {
+    let needs_whole = plan.needs_whole_trace() || elsewhere.is_some();
+    measure_chunk(plan, chunk, elsewhere, needs_whole, exemplar_weight, budget)
 }
 
 /// All pipelines must see a trace the same way, so `needs_whole` holds for all of them.
@@ -102,6 +109,7 @@ fn measure_chunk(
     chunk: &dyn Chunk,
     elsewhere: Option<&Elsewhere<'_>>,
     needs_whole: bool,
+    exemplar_weight: u32,
     budget: &Budget,
 ) -> Result<ChunkMetrics> {
     let mut found = ChunkMetrics {
@@ -117,7 +125,7 @@ fn measure_chunk(
     let needs_traces = |leg: &Leg| leg.needs_whole_trace() && !leg.spans.needs_relations();
     // Most chunks have no span of a side that is read alone.
     let traces = elsewhere.is_some() || (plan.only_side.is_none() && plan.legs.iter().any(needs_traces));
-    chunk.expect(&expected_first(&ctx, plan, traces))?;
+    chunk.expect(&expected_first(&ctx, plan, traces, exemplar_weight))?;
     let mut in_time = rows_in_time(&ctx, plan)?;
     match &plan.collection {
         None if plan.counts_running => {}
@@ -140,8 +148,10 @@ fn measure_chunk(
                 let run = Run::new(&ctx, &leg.spans);
                 for (ordinal, marks) in run.evaluate_filters(is_split, None)? {
                     // A trace's spans inside the window are counted where they are stored; a piece without any is
-                    // irrelevant, unless it adds to them.
-                    if marks != Marks::ALL && !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)) {
+                    // irrelevant, unless it adds to them. So is a piece none of whose spans the pipeline can return.
+                    if !leg.spans.may_return(marks)
+                        || (marks != Marks::ALL && !ctx.run(ordinal)?.iter().any(|row| in_time.contains(row)))
+                    {
                         continue;
                     }
                     split.insert(ctx.trace_id(ordinal)?, (ctx.trace_starts()?[ordinal as usize], marks));
@@ -159,8 +169,11 @@ fn measure_chunk(
         if let Some(collection) = plan.collection.as_ref().filter(|_| !rows.is_empty()) {
             partial.collected = collection.collect(&ctx, &rows)?;
         } else if !rows.is_empty() {
-            chunk.expect(&expected_of(&ctx, plan, leg))?;
-            measure(&ctx, plan, leg, &rows, partial)?;
+            let gives_exemplars = exemplar_weight > 0 || rows.len() < exemplars::SAMPLED_TRACES_MIN;
+            let mut expected = expected_of(&ctx, plan, leg, gives_exemplars);
+            expected.traces |= plan.exemplars > 0 && leg.selection.is_none() && rows.len() < ctx.rows;
+            chunk.expect(&expected)?;
+            measure(&ctx, plan, leg, &rows, exemplar_weight, partial)?;
         }
     }
     found.held_bytes = found.partial.held_bytes();
@@ -177,7 +190,7 @@ fn measure_chunk(
 }
 
 /// The columns needed to select rows, plus those for measuring if every span is selected.
-fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expected {
+fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool, exemplar_weight: u32) -> Expected {
     let mut expected = Expected {
         traces,
         ..Expected::default()
@@ -187,7 +200,7 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expect
     }
     for leg in &plan.legs {
         match leg.spans.only_filter() {
-            Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg)),
+            Some(Predicate::All) => expected.add(expected_of(ctx, plan, leg, exemplar_weight > 0)),
             _ => {
                 expected.structure |= leg.spans.needs_relations();
                 let filters = leg.spans.first_filters().iter();
@@ -199,15 +212,14 @@ fn expected_first(ctx: &Context<'_>, plan: &MetricsPlan, traces: bool) -> Expect
 }
 
 /// The columns needed for measuring.
-fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg) -> Expected {
+fn expected_of(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, gives_exemplars: bool) -> Expected {
     let mut expected = Expected::default();
     if let Some(selection) = &leg.selection {
         expected.filter(selection);
         return expected;
     }
-    if plan.exemplars > 0 {
-        expected.traces = true;
-        expected.columns.extend([ColumnRef::SpanId, ColumnRef::Start]);
+    if plan.exemplars > 0 && gives_exemplars {
+        expected.add(exemplars::expected());
     }
     if only_interval(ctx, &plan.intervals).is_none() {
         expect_starts(plan, &mut expected);
@@ -334,7 +346,14 @@ enum Measure<'p, 'c> {
 }
 
 /// Measures `rows` into `partial`.
-fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, partial: &mut LegPartial) -> Result<()> {
+fn measure(
+    ctx: &Context<'_>,
+    plan: &MetricsPlan,
+    leg: &Leg,
+    rows: &RowSet,
+    exemplar_weight: u32,
+    partial: &mut LegPartial,
+) -> Result<()> {
     if let (Function::Compare { window_unix_nanos, .. }, Some(selection)) = (&leg.first.function, &leg.selection) {
         let mut selected = filter(ctx, selection, rows)?;
         if let Some((from, to)) = window_unix_nanos {
@@ -396,7 +415,7 @@ fn measure(ctx: &Context<'_>, plan: &MetricsPlan, leg: &Leg, rows: &RowSet, part
     };
     let candidates = match plan.exemplars {
         0 => ExemplarCandidates::default(),
-        most => exemplars::choose_candidates(ctx, most, counted, &|row| series_cells.at(row), &shown)?,
+        most => exemplars::choose_candidates(ctx, most, exemplar_weight, counted, &|row| series_cells.at(row), &shown)?,
     };
     tally.finish(ctx, &keys, candidates, partial)
 }

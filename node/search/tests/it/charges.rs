@@ -1,4 +1,4 @@
-//! Tests that a query is charged the same bytes however warm the caches are, and that numbers in text prune blocks.
+//! Tests the bytes that a query is charged: the same however warm the caches are, and fewer by pruning and sampling.
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::metrics::Intervals;
@@ -97,5 +97,32 @@ async fn a_pattern_on_any_attribute_finds_the_same_with_the_filters_of_earlier_o
         assert_eq!((&found, warm.stats.bytes), (&expected, cold.stats.bytes), "{query}");
         let counted: f64 = found.series.iter().map(|series| series.samples[0].1).sum();
         assert_eq!(counted > 0.0, is_there, "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_block_gives_exemplars_without_reading_every_span_id() {
+    const SPANS: u64 = 9 * block::format::ROW_GROUP_ROWS as u64;
+    let random = |number: u64| twox_hash::XxHash3_128::oneshot(&number.to_le_bytes()).to_be_bytes();
+    let mut fixture = Fixture::new();
+    for first in (0..SPANS).step_by(8_192) {
+        fixture.send(&Vec::from_iter((first..first + 8_192).map(|number| Span {
+            trace_id: random(number / 32).to_vec(),
+            span_id: random(number)[..8].to_vec(),
+            name: if number % 100_032 == 0 { "rare" } else { "usual" }.to_owned(),
+            attributes: Vec::new(),
+            ..span(0, 0, 0, number / 32 % 50, 1)
+        })));
+    }
+    fixture.flush().await;
+    let steps = Intervals::range(NOW - SECOND, NOW + 60 * SECOND, SECOND).unwrap();
+    for (filter, bytes_per_span_max) in [("", 4), ("name = \"usual\"", 5), ("name = \"rare\"", 12)] {
+        let (found, answer) = fixture.measure(&format!("{{ {filter} }} | rate()"), steps).await;
+        assert_eq!(found.series[0].exemplars.len(), 5, "{filter}");
+        assert!(
+            answer.stats.bytes < SPANS * bytes_per_span_max,
+            "{filter}: {:?}",
+            answer.stats
+        );
     }
 }

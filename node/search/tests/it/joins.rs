@@ -1,15 +1,16 @@
 //! Tests that the reads for joining split traces grow with the number of blocks, not with blocks
-//! times traces.
+//! times traces, and that traces which cannot match are not joined.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use opentelemetry_proto::tonic::trace::v1::Span;
 use query::budget::{Budget, Limits};
+use query::metrics::Intervals;
 use query::source::{ColumnRef, TimeRange};
 use search::whole_traces::{self, Visitor};
 
-use crate::fixture::{Fixture, span};
+use crate::fixture::{Fixture, NOW, SECOND, span};
 
 const BLOCKS: u32 = 40;
 /// Traces that each block shares with the next.
@@ -55,4 +56,47 @@ async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
     // A batch holds eight row groups.
     let (in_batches, at_once) = (bytes_within(800 << 10).await, bytes_within(1 << 30).await);
     assert!(in_batches < 4 * at_once, "{in_batches} and {at_once} bytes");
+}
+
+/// Two blocks with the roots of ten traces in the first, and their children in the second. Trace 0 has two children, which fail.
+async fn split_in_two() -> Fixture {
+    let (server, client, failed) = (2, 3, 4);
+    let mut fixture = Fixture::new();
+    fixture.send(&Vec::from_iter((0..10).map(|trace| span(trace, 0, 0, 0, server))));
+    fixture.flush().await;
+    fixture.send(&Vec::from_iter((1..10).map(|trace| span(trace, 1, 0, 1, client))));
+    fixture.send(&[span(0, 1, 0, 1, failed), span(0, 2, 0, 1, failed)]);
+    fixture.flush().await;
+    fixture
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metrics_query_joins_only_traces_with_a_span_that_it_may_count() {
+    let (fixture, minute) = (
+        split_in_two().await,
+        Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap(),
+    );
+    for (operator, expected) in [(">>", (2.0, 1)), ("&>>", (3.0, 10)), ("!<<", (2.0, 1))] {
+        let query = format!("{{ kind = server }} {operator} {{ status = error }} | count_over_time()");
+        let (found, answer) = fixture.measure(&query, minute).await;
+        assert_eq!((found.series[0].samples[0].1, answer.stats.joined), expected, "{query}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_by_count_reads_only_the_split_traces_that_are_large_enough() {
+    let (fixture, stored) = (split_in_two().await, 21);
+    for (count, traces, joined_spans) in [
+        ("> 2", 1, 3),
+        (">= 3", 1, 3),
+        ("= 3", 1, 3),
+        ("> 3", 0, 0),
+        ("< 3", 9, 21),
+    ] {
+        let answer = fixture
+            .search(&format!("{{ }} | count() {count}"), TimeRange::ALWAYS)
+            .await;
+        let found = (answer.traces.len(), answer.stats.inspected.spans - stored);
+        assert_eq!(found, (traces, joined_spans), "{count}");
+    }
 }
