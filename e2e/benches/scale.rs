@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | `collector` | 10,000 spans/s in batches of 512, to all nodes in turn | CPU, traffic, syncs, requests, waits, merges, idling, a first search |
 //! | `sdk` | the same rate in batches of 6 to 18, over 240 connections | the same |
-//! | `waits` | as `sdk`, at 3,000 spans/s | the same; then the rate of an exporter beside it that has one batch of 512 in flight |
+//! | `waits` | as `sdk`, at 3,000 spans/s | the same; then the rate of an exporter beside it that has one batch of 512 in flight, and a real SDK's drops |
 //! | `erase` | as `collector`, with an `erase` rule | the same |
 //! | `level` | as `collector`, with 2,500 spans/s for each node | the same; the cost of a span should not grow |
 //! | `merge` | as `collector`, with blocks of five seconds | the same; merges should be spread evenly |
@@ -20,13 +20,15 @@
 //! | `VIVACE_BIN` | the program, which also sends the spans |
 //! | `VIVACE_BASELINE_BIN` | another program, measured in turns with it |
 //! | `VIVACE_BENCH_SECONDS` | the length of a run (300) |
-//! | `VIVACE_BENCH_RATE` | spans/s to all nodes together, instead of the kind's own |
+//! | `VIVACE_BENCH_RATE` | spans/s to all nodes together, instead of the kind's own; 0: as fast as they are acknowledged |
 //! | `VIVACE_BENCH_SETTINGS` | further sections of settings, as JSON |
 
 #[path = "scale/meter.rs"]
 mod meter;
 #[path = "cluster/nodes.rs"]
 mod nodes;
+#[path = "scale/sdk.rs"]
+mod sdk;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -48,6 +50,8 @@ const IDLE_MAX: Duration = Duration::from_secs(15);
 const WARM_UP: Duration = Duration::from_secs(8);
 /// A log writes its spare segment once, after its first 4 MiB: this many spans for each node, in three copies.
 const FIRST_SPANS: usize = 25_000;
+/// The spans a second that the application with a real SDK makes.
+const SDK_RATE: u32 = 20_000;
 const SEARCH: &str = "%7Bstatus%3Derror%7D";
 
 fn main() -> anyhow::Result<()> {
@@ -146,7 +150,12 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
     );
     nodes::load(sender, &first.split(' ').collect::<Vec<_>>()).await?;
     let args = format!(
-        "--endpoint {endpoints} --rate {rate} --duration {}s --in-flight 1 --sender {}",
+        "--endpoint {endpoints} {}--duration {}s --in-flight 1 --sender {}",
+        if rate > 0 {
+            format!("--rate {rate} ")
+        } else {
+            String::new()
+        },
         seconds + WARM_UP.as_secs(),
         match kind {
             "sdk" | "waits" => "sdk --connections 240",
@@ -185,15 +194,17 @@ async fn measure(program: &Path, sender: &Path, kind: &str, nodes: usize, second
         read().await?.since(&before).peer_bytes / 1e6
     );
     if kind == "waits" {
-        let rate = serial_exporter(sender, &endpoints, rate).await?;
+        let (rate, (made, dropped)) = exporters(sender, &endpoints, rate).await?;
         println!("  an exporter with one batch of 512 in flight: {rate:.0} spans/s");
+        println!("  the Rust SDK at {SDK_RATE} spans/s: {dropped} of {made} spans dropped");
     }
     cluster.stop().await?;
     Ok(cpu)
 }
 
-/// The spans a second of an SDK's exporter that always has a full batch, while others send `rate` in small ones.
-async fn serial_exporter(sender: &Path, endpoints: &str, rate: usize) -> anyhow::Result<f64> {
+/// While others send `rate` in small batches: the spans a second of an exporter that always has a full batch, and then the spans
+/// that a real SDK makes and drops.
+async fn exporters(sender: &Path, endpoints: &str, rate: usize) -> anyhow::Result<(f64, (u64, u64))> {
     let load = async |endpoints: &str, own: String| {
         let args = format!("--endpoint {endpoints} --in-flight 1 {own}");
         nodes::load(sender, &Vec::from_iter(args.split(' '))).await
@@ -203,11 +214,11 @@ async fn serial_exporter(sender: &Path, endpoints: &str, rate: usize) -> anyhow:
         tokio::time::sleep(WARM_UP).await;
         let first = endpoints.split(',').next().unwrap_or_default();
         let own = format!("--seed 3000 --sender collector --connections 1 --duration {seconds}s");
-        load(first, own).await
+        let serial = number(&load(first, own).await?, "spans_per_second");
+        Ok((serial, sdk::drops(first, SDK_RATE, WARM_UP).await?))
     };
-    let others = format!("{others} --rate {rate} --duration {}s", 2 * seconds);
-    let (_, report) = tokio::try_join!(load(endpoints, others), exporter)?;
-    Ok(number(&report, "spans_per_second"))
+    let others = format!("{others} --rate {rate} --duration {}s", 3 * seconds);
+    Ok(tokio::try_join!(load(endpoints, others), exporter)?.1)
 }
 
 fn print_load(load: &Reading, report: &Value) -> f64 {
