@@ -78,9 +78,8 @@ fn run(command: Command) -> anyhow::Result<()> {
             }
             let (runtime, query_runtime) = (runtime()?, process::cpu::query_runtime()?);
             let outcome = runtime.block_on(standalone(settings, &args, query_runtime.handle().clone()));
-            // Threads of cancelled queries are not waited for.
-            query_runtime.shutdown_background();
-            runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+            // The runtimes end with the process. The thread of a cancelled query may still wait for a read, and would panic
+            // if the timers were shut down under it.
             if let Err(error) = &outcome {
                 writeln!(&*STDERR, "{error:#}")?;
             }
