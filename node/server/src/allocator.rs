@@ -2,6 +2,8 @@
 //!
 //! Tables of live spans grow by doubling and are freed all at once. jemalloc keeps the freed pages for the next table,
 //! which saves the kernel from zeroing them again, and needs half as much memory for this as mimalloc.
+//!
+//! jemalloc does not replace the `malloc` of C libraries: with a preloaded libfaketime, the program would hang at its start.
 
 #![expect(unsafe_code, reason = "jemalloc is configured through C symbols")]
 
@@ -18,11 +20,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// because `cargo install` reads no variables from .cargo/config.toml.
 // SAFETY: jemalloc declares this symbol as a weak `const char *` for programs to replace, and only reads it. A reference
 // to an array is a thin pointer, and this array ends with NUL.
-#[cfg_attr(all(target_os = "linux", target_env = "gnu"), unsafe(export_name = "malloc_conf"))]
-#[cfg_attr(
-    not(all(target_os = "linux", target_env = "gnu")),
-    unsafe(export_name = "_rjem_malloc_conf")
-)]
+#[unsafe(export_name = "_rjem_malloc_conf")]
 static OPTIONS: &[u8; 59] = b"background_thread:true,dirty_decay_ms:500,muzzy_decay_ms:0\0";
 
 /// From this limit on, the memory outside the budgets has room for the pages of [`ROOMY_DECAY_MILLIS`].
@@ -98,16 +96,5 @@ mod tests {
         assert!(after.allocated > before.allocated + (60 << 20), "{before:?} {after:?}");
         assert!(after.resident >= after.allocated, "{after:?}");
         drop(held);
-    }
-
-    #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    #[test]
-    fn the_memory_of_c_libraries_is_counted() {
-        let before = stats().unwrap();
-        let mut compressors = Vec::from_iter((0..200).map(|_| wire::zstd_stream::StreamCompressor::default()));
-        for compressor in &mut compressors {
-            compressor.compress(b"span", &mut Vec::new());
-        }
-        assert!(stats().unwrap().allocated > before.allocated + (70 << 20));
     }
 }
