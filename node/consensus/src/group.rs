@@ -271,7 +271,7 @@ impl<M: Machine> Group<M> {
 
     /// A watch on leadership changes.
     pub fn leadership(&self) -> LeadershipWatch {
-        LeadershipWatch::new(self.core.node, self.core.raft.server_metrics())
+        self.core.leadership()
     }
 
     /// The group's log positions and members on this node.

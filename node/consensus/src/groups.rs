@@ -18,6 +18,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::BoxStream;
 use model::NodeId;
+use openraft::errors::RaftError;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
@@ -27,7 +28,7 @@ use crate::error::ConsensusError;
 use crate::group::proposal::Budget;
 use crate::group::{Core, GROUP_IN_FLIGHT_BYTES_MAX, Group, NODE_IN_FLIGHT_BYTES_MAX, Raft, stopped_by};
 use crate::log_store::{EntryCache, LogStore, awaited_completion, group_key, group_of};
-use crate::network::{Contacts, PeerError, PeerMessage, PeerNetwork, Peers, StreamLimits};
+use crate::network::{PeerError, PeerMessage, PeerNetwork, Peers, StreamLimits};
 use crate::payload::GroupId;
 use crate::raft::{Timing, index_of};
 use crate::snapshot::SnapshotFile;
@@ -177,26 +178,30 @@ impl Groups {
         let paused = inner.options.apply_paused.clone().filter(|_| id != GroupId::Ring);
         let machine = StateMachine::new(id, machine, file.clone(), cache)
             .tracked_by(&tasks, paused)
-            .with_own_entries(log.own_entries(inner.options.node));
+            .with_log(&log, inner.options.node);
         let limits = StreamLimits {
             stall_max: inner.options.timing.election_max,
             snapshot_max: SNAPSHOT_TRANSFER_MAX,
         };
-        let contacts = Arc::new(Contacts::new(inner.options.timing.heartbeat));
         let peers = Peers {
             network: inner.network.clone(),
             group: id,
             limits,
-            contacts: contacts.clone(),
         };
         let node = inner.options.node;
         let raft = Raft::new(node.0, inner.config.clone(), peers, log.clone(), machine).await;
-        let raft = raft.map_err(|fatal| stopped_by(id, &log, fatal))?;
+        let raft = raft.map_err(|error| match error {
+            RaftError::Fatal(fatal) => stopped_by(id, &log, fatal),
+            RaftError::APIError(source) => ConsensusError::Timing {
+                source: Box::new(source),
+            },
+        })?;
+        let (leadership_changed, leadership_changes) = watch::channel(());
         let core = Arc::new(Core {
             id,
             node,
             raft,
-            contacts,
+            leadership_changes,
             machine: tasks,
             log,
             wal: inner.wal.clone(),
@@ -206,9 +211,8 @@ impl Groups {
             node_budget: inner.budget.clone(),
             closing: AtomicBool::new(false),
             has_resigned: AtomicBool::new(false),
-            hears_leader: AtomicBool::new(false),
         });
-        let failure = core.failure();
+        let failure = core.observe(leadership_changed);
         // Ends with the group.
         tokio::spawn(async move {
             if let Some(error) = failure.await {

@@ -45,12 +45,15 @@ use crate::codec::{
     CodecError, ENTRY_HEADER_BYTES, decode_entry, decode_log_id, decode_vote, encode_entry, encode_log_id, encode_vote,
 };
 use crate::error::ConsensusError;
-use crate::payload::GroupId;
+use crate::payload::{GroupId, Payload};
 use crate::raft::{Entry, LogId, Types, Vote, index_of, raft_index};
 
 /// Maximum bytes of entries in one message to a follower, and in one apply batch. openraft counts entries only; with 64
 /// KiB entries its 300 would be 19 MB.
 pub(crate) const READ_BYTES_MAX: usize = 2 << 20;
+
+/// The longest payload that is read ahead of the state machine.
+const READ_AHEAD_BYTES_MAX: usize = 256;
 
 /// The log of one group. Clones share it.
 #[derive(Clone)]
@@ -202,6 +205,17 @@ impl LogStore {
         (!entries.is_empty()).then_some(Ok(entries))
     }
 
+    /// An entry of [`LogStore::entries_stream`] with its payload.
+    pub(crate) fn load(&self, entry: Entry) -> io::Result<Entry> {
+        if !matches!(&entry.payload, EntryPayload::Normal(payload) if payload.is_deferred()) {
+            return Ok(entry);
+        }
+        let index = entry.log_id.index;
+        let mut read = self.next_of_stream(index, index + 1).transpose()?.unwrap_or_default();
+        read.pop_if(|read| read.log_id == entry.log_id)
+            .ok_or_else(|| missing(index))
+    }
+
     /// The last purged entry.
     pub(crate) fn purged(&self) -> LogIndex {
         LogIndex(self.shared.state().purged.map_or(0, |mark| mark.index))
@@ -303,6 +317,15 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     }
 }
 
+fn without_long_payload(mut entry: Entry) -> Entry {
+    if let EntryPayload::Normal(payload) = &mut entry.payload
+        && payload.data().len() > READ_AHEAD_BYTES_MAX
+    {
+        *payload = Payload::deferred();
+    }
+    entry
+}
+
 /// Encodes an entry and points its payload into the encoded buffer, so that log and cache share one copy.
 fn encode_shared(mut entry: Entry) -> (Entry, EntryRecord) {
     let payload = encode_entry(&entry);
@@ -350,8 +373,8 @@ impl RaftLogReader<Types> for LogStore {
         Ok(entries)
     }
 
-    /// Reads in batches of [`READ_BYTES_MAX`], so that a follower that catches up does not load its entire tail at
-    /// once.
+    /// openraft collects the whole stream before it applies an entry, and reads up to 1,024 more meanwhile, whatever their
+    /// size. So long payloads are left out, and the state machine [loads](LogStore::load) them one by one.
     async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -362,7 +385,7 @@ impl RaftLogReader<Types> for LogStore {
             match store.next_of_stream(from, end)? {
                 Ok(entries) => {
                     let next = entries.last()?.log_id.index + 1;
-                    let step: Vec<io::Result<Entry>> = entries.into_iter().map(Ok).collect();
+                    let step: Vec<io::Result<Entry>> = entries.into_iter().map(without_long_payload).map(Ok).collect();
                     Some((stream::iter(step), Some((store, next))))
                 }
                 Err(error) => Some((stream::iter(vec![Err(error)]), None)),

@@ -12,7 +12,6 @@
 //! Out of scope: authentication and address lookup (`server` looks addresses up in the ring).
 
 mod client;
-mod contacts;
 
 use std::fmt::Debug;
 use std::time::Duration;
@@ -22,7 +21,6 @@ use futures::stream::BoxStream;
 use model::NodeId;
 
 pub(crate) use self::client::{Peers, StreamLimits};
-pub(crate) use self::contacts::Contacts;
 pub use crate::codec::wire::PeerMessage;
 use crate::error::Source;
 use crate::payload::GroupId;

@@ -48,6 +48,8 @@ pub struct Payload {
     data: Bytes,
     hint: Option<Arc<dyn Any + Send + Sync>>,
     control: bool,
+    /// The bytes and the hint were left in the log.
+    is_deferred: bool,
 }
 
 impl Payload {
@@ -57,6 +59,7 @@ impl Payload {
             data: data.into(),
             hint: None,
             control: false,
+            is_deferred: false,
         }
     }
 
@@ -66,6 +69,7 @@ impl Payload {
             data: data.into(),
             hint: Some(hint),
             control: false,
+            is_deferred: false,
         }
     }
 
@@ -76,6 +80,7 @@ impl Payload {
             data: data.into(),
             hint: None,
             control: true,
+            is_deferred: false,
         }
     }
 
@@ -96,7 +101,20 @@ impl Payload {
             data,
             hint: self.hint.clone(),
             control: self.control,
+            is_deferred: false,
         }
+    }
+
+    /// A placeholder for a payload that [`crate::log_store::LogStore::load`] reads when it is applied.
+    pub(crate) fn deferred() -> Self {
+        Self {
+            is_deferred: true,
+            ..Self::new(Bytes::new())
+        }
+    }
+
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.is_deferred
     }
 
     pub(crate) fn is_control(&self) -> bool {

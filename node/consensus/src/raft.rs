@@ -30,7 +30,9 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
-    type Payload = EntryPayload<Payload, u64, EmptyNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, EmptyNode>;
+    type Payload = EntryPayload<Payload, Membership>;
     type Entry = openraft::impls::Entry<LeaderId, Self::Payload>;
     type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
@@ -49,9 +51,9 @@ pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Entry = <Types as RaftTypeConfig>::Entry;
 pub(crate) type Membership = openraft::Membership<u64, EmptyNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, u64, EmptyNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, u64, EmptyNode>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, u64, EmptyNode, bytes::Bytes>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, bytes::Bytes>;
 
 /// Converts openraft's log id to our index, which is one higher; 0 for `None`.
 pub(crate) fn index_of(log_id: Option<&LogId>) -> LogIndex {
@@ -121,7 +123,7 @@ impl Timing {
             api_channel_size: Some(32_768),
             notification_channel_size: Some(8_192),
             state_machine_channel_size: Some(1_024),
-            api_batch_capacity: 1_024,
+            api_batch_capacity: Some(1_024),
             max_append_entries: Some(1_024),
             ..Config::default()
         };

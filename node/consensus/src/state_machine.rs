@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
-use model::LogIndex;
+use model::{LogIndex, NodeId};
 use openraft::EntryPayload;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::log_store::{EntryCache, OwnEntries};
+use crate::log_store::{EntryCache, LogStore, OwnEntries};
 use crate::payload::{Applied, GroupId, Payload};
 use crate::raft::{Entry, LeaderId, LogId, Snapshot, SnapshotMeta, StoredMembership, Types, index_of};
 use crate::snapshot::SnapshotFile;
@@ -188,6 +188,7 @@ pub(crate) struct StateMachine {
     /// See [`crate::GroupsOptions::apply_paused`].
     paused: Option<watch::Receiver<bool>>,
     own: Option<OwnEntries>,
+    log: Option<LogStore>,
 }
 
 impl StateMachine {
@@ -207,12 +208,14 @@ impl StateMachine {
             alive: None,
             paused: None,
             own: None,
+            log: None,
         }
     }
 
-    /// Enables [`Applied::is_own`] for the entries that this node proposed.
-    pub(crate) fn with_own_entries(mut self, own: OwnEntries) -> Self {
-        self.own = Some(own);
+    /// Loads deferred payloads from `log`, and enables [`Applied::is_own`] for the entries that `node` proposed.
+    pub(crate) fn with_log(mut self, log: &LogStore, node: NodeId) -> Self {
+        self.own = Some(log.own_entries(node));
+        self.log = Some(log.clone());
         self
     }
 
@@ -314,7 +317,10 @@ impl RaftStateMachine<Types> for StateMachine {
         let mut run = Vec::new();
         let (mut entries_in_run, mut bytes_in_run) = (0, 0);
         while let Some(next) = entries.next().await {
-            let (entry, responder) = next?;
+            let (mut entry, responder) = next?;
+            if let Some(log) = &self.log {
+                entry = log.load(entry)?;
+            }
             entries_in_run += 1;
             if let EntryPayload::Normal(payload) = &entry.payload {
                 bytes_in_run += payload.data().len();

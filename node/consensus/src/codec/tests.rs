@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use model::{Generation, LogIndex, ShardId};
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 use openraft::{EntryPayload, Vote as RaftVote};
@@ -35,7 +35,7 @@ fn membership() -> impl Strategy<Value = Membership> {
     })
 }
 
-fn payload() -> impl Strategy<Value = EntryPayload<Payload, u64, openraft::EmptyNode>> {
+fn payload() -> impl Strategy<Value = EntryPayload<Payload, Membership>> {
     let data = || proptest::collection::vec(any::<u8>(), 0..200);
     prop_oneof![
         Just(EntryPayload::Blank),
@@ -102,7 +102,8 @@ proptest! {
         snapshot in proptest::collection::vec(any::<u8>(), 0..50),
     ) {
         let mut request = VoteRequest::new(vote, previous);
-        request.leadership_transfer = leadership_transfer;
+        let from = Vote::new_committed(vote.leader_id.term.saturating_sub(1), 0);
+        request.leadership_transfer_from = leadership_transfer.then_some(from);
         match Request::decode(&Request::Vote(request.clone()).encode()).unwrap() {
             Request::Vote(decoded) => prop_assert_eq!(&decoded, &request),
             other => prop_assert!(false, "{other:?}"),
@@ -144,8 +145,8 @@ proptest! {
         prop_assert_eq!(decode_vote_response(&encode_vote_response(&response)), Ok(response));
         for response in [
             Ok(last_log_id),
-            Err(StreamAppendError::Conflict(conflict)),
-            Err(StreamAppendError::HigherVote(vote)),
+            Err(AppendError::Conflict { log_id: conflict, hint: None }),
+            Err(AppendError::HigherVote(vote)),
         ] {
             prop_assert_eq!(decode_append_response(&encode_append_response(&response)), Ok(response));
         }
@@ -252,7 +253,7 @@ fn the_encoding_of_vote_messages_is_unchanged() {
     );
     for (leadership_transfer, flag) in [(false, "00"), (true, "01")] {
         let mut request = VoteRequest::new(vote, Some(last));
-        request.leadership_transfer = leadership_transfer;
+        request.leadership_transfer_from = leadership_transfer.then_some(vote);
         for (request, kind) in [
             (Request::Vote(request.clone()), "01"),
             (Request::PreVote(request), "02"),

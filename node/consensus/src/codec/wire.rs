@@ -6,8 +6,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::raft::TransferLeaderError;
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 
 use super::{CodecError, FORMAT, Reader, entry_from_parts, entry_parts, put_log_id, put_vote};
@@ -115,13 +115,15 @@ fn encode_vote_request(kind: u8, request: &VoteRequest<Types>) -> PeerMessage {
     let mut head = start(kind, 64);
     put_vote(&mut head, &request.vote);
     put_log_id(&mut head, request.last_log_id.as_ref());
-    head.put_u8(u8::from(request.leadership_transfer));
+    head.put_u8(u8::from(request.leadership_transfer_from.is_some()));
     PeerMessage::head(head)
 }
 
 fn read_vote_request(reader: &mut Reader<'_>) -> Result<VoteRequest<Types>, CodecError> {
-    let mut request = VoteRequest::new(reader.vote()?, reader.log_id()?);
-    request.leadership_transfer = reader.flag("transfer")?;
+    let mut request = VoteRequest::<Types>::new(reader.vote()?, reader.log_id()?);
+    // The leader that authorizes a transfer has the term before the candidate's. The receiver fills in its node.
+    let from = Vote::new_committed(request.vote.leader_id.term.saturating_sub(1), 0);
+    request.leadership_transfer_from = reader.flag("transfer")?.then_some(from);
     Ok(request)
 }
 
@@ -183,18 +185,18 @@ pub(crate) fn decode_vote_response(message: &PeerMessage) -> Result<VoteResponse
     Ok(VoteResponse::new(vote, last_log_id, granted))
 }
 
-pub(crate) fn encode_append_response(response: &StreamAppendResult<Types>) -> PeerMessage {
+pub(crate) fn encode_append_response(response: &AppendResult<Types>) -> PeerMessage {
     let mut head = start(APPEND, 32);
     match response {
         Ok(matched) => {
             head.put_u8(0);
             put_log_id(&mut head, matched.as_ref());
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             head.put_u8(1);
-            put_log_id(&mut head, Some(at));
+            put_log_id(&mut head, Some(log_id));
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             head.put_u8(2);
             put_vote(&mut head, vote);
         }
@@ -202,14 +204,16 @@ pub(crate) fn encode_append_response(response: &StreamAppendResult<Types>) -> Pe
     PeerMessage::head(head)
 }
 
-pub(crate) fn decode_append_response(message: &PeerMessage) -> Result<StreamAppendResult<Types>, CodecError> {
+pub(crate) fn decode_append_response(message: &PeerMessage) -> Result<AppendResult<Types>, CodecError> {
     let mut reader = open(message, APPEND)?;
     let result = match reader.u8("outcome")? {
         0 => Ok(reader.log_id()?),
-        1 => Err(StreamAppendError::Conflict(
-            reader.log_id()?.ok_or(CodecError::Truncated("log id"))?,
-        )),
-        2 => Err(StreamAppendError::HigherVote(reader.vote()?)),
+        1 => Err(AppendError::Conflict {
+            log_id: reader.log_id()?.ok_or(CodecError::Truncated("log id"))?,
+            // The leader finds the end of the common entries by bisection.
+            hint: None,
+        }),
+        2 => Err(AppendError::HigherVote(reader.vote()?)),
         found => return Err(CodecError::Tag("outcome", found)),
     };
     reader.finish()?;

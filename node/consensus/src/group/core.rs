@@ -9,6 +9,7 @@ use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use seeded_bugs::SeededBug;
+use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
 use wal::Wal;
 
@@ -16,7 +17,6 @@ use super::proposal::Budget;
 use super::{GroupStatus, LeadershipWatch, Raft, SNAPSHOT_RETRY};
 use crate::error::{ConsensusError, Source};
 use crate::log_store::LogStore;
-use crate::network::Contacts;
 use crate::payload::GroupId;
 use crate::raft::{LogId, Types, index_of};
 use crate::snapshot::SnapshotFile;
@@ -25,7 +25,8 @@ pub(crate) struct Core {
     pub(crate) id: GroupId,
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
-    pub(crate) contacts: Arc<Contacts>,
+    /// Signalled by [`Core::observe`].
+    pub(crate) leadership_changes: watch::Receiver<()>,
     /// Tracks the state machine, which reads the log, and its snapshot builders. They outlive openraft's core.
     pub(crate) machine: TaskTracker,
     pub(crate) log: LogStore,
@@ -39,8 +40,6 @@ pub(crate) struct Core {
     pub(crate) closing: AtomicBool,
     /// This member never campaigns again.
     pub(crate) has_resigned: AtomicBool,
-    /// Whether this member has heard from its leader within the lease, as of the last check for a silent leader.
-    pub(crate) hears_leader: AtomicBool,
 }
 
 impl Core {
@@ -57,16 +56,32 @@ impl Core {
         }
     }
 
-    /// Waits until the group stops, and returns its failure; `None` after a shutdown or a panic, which the panic hook
-    /// reports. The future does not keep the group alive.
-    pub(crate) fn failure(&self) -> impl Future<Output = Option<Fatal<Types>>> + use<> {
-        let (mut changes, metrics) = (self.raft.server_metrics(), self.raft.metrics());
+    /// Signals each change of leadership until the group stops, and returns its failure; `None` after a shutdown or a
+    /// panic, which the panic hook reports. The future does not keep the group alive.
+    ///
+    /// A follower's server metrics change with every request of its leader, so only this task waits for them.
+    pub(crate) fn observe(
+        &self,
+        leadership_changed: watch::Sender<()>,
+    ) -> impl Future<Output = Option<Fatal<Types>>> + use<> {
+        let (mut server, metrics) = (self.raft.server_metrics(), self.raft.metrics());
         async move {
-            // These metrics rarely change, and their sender is dropped with openraft's core.
-            while changes.changed().await.is_ok() {}
+            let mut known = None;
+            // The metrics' sender is dropped with openraft's core.
+            while server.changed().await.is_ok() {
+                let server = server.borrow_watched();
+                let now = Some((server.vote, server.state, server.current_leader));
+                if std::mem::replace(&mut known, now) != now {
+                    leadership_changed.send_replace(());
+                }
+            }
             let state = metrics.borrow_watched().running_state.clone();
             state.err().filter(|fatal| !matches!(fatal, Fatal::Stopped))
         }
+    }
+
+    pub(crate) fn leadership(&self) -> LeadershipWatch {
+        LeadershipWatch::new(self.node, self.raft.server_metrics(), self.leadership_changes.clone())
     }
 
     pub(crate) fn status(&self) -> GroupStatus {
@@ -91,25 +106,17 @@ impl Core {
     /// Returns the read index, once it is applied and a majority has confirmed this leader by requests that were sent
     /// after this call began.
     pub(crate) async fn read_index(&self) -> Result<LogIndex, ConsensusError> {
-        let read = self.contacts.begin_read();
-        loop {
-            let barrier = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-            let barrier = barrier.map_err(|error| match error {
-                RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => self.not_leader(&forward),
-                RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
-                    ConsensusError::NoQuorum { group: self.id }
-                }
-                RaftError::Fatal(fatal) => self.fatal(fatal),
-            })?;
-            let ready = barrier.await_ready(&self.raft).await;
-            let ready = ready.map_err(|fatal| self.fatal(fatal))?;
-            let leader = *ready.read_log_id().committed_leader_id();
-            let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
-            // Otherwise openraft has counted a response to an earlier request; another round needs new responses.
-            if self.contacts.confirms(read, leader, members.membership()) {
-                return Ok(LogIndex(ready.read_log_id().index() + 1));
+        let barrier = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+        let barrier = barrier.map_err(|error| match error {
+            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => self.not_leader(&forward),
+            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
+                ConsensusError::NoQuorum { group: self.id }
             }
-        }
+            RaftError::Fatal(fatal) => self.fatal(fatal),
+        })?;
+        let ready = barrier.await_ready(&self.raft).await;
+        let ready = ready.map_err(|fatal| self.fatal(fatal))?;
+        Ok(LogIndex(ready.read_log_id().index() + 1))
     }
 
     pub(crate) fn may_campaign(&self) -> bool {
@@ -131,7 +138,7 @@ impl Core {
         let Some((successor, _)) = others.max_by_key(|(_, matched)| **matched) else {
             return;
         };
-        let mut leadership = LeadershipWatch::new(self.node, self.raft.server_metrics());
+        let mut leadership = self.leadership();
         if self.raft.trigger().transfer_leader(successor.0).await.is_ok()
             && tokio::time::timeout(within, leadership.wait_for(|now| !now.is_leader))
                 .await

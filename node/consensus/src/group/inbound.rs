@@ -33,21 +33,23 @@ impl Core {
     /// Handles one RPC and returns its response.
     pub(crate) async fn handle_rpc(&self, message: PeerMessage) -> Result<PeerMessage, PeerError> {
         match Request::decode(&message).map_err(refused)? {
-            Request::Vote(request) => {
+            Request::Vote(mut request) => {
+                if let Some(from) = &mut request.leadership_transfer_from {
+                    // The message says in which term a leader authorized the transfer, but not which leader.
+                    let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
+                    from.leader_id.node_id = own.map_err(refused)?.leader_id.node_id;
+                }
                 let response = self.raft.vote(request).await.map_err(refused)?;
                 Ok(encode_vote_response(&response))
             }
             Request::PreVote(request) => {
-                self.contacts.mark_active(request.vote.leader_id.node_id);
                 let response = self.raft.pre_vote(request).await.map_err(refused)?;
                 Ok(encode_vote_response(&response))
             }
             Request::Append(request) => {
                 self.wait_for_capacity(&request).await?;
-                let previous = request.prev_log_id;
-                let last = request.entries.last().map(|entry| entry.log_id).or(previous);
                 let response = self.raft.append_entries(request).await.map_err(refused)?;
-                Ok(encode_append_response(&response.into_stream_result(previous, last)))
+                Ok(encode_append_response(&response))
             }
             Request::Snapshot { vote, snapshot } => {
                 let (meta, snapshot) = decode_snapshot(self.id, &snapshot).map_err(refused)?;

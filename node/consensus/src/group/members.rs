@@ -1,4 +1,6 @@
 //! Raft membership changes. A shard group's members are set once, at creation; only the ring's change later.
+//!
+//! A new leader refuses changes until it has committed an entry, so each change first waits for a read index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +35,7 @@ impl<M: Machine> Group<M> {
         match core.raft.initialize(members).await {
             Ok(()) => {}
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => return Ok(()),
-            Err(RaftError::APIError(InitializeError::NotInMembers(source))) => return Err(core.members_refused(source)),
+            Err(RaftError::APIError(source)) => return Err(core.members_refused(source)),
             Err(RaftError::Fatal(fatal)) => return Err(core.fatal(fatal)),
         }
         if voters.len() > 1 {
@@ -72,6 +74,7 @@ impl<M: Machine> Group<M> {
     /// openraft's blocking mode is not used, because it can return for a learner whose log is still empty.
     pub async fn add_learner(&self, node: NodeId, within: Duration) -> Result<(), ConsensusError> {
         let core = &self.core;
+        core.read_index().await?;
         let added = core.raft.add_learner(node.0, EmptyNode {}, false).await;
         added.map_err(|error| core.change_error(error))?;
         let mut metrics = core.raft.metrics();
@@ -107,6 +110,7 @@ impl<M: Machine> Group<M> {
             return Err(ConsensusError::OwnVote { group: core.id });
         }
         let voters: BTreeSet<u64> = voters.iter().map(|node| node.0).collect();
+        core.read_index().await?;
         let changed = core.raft.change_membership(voters, true).await;
         changed.map(|_| ()).map_err(|error| core.change_error(error))
     }
@@ -115,6 +119,7 @@ impl<M: Machine> Group<M> {
     pub async fn remove_learner(&self, node: NodeId) -> Result<(), ConsensusError> {
         let core = &self.core;
         let change = openraft::ChangeMembers::RemoveNodes(BTreeSet::from([node.0]));
+        core.read_index().await?;
         let changed = core.raft.change_membership(change, false).await;
         changed.map(|_| ()).map_err(|error| core.change_error(error))
     }

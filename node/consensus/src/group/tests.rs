@@ -123,7 +123,12 @@ async fn a_state_machine_error_stops_the_group() {
     let error = propose(&group, "b").await.unwrap_err();
     assert_eq!(error.kind(), Kind::Internal, "{error:?}");
     assert_eq!(journal.texts(), ["a"]);
-    let failure = group.core.failure().await.expect("a failure to log").to_string();
+    let failure = group
+        .core
+        .observe(Default::default())
+        .await
+        .expect("a failure to log")
+        .to_string();
     assert!(failure.contains("an entry of a newer program"), "{failure}");
     node.stop().await;
 }
@@ -131,7 +136,7 @@ async fn a_state_machine_error_stops_the_group() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shutdown_is_not_logged_as_a_failure() {
     let (node, group, _) = single().await;
-    let failure = group.core.failure();
+    let failure = group.core.observe(Default::default());
     node.stop().await;
     assert_eq!(failure.await, None);
 }

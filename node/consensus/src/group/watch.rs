@@ -10,6 +10,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{RaftMetrics, ServerState};
+use tokio::sync::watch;
 
 use crate::raft::{Types, index_of};
 
@@ -29,11 +30,16 @@ pub struct Leadership {
 pub struct LeadershipWatch {
     node: NodeId,
     metrics: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
+    changes: watch::Receiver<()>,
 }
 
 impl LeadershipWatch {
-    pub(crate) fn new(node: NodeId, metrics: WatchReceiverOf<Types, RaftServerMetrics<Types>>) -> Self {
-        Self { node, metrics }
+    pub(crate) fn new(
+        node: NodeId,
+        metrics: WatchReceiverOf<Types, RaftServerMetrics<Types>>,
+        changes: watch::Receiver<()>,
+    ) -> Self {
+        Self { node, metrics, changes }
     }
 
     /// The latest known leadership.
@@ -55,7 +61,7 @@ impl LeadershipWatch {
             if wanted(now) {
                 return Some(now);
             }
-            self.metrics.changed().await.ok()?;
+            self.changes.changed().await.ok()?;
         }
     }
 
@@ -118,7 +124,7 @@ impl GroupStatus {
             snapshot: index_of(metrics.snapshot.as_ref()),
             purged: index_of(metrics.purged.as_ref()),
             voters: membership.voter_ids().map(NodeId).collect(),
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             matched: replication
                 .map(|(node, matched)| (NodeId(*node), index_of(matched.as_ref())))
                 .collect(),

@@ -1,18 +1,16 @@
 //! Coalesced heartbeats: one timer for all groups of a node, and one message for each peer.
 //!
-//! openraft gives every group a timer that fires five times a heartbeat, and sends each group's heartbeats at another
-//! moment. Here a group's timer is off while it leads or hears its leader, and all led groups send at once, so that the
-//! transport packs their heartbeats together ([`crate::PeerNetwork::gather_calls`]).
+//! openraft sends each group's heartbeats at another moment. Here the groups' heartbeat timers are off, and all led
+//! groups send at once, so that the transport packs their heartbeats together ([`crate::PeerNetwork::gather_calls`]).
+//! Elections have timers of their own, which stay on.
 //!
 //! Invariants:
 //! - only the message is shared: each group makes its own heartbeat, and only the addressed member answers it. A group
 //!   that has stopped neither keeps its followers quiet nor confirms a leader, however alive its node is;
-//! - a group that is blocked delays no other group's heartbeats;
-//! - a group in any other state, such as an election, runs on openraft's timer.
+//! - a group that is blocked delays no other group's heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -42,31 +40,18 @@ impl Groups {
             self.inner.network.gather_calls(GATHER);
             let mut former = std::mem::take(&mut stopped);
             for core in self.cores() {
-                let (state, has_leader) = {
-                    let metrics = core.raft.server_metrics();
-                    let metrics = metrics.borrow_watched();
-                    (metrics.state, metrics.vote.committed)
-                };
-                let needs_timer = match state {
-                    ServerState::Leader => {
-                        // Skipped if the group has stopped or its queue is full.
-                        let _ = unconstrained(core.raft.trigger().heartbeat()).now_or_never();
-                        false
-                    }
-                    ServerState::Follower => !(has_leader && core.hears_leader.load(Ordering::Relaxed)),
-                    ServerState::Learner => false,
-                    ServerState::Candidate | ServerState::Shutdown => true,
-                };
-                if !needs_timer {
-                    let timer = former.remove(&core.id).filter(|timer| Arc::ptr_eq(&timer.0, &core));
-                    stopped.insert(core.id, timer.unwrap_or_else(|| StoppedTimer::new(core)));
+                if core.raft.server_metrics().borrow_watched().state == ServerState::Leader {
+                    // Skipped if the group has stopped or its queue is full.
+                    let _ = unconstrained(core.raft.trigger().heartbeat()).now_or_never();
                 }
+                let timer = former.remove(&core.id).filter(|timer| Arc::ptr_eq(&timer.0, &core));
+                stopped.insert(core.id, timer.unwrap_or_else(|| StoppedTimer::new(core)));
             }
         }
     }
 }
 
-/// Keeps openraft's timer of one group off until it is dropped.
+/// Keeps openraft's heartbeat timer of one group off until it is dropped.
 struct StoppedTimer(Arc<Core>);
 
 impl StoppedTimer {

@@ -9,7 +9,6 @@
 //! own, because a check waits for as long as the group's state machine is behind with a full queue.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -78,11 +77,8 @@ impl Core {
             follows.then_some(state.vote_last_modified()? + lease + CANDIDATE_DELAY * position)
         });
         let now = Instant::now();
-        let deadline = deadline.await.ok().flatten();
-        let hears_leader = deadline.is_some_and(|deadline| deadline > now);
-        self.hears_leader.store(hears_leader, Ordering::Relaxed);
-        match deadline {
-            Some(deadline) if hears_leader => deadline,
+        match deadline.await.ok().flatten() {
+            Some(deadline) if deadline > now => deadline,
             Some(_) if self.may_campaign() => {
                 // Fails only if the group has stopped. Without a majority this repeats at the heartbeat interval.
                 let _ = self.raft.trigger().elect(true).await;

@@ -257,13 +257,19 @@ async fn a_message_is_capped_by_bytes_and_never_empty() {
             10,
             "the uncapped read returns all"
         );
-        let mut stream = Box::pin(store.entries_stream(0..10).await);
-        let mut streamed = 0;
-        while let Some(entry) = stream.next().await {
-            assert_eq!(entry.unwrap().log_id.index, streamed);
-            streamed += 1;
-        }
-        assert_eq!(streamed, 10);
+        let mut reader = store.clone();
+        let streamed: Vec<Entry> = reader.entries_stream(0..10).await.map(Result::unwrap).collect().await;
+        assert!(
+            streamed.iter().map(entry_bytes).sum::<usize>() < 1024,
+            "payloads stay in the log"
+        );
+        let loaded = streamed.into_iter().map(|entry| store.load(entry).unwrap());
+        let stored = store.read(0, 10, usize::MAX).unwrap();
+        assert!(
+            loaded
+                .map(|entry| encode_entry(&entry))
+                .eq(stored.iter().map(encode_entry))
+        );
     }
 }
 

@@ -3,9 +3,9 @@
 //! openraft's own multi-group helper overrides neither the append stream nor pre-votes, so it would send one append at a
 //! time and grant every pre-vote; hence this adapter.
 
-use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -18,13 +18,11 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
-use parking_lot::Mutex;
 use seeded_bugs::SeededBug;
 
-use super::contacts::{Contacts, Stamp};
 use super::{Peer, PeerError, PeerMessage, PeerNetwork, TrafficClass};
 use crate::codec::wire::{
     Request, decode_append_response, decode_snapshot_response, decode_transfer_response, decode_vote_response,
@@ -33,7 +31,7 @@ use crate::codec::{CodecError, encode_snapshot};
 use crate::payload::GroupId;
 use crate::raft::{Snapshot, Types, Vote};
 
-type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Appended = Result<AppendResult<Types>, RPCError<Types>>;
 
 /// Timeouts of a peer's client.
 #[derive(Debug, Clone, Copy)]
@@ -51,7 +49,6 @@ pub(crate) struct Peers {
     pub(crate) network: Arc<dyn PeerNetwork>,
     pub(crate) group: GroupId,
     pub(crate) limits: StreamLimits,
-    pub(crate) contacts: Arc<Contacts>,
 }
 
 impl Peers {
@@ -64,7 +61,6 @@ impl Peers {
             },
             class,
             limits: self.limits,
-            contacts: self.contacts.clone(),
         }
     }
 }
@@ -73,8 +69,6 @@ impl RaftNetworkFactory<Types> for Peers {
     type Network = PeerClient;
 
     async fn new_client(&mut self, target: u64, _: &EmptyNode) -> PeerClient {
-        // A new leader, or a new member, need not wait for the first heartbeat.
-        self.contacts.mark_active(target);
         self.client(target, TrafficClass::Entries)
     }
 
@@ -94,7 +88,6 @@ pub(crate) struct PeerClient {
     to: Peer,
     class: TrafficClass,
     limits: StreamLimits,
-    contacts: Arc<Contacts>,
 }
 
 impl PeerClient {
@@ -118,25 +111,11 @@ impl PeerClient {
     }
 
     async fn heartbeat(&self, request: AppendEntriesRequest<Types>, within: Duration) -> Appended {
-        let (member, previous) = (self.to.node.0, request.prev_log_id);
-        self.contacts.mark_active(member);
-        let stamp = self.contacts.stamp(&request.vote);
-        let response = match self
-            .call(Request::Append(request), within, decode_append_response)
-            .await
-        {
-            Err(_) if seeded_bugs::is(SeededBug::HeartbeatVouches) => Ok(previous),
-            response => response?,
-        };
-        self.contacts.on_response(member, stamp, &response);
-        Ok(response)
-    }
-
-    /// Refuses to begin a stream or a snapshot while the leader is silent for want of a majority. openraft retries.
-    fn check_active(&self) -> Result<(), RPCError<Types>> {
-        match self.contacts.is_active(self.to.node.0) {
-            true => Ok(()),
-            false => Err(rpc_error(PeerError::Unreachable("heartbeats are paused".into()))),
+        let previous = request.prev_log_id;
+        let response = self.call(Request::Append(request), within, decode_append_response);
+        match response.await {
+            Err(_) if seeded_bugs::is(SeededBug::HeartbeatVouches) => Ok(Ok(previous)),
+            response => response,
         }
     }
 }
@@ -174,52 +153,17 @@ impl NetStreamAppend<Types> for PeerClient {
             let responses = input.then(move |request| this.heartbeat(request, option.soft_ttl()));
             return Box::pin(async move { Ok(Box::pin(responses) as BoxStream<'s, Appended>) });
         }
-        let pipeline = Pipeline::Waiting {
-            input: Box::pin(end_when_stuck(end_when_deposed(input))),
-        };
+        let pipeline = Pipeline::Waiting { input: Box::pin(input) };
         let this = &*self;
         let appended = stream::unfold(pipeline, move |pipeline| pipeline.next(this));
         Box::pin(async move { Ok(Box::pin(appended) as BoxStream<'s, Appended>) })
     }
 }
 
-/// Ends a stream before a request that carries the commit index of a later leadership.
-///
-/// openraft checks that it still leads and only then reads the commit index. If the node loses and regains the group in
-/// between, a follower of the old term would apply entries that were never committed. A leader publishes only commits
-/// of its own entries, so the entry's leader id tells the two apart.
-fn end_when_deposed(
-    input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
-) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
-    input.take_while(|request| {
-        let committed_by = request.leader_commit.map(|commit| commit.leader_id);
-        futures::future::ready(committed_by <= Some(request.vote.leader_id))
-    })
-}
-
-/// Ends a stream that would never send anything again.
-///
-/// When the log has purged entries that a member lacks, openraft sends it a snapshot. Meanwhile it may resume an
-/// earlier command to send just those entries. It then sends a hundred empty requests a second and ignores its work
-/// after the snapshot, so the member gets nothing until the next election. These requests are empty although later
-/// entries are committed; a single such request is normal, and announces a commit. When a stream ends, openraft checks
-/// for new commands.
-fn end_when_stuck(
-    input: impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static,
-) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + 'static {
-    let mut was_stuck = false;
-    input.take_while(move |request| {
-        let is_stuck = request.entries.is_empty() && request.leader_commit > request.prev_log_id;
-        let should_continue = !(is_stuck && was_stuck);
-        was_stuck = is_stuck;
-        futures::future::ready(should_continue)
-    })
-}
-
 type Requests = BoxStream<'static, AppendEntriesRequest<Types>>;
 type Responses = BoxStream<'static, Result<PeerMessage, PeerError>>;
-/// The requests of a stream that await their response, oldest first.
-type Outstanding = Arc<Mutex<VecDeque<Stamp>>>;
+/// The number of a stream's requests that await their response.
+type Outstanding = Arc<AtomicUsize>;
 
 /// The state of a stream of appends, from its first request to its last response.
 enum Pipeline {
@@ -240,24 +184,20 @@ impl Pipeline {
         match self {
             Self::Waiting { mut input } => {
                 let first = input.next().await?;
-                if let Err(error) = client.check_active() {
-                    return Some((Err(error), Self::Ended));
-                }
                 let last = first.entries.last().map(|entry| entry.log_id).or(first.prev_log_id);
                 let outstanding = Outstanding::default();
-                let (to, sent, contacts) = (client.to, outstanding.clone(), client.contacts.clone());
+                let (to, sent) = (client.to, outstanding.clone());
                 // A shard's followers only store its entries, so they learn of a commit with the next entry or
                 // heartbeat. This halves the messages. The ring's members wait for their commands to be applied.
                 let is_urgent = move |request: &AppendEntriesRequest<Types>| {
                     futures::future::ready(to.group == GroupId::Ring || !request.entries.is_empty())
                 };
-                sent.lock().push_back(contacts.stamp(&first.vote));
-                let rest = input.filter(is_urgent).inspect(move |request| {
-                    sent.lock().push_back(contacts.stamp(&request.vote));
-                });
                 let requests = stream::iter([first])
-                    .chain(rest)
-                    .map(|request| Request::Append(request).encode());
+                    .chain(input.filter(is_urgent))
+                    .map(move |request| {
+                        sent.fetch_add(1, Ordering::Relaxed);
+                        Request::Append(request).encode()
+                    });
                 let opening = client.network.stream(to, Box::pin(requests));
                 match tokio::time::timeout(client.limits.stall_max, opening).await {
                     Ok(Ok(responses)) => next_response(responses, outstanding, client).await,
@@ -283,18 +223,15 @@ async fn next_response(
     let response = loop {
         match tokio::time::timeout(client.limits.stall_max / 2, responses.next()).await {
             Ok(response) => break response?,
-            Err(_) if outstanding.lock().is_empty() => was_outstanding = false,
+            Err(_) if outstanding.load(Ordering::Relaxed) == 0 => was_outstanding = false,
             Err(_) if was_outstanding => return Some((Err(stalled()), Pipeline::Ended)),
             Err(_) => was_outstanding = true,
         }
     };
-    let stamp = outstanding.lock().pop_front();
+    outstanding.fetch_sub(1, Ordering::Relaxed);
     let result = response.map_err(rpc_error).and_then(|message| {
         decode_append_response(&message).map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     });
-    if let (Some(stamp), Ok(response)) = (stamp, &result) {
-        client.contacts.on_response(client.to.node.0, stamp, response);
-    }
     match result {
         Ok(Ok(_)) => Some((result, Pipeline::Open { responses, outstanding })),
         // An error, a conflict or a higher vote ends the stream; openraft may open a new one at another index.
@@ -332,7 +269,6 @@ impl NetSnapshot<Types> for PeerClient {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        self.check_active()?;
         let snapshot = encode_snapshot(self.to.group, &snapshot.meta, &snapshot.snapshot);
         let request = Request::Snapshot { vote, snapshot };
         let sending = self.call(request, self.limits.snapshot_max, decode_snapshot_response);
@@ -353,55 +289,5 @@ impl NetTransferLeader<Types> for PeerClient {
         let within = self.limits.stall_max;
         self.call(Request::TransferLeader(request), within, decode_transfer_response)
             .await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt as _;
-    use openraft::EntryPayload;
-
-    use super::*;
-    use crate::raft::{Entry, LeaderId, LogId};
-
-    fn log_id(index: u64) -> LogId {
-        LogId::new(LeaderId { term: 1, node_id: 1 }, index)
-    }
-
-    /// An append of `entries` entries after `previous`, with commit index `committed`.
-    fn append(previous: u64, entries: u64, committed: u64) -> AppendEntriesRequest<Types> {
-        let entry = |index| Entry {
-            log_id: log_id(index),
-            payload: EntryPayload::Blank,
-        };
-        AppendEntriesRequest {
-            vote: Vote::new_committed(1, 1),
-            prev_log_id: Some(log_id(previous)),
-            entries: (previous + 1..=previous + entries).map(entry).collect(),
-            leader_commit: Some(log_id(committed)),
-        }
-    }
-
-    #[test]
-    fn a_commit_of_a_later_leadership_is_not_sent() {
-        let later = AppendEntriesRequest {
-            leader_commit: Some(LogId::new(LeaderId { term: 3, node_id: 1 }, 6)),
-            ..append(5, 1, 5)
-        };
-        let requests = stream::iter([append(4, 1, 4), later, append(6, 1, 5)]);
-        assert_eq!(end_when_deposed(requests).count().now_or_never(), Some(1));
-    }
-
-    #[test]
-    fn a_stream_stuck_on_purged_entries_ends() {
-        let sent = |requests: Vec<AppendEntriesRequest<Types>>| {
-            let all = end_when_stuck(stream::iter(requests)).count();
-            all.now_or_never().unwrap()
-        };
-        let stuck = || append(5, 0, 9);
-        assert_eq!(sent(vec![append(2, 3, 2), stuck(), stuck(), stuck()]), 2);
-        // Empty requests that announce a commit do not end the stream, nor do stuck requests followed by entries.
-        assert_eq!(sent(vec![append(9, 0, 8), append(9, 0, 9), append(9, 0, 9)]), 3);
-        assert_eq!(sent(vec![stuck(), append(5, 4, 9), stuck(), append(5, 4, 9)]), 4);
     }
 }

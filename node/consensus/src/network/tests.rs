@@ -347,6 +347,27 @@ async fn t20_leadership_is_transferred() {
     cluster.stop().await;
 }
 
+/// The successor needs the vote of the leader, whose lease is valid. It is granted only if the request names that leader.
+#[tokio::test(start_paused = true)]
+async fn t20_leadership_is_transferred_while_a_member_is_down() {
+    let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
+    cluster.write("before").await;
+    let old = cluster.member(cluster.leader().await);
+    let others = Vec::from_iter(
+        cluster
+            .members
+            .iter()
+            .map(|it| it.node.id)
+            .filter(|id| *id != old.node.id),
+    );
+    cluster.network.set_all_links(others[1], Link::Cut);
+    old.ring
+        .transfer_leader(others[0], Duration::from_millis(500))
+        .await
+        .unwrap();
+    cluster.stop().await;
+}
+
 /// A leader with a stalled disk can request a transfer, although it can neither persist a vote nor record the new
 /// leader.
 #[tokio::test(start_paused = true)]
@@ -762,8 +783,8 @@ async fn t40_an_entry_of_a_shard_is_one_request_to_each_follower() {
     cluster.stop().await;
 }
 
-/// The first acknowledgement commits the entry, for which openraft queues an empty request to the other follower. It
-/// credits that follower's acknowledgement with the empty request's time, which is after the start of the read.
+/// The first acknowledgement commits the entry, for which openraft queues an empty request to the other follower. That
+/// follower's acknowledgement must not be credited with the empty request's time, which is after the start of the read.
 #[tokio::test(start_paused = true)]
 async fn t50_a_delayed_acknowledgement_does_not_confirm_a_deposed_leader() {
     let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
@@ -809,9 +830,9 @@ async fn t50_a_leader_that_gets_no_responses_stops_retrying_and_is_replaced() {
     cluster.stop().await;
 }
 
-/// The leader refuses writes until another member is elected, and its vote to a member that lacks entries.
+/// The leader refuses writes until the next election, and its vote to a member that lacks entries.
 #[tokio::test(start_paused = true)]
-async fn t50_after_a_transfer_to_a_dead_member_a_lagging_one_catches_up_and_leads() {
+async fn t50_after_a_transfer_to_a_dead_member_a_lagging_one_catches_up_and_writes_resume() {
     let mut cluster = Cluster::with_timing(Timing::default(), 3).await;
     cluster.write("before").await;
     let old = cluster.member(cluster.leader().await);
@@ -824,7 +845,16 @@ async fn t50_after_a_transfer_to_a_dead_member_a_lagging_one_catches_up_and_lead
     for (from, to) in [(lagging.node.id, old.node.id), (old.node.id, lagging.node.id)] {
         cluster.network.set_link(from, to, Link::Up);
     }
-    until("another leader", || lagging.ring.is_leader()).await;
+    let lagging = lagging.node.id;
+    cluster.write("after").await;
+    until("the lagging member has both entries", || {
+        cluster
+            .member(lagging)
+            .journal
+            .texts()
+            .ends_with(&["missed".into(), "after".into()])
+    })
+    .await;
     cluster.stop().await;
 }
 
@@ -841,8 +871,8 @@ async fn t50_a_blocked_group_does_not_delay_the_election_of_another() {
         blocked.push(group);
     }
     cluster.apply_paused.send_replace(true);
-    // Each commit takes one of the 1,024 places in the state machine's queue.
-    for _ in 0..1_100 {
+    // Each commit takes one of the 1,024 places in the state machine's queue, or of as many that are read ahead.
+    for _ in 0..2_200 {
         for group in &blocked {
             group.submit(Payload::new("entry")).await.unwrap();
         }
