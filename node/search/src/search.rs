@@ -18,6 +18,7 @@
 mod cross_tenant;
 mod cutoff;
 mod deferred;
+mod part_sizes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use shard::blocks::OpenBlock;
 pub use self::cross_tenant::{RankedPage, SearchPage};
 use self::cutoff::Cutoff;
 use self::deferred::{DeferredFinds, RowGroupFinds};
+use self::part_sizes::PartSizes;
 use crate::chunk::row_group::{RowGroupChunk, prefetch_all};
 use crate::context::QueryContext;
 use crate::error::{Result, is_unreadable};
@@ -92,6 +94,8 @@ struct Candidate {
     /// The earliest start among the scanned parts.
     start_unix_nanos: u64,
     marks: Marks,
+    /// An upper bound on the matching spans of the scanned parts.
+    spans_max: usize,
     stages: StageRange,
 }
 
@@ -312,10 +316,10 @@ impl Search {
     /// Jobs that join the split traces, newest first by their scanned parts. A joined trace starts no later than its
     /// parts.
     fn joins(&self) -> Vec<Job> {
-        let mut found = self.found.lock();
+        let (mut found, spans_min) = (self.found.lock(), self.plan.spans_min());
         let mut candidates: Vec<(Place, StageRange)> = std::mem::take(&mut found.split)
             .into_iter()
-            .filter(|(_, candidate)| self.plan.may_join(candidate.marks))
+            .filter(|(_, candidate)| self.plan.may_join(candidate.marks) && candidate.spans_max >= spans_min)
             .map(|(trace, candidate)| (Place::new(candidate.start_unix_nanos, trace), candidate.stages))
             .collect();
         candidates.sort_unstable_by_key(|(place, _)| *place);
@@ -377,17 +381,24 @@ impl Search {
                 traces,
                 ..ChunkFinds::default()
             };
-            self.merge_read(&places, finds, reads.budget())?;
+            self.merge_read(&places, finds, &PartSizes::default(), reads.budget())?;
         }
         Ok(())
     }
 
-    fn merge(&self, finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
-        self.merge_read(&[], finds, budget)
+    /// Merges the matches of `chunk`, or without one those of another node.
+    fn merge(&self, finds: ChunkFinds, chunk: Option<&dyn Chunk>, budget: &Budget) -> query::Result<()> {
+        // A search for running spans skips the parts without one.
+        let counts_spans = self.plan.spans_min() > 1 && !self.plan.needs_running();
+        let sizes = match chunk.filter(|_| counts_spans) {
+            Some(chunk) => PartSizes::of(chunk, &finds.split)?,
+            None => PartSizes::default(),
+        };
+        self.merge_read(&[], finds, &sizes, budget)
     }
 
     /// Merges matches into the result, and removes their deferred entries at `places`.
-    fn merge_read(&self, places: &[Place], finds: ChunkFinds, budget: &Budget) -> query::Result<()> {
+    fn merge_read(&self, places: &[Place], finds: ChunkFinds, sizes: &PartSizes, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
         found.deferred.read(places);
         let held = |found: &Found| found.top.held_bytes() + found.split.len() * self.candidate_bytes();
@@ -400,10 +411,12 @@ impl Search {
             let known = found.split.entry(part.trace_id).or_insert(Candidate {
                 start_unix_nanos: part.start_unix_nanos,
                 marks: Marks::default(),
+                spans_max: 0,
                 stages: stage,
             });
             known.start_unix_nanos = known.start_unix_nanos.min(part.start_unix_nanos);
             known.marks.add(part.marks);
+            known.spans_max = known.spans_max.saturating_add(sizes.spans_max(&part.trace_id));
             known.stages.add(stage);
         }
         // Moves the charge from the chunk to the search. Under the lock, so that no thread releases bytes that another
@@ -466,7 +479,7 @@ impl ScanOperator for Search {
             _ => {
                 let finds = query::search_chunk(&self.plan, chunk, &is_split, floor, budget)?;
                 let inspected = finds.inspected;
-                self.merge(finds, budget)?;
+                self.merge(finds, Some(chunk), budget)?;
                 return Ok(ChunkOutcome::Inspected(inspected));
             }
         };
@@ -479,7 +492,7 @@ impl ScanOperator for Search {
             split,
             ..ChunkFinds::default()
         };
-        self.merge(finds, budget)?;
+        self.merge(finds, Some(chunk), budget)?;
         self.defer(block, group, whole, budget)?;
         Ok(ChunkOutcome::Inspected(inspected))
     }
@@ -535,7 +548,7 @@ impl ScanOperator for Search {
             held_bytes,
             ..ChunkFinds::default()
         };
-        self.merge(finds, budget).map(|()| true)
+        self.merge(finds, None, budget).map(|()| true)
     }
 
     fn report_progress(&self, (): &mut (), _: &Budget, progress: &dyn Fn() -> ScanProgress) -> query::Result<()> {

@@ -100,6 +100,8 @@ type Found = BTreeMap<Option<Group>, Vec<Run>>;
 #[derive(Debug, Default)]
 struct Groups {
     open: BTreeMap<Group, RowGroupChunk>,
+    /// The charged columns of closed row groups. A query is not charged more because it has the memory for only a few at once.
+    charged: BTreeMap<Group, BTreeSet<usize>>,
     unreadable: BTreeSet<Group>,
     cost: ScanStats,
 }
@@ -225,11 +227,17 @@ impl Joiner<'_> {
 impl Groups {
     /// Opens the `wanted` row groups and closes all others.
     fn open_only(&mut self, wanted: &BTreeSet<Group>, joiner: &Joiner<'_>) {
-        let Self { open, unreadable, cost } = self;
+        let Self {
+            open,
+            charged,
+            unreadable,
+            cost,
+        } = self;
         open.retain(|group, chunk| {
             let stays = wanted.contains(group) && !unreadable.contains(group);
             if !stays {
                 chunk.count_reads(cost);
+                charged.insert(*group, chunk.take_charged());
             }
             stays
         });
@@ -237,6 +245,7 @@ impl Groups {
             open.entry(*group).or_insert_with(|| {
                 let block = Arc::clone(&joiner.blocks[group.0]);
                 RowGroupChunk::new(block, group.1, joiner.fetch_context.clone())
+                    .continuing(charged.remove(group).unwrap_or_default())
             });
         }
     }

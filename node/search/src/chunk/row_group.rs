@@ -135,6 +135,17 @@ impl RowGroupChunk {
         }
     }
 
+    /// Takes the columns that were charged, for a later chunk of this row group to [continue](Self::continuing) with.
+    pub(crate) fn take_charged(&mut self) -> BTreeSet<usize> {
+        std::mem::take(self.charged.get_mut())
+    }
+
+    /// Does not charge these columns again.
+    pub(crate) fn continuing(mut self, charged: BTreeSet<usize>) -> Self {
+        *self.charged.get_mut() = charged;
+        self
+    }
+
     /// Adds the bytes and requests of the reads so far to `stats`.
     pub(crate) fn count_reads(&self, stats: &mut ScanStats) {
         stats.bytes += self.fetched.load(Ordering::Relaxed);

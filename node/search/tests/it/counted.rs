@@ -301,7 +301,7 @@ async fn joining_many_split_traces_reads_each_block_once_per_thread() {
     let counted = (answer.stats.bytes, store.take().1);
     assert!(counted.0.max(counted.1) < bytes_max, "{counted:?} of {bytes_max}");
     // The search examines every trace, because none matches.
-    let answer = fixture.search("{} | count() > 100", TimeRange::ALWAYS).await;
+    let answer = fixture.search("{} | max(duration) > 1h", TimeRange::ALWAYS).await;
     assert_eq!((answer.traces.len(), answer.stats.joined), (0, u64::from(TRACES)));
     assert!(answer.stats.bytes < bytes_max, "{:?} of {bytes_max}", answer.stats);
 }
@@ -327,7 +327,7 @@ async fn small_row_groups_stay_open_in_little_memory() {
         spans_per_spanset: 3,
         after: None,
     };
-    let plan = SearchPlan::new(&query::parse("{} | count() > 100").unwrap(), request).unwrap();
+    let plan = SearchPlan::new(&query::parse("{} | max(duration) > 1h").unwrap(), request).unwrap();
     let (snapshot, context) = (fixture.snapshot().await, fixture.context(Budget::new(limits)));
     let answer = search::search::search(&snapshot, &Arc::new(plan), &context, None)
         .await

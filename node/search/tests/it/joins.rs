@@ -17,7 +17,7 @@ const BLOCKS: u32 = 40;
 const SPLIT_TRACES: u32 = 50;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
+async fn joins_are_charged_the_same_when_memory_holds_only_some_row_groups() {
     let mut fixture = Fixture::new();
     for block in 0..BLOCKS {
         let part = |cut: u32, number: u8| {
@@ -55,7 +55,7 @@ async fn many_small_blocks_are_read_a_few_times_when_memory_holds_only_some() {
     };
     // A batch holds eight row groups.
     let (in_batches, at_once) = (bytes_within(800 << 10).await, bytes_within(1 << 30).await);
-    assert!(in_batches < 4 * at_once, "{in_batches} and {at_once} bytes");
+    assert_eq!(in_batches, at_once);
 }
 
 /// Two blocks with the roots of ten traces in the first, and their children in the second. Trace 0 has two children, which fail.
@@ -84,19 +84,18 @@ async fn a_metrics_query_joins_only_traces_with_a_span_that_it_may_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_search_by_count_reads_only_the_split_traces_that_are_large_enough() {
-    let (fixture, stored) = (split_in_two().await, 21);
-    for (count, traces, joined_spans) in [
-        ("> 2", 1, 3),
-        (">= 3", 1, 3),
-        ("= 3", 1, 3),
+async fn a_search_by_count_joins_only_the_split_traces_that_are_large_enough() {
+    let fixture = split_in_two().await;
+    for (count, traces, joined) in [
+        ("> 2", 1, 1),
+        (">= 3", 1, 1),
+        ("= 3", 1, 1),
         ("> 3", 0, 0),
-        ("< 3", 9, 21),
+        ("< 3", 9, 10),
     ] {
         let answer = fixture
             .search(&format!("{{ }} | count() {count}"), TimeRange::ALWAYS)
             .await;
-        let found = (answer.traces.len(), answer.stats.inspected.spans - stored);
-        assert_eq!(found, (traces, joined_spans), "{count}");
+        assert_eq!((answer.traces.len(), answer.stats.joined), (traces, joined), "{count}");
     }
 }
