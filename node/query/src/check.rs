@@ -5,6 +5,9 @@
 //! `parent.` and arithmetic or comparison between aggregates are supported; spanset operators over several spansets per
 //! trace are rejected here, before anything is read, rather than at run time.
 
+use std::collections::VecDeque;
+use std::sync::{Mutex, PoisonError};
+
 use itertools::Itertools as _;
 use model::Scope;
 
@@ -38,7 +41,24 @@ pub(crate) fn check_filter(expr: &Expr) -> Result<()> {
 }
 
 /// Compiles a regular expression with TraceQL's semantics ([`Pattern`]): anchored at both ends, bounded in size.
+///
+/// A request is checked and planned several times, and compiling takes a third of a millisecond, so the last few are kept.
 pub(crate) fn compile_regex(pattern: &str) -> Result<regex::Regex> {
+    const KEPT_MAX: usize = 8;
+    static KEPT: Mutex<VecDeque<(String, regex::Regex)>> = Mutex::new(VecDeque::new());
+    let kept = || KEPT.lock().unwrap_or_else(PoisonError::into_inner);
+    // A clone shares the program, but has scratch memory of its own.
+    if let Some((_, regex)) = kept().iter().find(|(known, _)| known == pattern) {
+        return Ok(regex.clone());
+    }
+    let regex = build_regex(pattern)?;
+    let mut kept = kept();
+    kept.truncate(KEPT_MAX - 1);
+    kept.push_front((pattern.to_owned(), regex.clone()));
+    Ok(regex)
+}
+
+fn build_regex(pattern: &str) -> Result<regex::Regex> {
     let refused = |reason: String| {
         Error::invalid(format!(
             "invalid regular expression ({reason}): {}",

@@ -78,6 +78,30 @@ impl RowSet {
         set
     }
 
+    /// The positions of those `ascending` values that are in this set. Where values repeat, most words are empty or full, and
+    /// are decided by their first and last value.
+    pub(crate) fn positions_in(&self, ascending: &[u32]) -> RowSet {
+        let mut set = RowSet::empty(ascending.len());
+        for (word, chunk) in set.words.iter_mut().zip(ascending.chunks(64)) {
+            let (first, span) = (chunk[0], chunk[chunk.len() - 1].wrapping_sub(chunk[0]));
+            let two_words =
+                |at: usize| u128::from(self.words[at]) | u128::from(*self.words.get(at + 1).unwrap_or(&0)) << 64;
+            let members = (two_words(first as usize / 64) >> (first % 64)) as u64;
+            let all = u64::MAX >> 63u32.saturating_sub(span);
+            *word = match members & all {
+                _ if span > 63 => chunk
+                    .iter()
+                    .rfold(0, |bits, value| bits << 1 | u64::from(self.contains(*value))),
+                0 => 0,
+                some if some == all => u64::MAX >> (64 - chunk.len()),
+                some => chunk.iter().rfold(0, |bits, value| {
+                    bits << 1 | some.wrapping_shr(value.wrapping_sub(first)) & 1
+                }),
+            };
+        }
+        set
+    }
+
     /// Rows of `within` whose value is accepted; one value per row. Skips every 64-row word that is empty in `within`.
     pub(crate) fn from_values_within<T: Copy>(values: &[T], within: &RowSet, keep: impl Fn(T) -> bool) -> RowSet {
         let mut set = RowSet::empty(values.len());
@@ -206,6 +230,22 @@ impl RowBatch<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn positions_of_ascending_values_equal_a_test_of_each() {
+        for (rows, repeats, stride) in [(0, 1, 1), (65, 1, 1), (1000, 1, 3), (1000, 7, 1), (1000, 150, 1)] {
+            let values = Vec::from_iter((0..rows).map(|row| row / repeats * stride));
+            for (period, members) in [(1, 0), (1, 1), (2, 1), (97, 1), (97, 96), (200, 100)] {
+                let set = RowSet::from_fn((rows * stride) as usize, |value| value % period < members);
+                let expected = RowSet::from_values(&values, |value| set.contains(value));
+                assert_eq!(
+                    set.positions_in(&values),
+                    expected,
+                    "{repeats} {stride} {period} {members}"
+                );
+            }
+        }
+    }
 
     #[test]
     fn operations_are_correct_at_word_and_batch_boundaries() {

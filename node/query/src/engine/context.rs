@@ -268,8 +268,11 @@ impl<'c> Context<'c> {
     /// The rows of the traces whose ordinals are in `wanted`.
     pub(crate) fn rows_of_traces(&self, wanted: &RowSet) -> Result<RowSet> {
         let traces = self.traces()?;
-        // A few traces with contiguous rows are looked up; for many, scanning all rows is cheaper.
-        if traces.in_preorder && wanted.iter().nth(traces.ids.len() / FEW_TRACES).is_none() {
+        if !traces.in_preorder {
+            return Ok(RowSet::from_values(traces.ordinals, |ordinal| wanted.contains(ordinal)));
+        }
+        // A few traces are looked up; for many, scanning all rows is cheaper.
+        if wanted.iter().nth(traces.ids.len() / FEW_TRACES).is_none() {
             let mut rows = RowSet::empty(self.rows);
             for ordinal in wanted.iter() {
                 if let TraceRun::Range(start, end) = self.run(ordinal)? {
@@ -278,7 +281,7 @@ impl<'c> Context<'c> {
             }
             return Ok(rows);
         }
-        Ok(RowSet::from_values(traces.ordinals, |ordinal| wanted.contains(ordinal)))
+        Ok(wanted.positions_in(traces.ordinals))
     }
 
     /// The ordinals of the traces that have one of these rows.
