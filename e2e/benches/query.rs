@@ -4,6 +4,7 @@
 //! first before and then after compaction. The tables show:
 //! - cold: the latency of the first query after a restart, and its number of object store reads;
 //! - warm: median and 95th percentile over [`ROUNDS`], beside the goal for the median on two cores;
+//! - new: the median of a metrics query with a text that the node has not seen, for which no aggregates are cached;
 //! - the response's statistics: spans inspected per second at the median, and bytes read or found in memory;
 //! - the response's length.
 //!
@@ -312,8 +313,8 @@ async fn get(client: &reqwest::Client, node: &Node, path: &str) -> anyhow::Resul
 
 fn header() {
     println!(
-        "{:34} {:>8} {:>6} {:>8} {:>8} {:>8} {:>9} {:>9} {:>10}",
-        "", "cold ms", "reads", "p50 ms", "p95 ms", "goal ms", "Mspans/s", "MB read", "bytes"
+        "{:34} {:>8} {:>6} {:>8} {:>8} {:>8} {:>8} {:>9} {:>9} {:>10}",
+        "", "cold ms", "reads", "p50 ms", "p95 ms", "goal ms", "new ms", "Mspans/s", "MB read", "bytes"
     );
 }
 
@@ -328,7 +329,7 @@ const STORE_READS: &str = "vivace_store_reads_total";
 
 async fn measure_cold(client: &reqwest::Client, node: &Node, case: &Case) -> anyhow::Result<ColdRun> {
     let before = counter(client, node, STORE_READS).await?.unwrap_or_default();
-    let (ms, _) = timed(client, node, case).await?;
+    let (ms, _) = timed(client, node, &case.path).await?;
     let after = counter(client, node, STORE_READS).await?.unwrap_or_default();
     Ok(ColdRun {
         ms,
@@ -336,24 +337,46 @@ async fn measure_cold(client: &reqwest::Client, node: &Node, case: &Case) -> any
     })
 }
 
-async fn timed(client: &reqwest::Client, node: &Node, case: &Case) -> anyhow::Result<(f64, Vec<u8>)> {
+async fn timed(client: &reqwest::Client, node: &Node, path: &str) -> anyhow::Result<(f64, Vec<u8>)> {
     let begun = Instant::now();
-    let body = get(client, node, &case.path).await?;
+    let body = get(client, node, path).await?;
     Ok((begun.elapsed().as_secs_f64() * 1e3, body))
+}
+
+/// The median time of a metrics query that a hint without effect makes new each time; `None` for other requests.
+async fn measure_new(client: &reqwest::Client, node: &Node, case: &Case) -> anyhow::Result<Option<f64>> {
+    let Some((query, rest)) = case
+        .path
+        .split_once('&')
+        .filter(|_| case.path.starts_with("/api/metrics/"))
+    else {
+        return Ok(None);
+    };
+    let mut times = Vec::new();
+    for run in 0..rounds() {
+        times.push(
+            timed(client, node, &format!("{query}+with(run%3D{run})&{rest}"))
+                .await?
+                .0,
+        );
+    }
+    times.sort_by(f64::total_cmp);
+    Ok(times.get(times.len() / 2).copied())
 }
 
 async fn measure_warm(client: &reqwest::Client, node: &Node, case: &Case, cold: Option<ColdRun>) -> anyhow::Result<()> {
     for _ in 0..WARM_UP {
-        timed(client, node, case).await?;
+        timed(client, node, &case.path).await?;
     }
     let rounds = rounds();
     let (mut times, mut body) = (Vec::with_capacity(rounds), Vec::new());
     for _ in 0..rounds {
-        let (ms, latest) = timed(client, node, case).await?;
+        let (ms, latest) = timed(client, node, &case.path).await?;
         times.push(ms);
         body = latest;
     }
     times.sort_by(f64::total_cmp);
+    let new_ms = measure_new(client, node, case).await?;
     let at = |part: usize| times.get(rounds * part / 100).copied().unwrap_or_default();
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     let statistic = |name: &str| -> Option<f64> {
@@ -365,13 +388,14 @@ async fn measure_warm(client: &reqwest::Client, node: &Node, case: &Case, cold: 
         None => "-".to_owned(),
     };
     println!(
-        "{:34} {:>8} {:>6} {:8.1} {:8.1} {:>8} {:>9} {:>9} {:>10}",
+        "{:34} {:>8} {:>6} {:8.1} {:8.1} {:>8} {:>8} {:>9} {:>9} {:>10}",
         case.name,
         format_value(cold.as_ref().map(|cold| cold.ms), 1),
         format_value(cold.as_ref().map(|cold| cold.reads), 0),
         at(50),
         at(95),
         format_value(case.goal_ms, 0),
+        format_value(new_ms, 1),
         format_value(statistic("inspectedSpans").map(|spans| spans / at(50) / 1e3), 0),
         format_value(statistic("inspectedBytes").map(|bytes| bytes / 1e6), 1),
         body.len(),
