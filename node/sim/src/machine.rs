@@ -58,7 +58,7 @@ pub(crate) enum Request {
     },
     Question {
         question: oracle::Question,
-        done: oneshot::Sender<Result<Option<oracle::Answer>, ApiError>>,
+        done: oneshot::Sender<crate::questions::Reply>,
     },
     /// An operator declares this node permanently lost.
     DeclareLost(NodeId),

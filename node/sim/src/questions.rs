@@ -16,8 +16,10 @@ use query::source::TimeRange;
 use query::value::Static;
 use query::{SearchPlan, SearchRequest};
 
-/// `None`: the answer is marked as partial.
-pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Option<Answer>, ApiError> {
+/// A complete answer, or what a partial one lacks.
+pub(crate) type Reply = Result<Result<Answer, Vec<String>>, ApiError>;
+
+pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Reply {
     let tenants = Arc::from([TenantId::new(question.tenant).expect("the oracle's tenants have valid names")]);
     let (consistency, limits) = (Consistency::Strict, budget_limits(&settings::Limits::default()));
     let window = TimeRange {
@@ -120,5 +122,9 @@ pub(crate) async fn ask(querier: &dyn Querier, question: &Question) -> Result<Op
             (Answer::Spans(numbers.collect()), found.stats)
         }
     };
-    Ok(stats.missing.is_empty().then_some(answer))
+    Ok(if stats.missing.is_empty() {
+        Ok(answer)
+    } else {
+        Err(stats.missing)
+    })
 }

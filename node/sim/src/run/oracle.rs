@@ -3,7 +3,7 @@
 use backend::api_error::{ApiError, Kind};
 use backend::ingest::IngestOutcome;
 use model::TenantId;
-use oracle::{Answer, Batch, Oracle, Question};
+use oracle::{Batch, Oracle, Question};
 use prost::Message as _;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::oneshot::{self, Receiver};
@@ -11,6 +11,7 @@ use tokio::sync::oneshot::{self, Receiver};
 use super::{RECOVER_MILLIS, Run};
 use crate::entropy::Rng;
 use crate::machine::Request;
+use crate::questions::Reply;
 use crate::scenario::Event;
 
 /// How long traces begin. Their late spans arrive for another [`LATE_MILLIS`].
@@ -23,6 +24,8 @@ const QUESTIONS_MAX: usize = 8;
 const WRITES_MAX: usize = 24;
 const WRITE_TIMEOUT_MILLIS: u64 = 10_000;
 const RETRY_MILLIS: u64 = 500;
+/// The time after the last fault in which answers may still be partial: a lease, and an election timeout.
+const ELECTION_MILLIS: u64 = 6_000;
 /// Questions after all has settled, each of which needs a complete answer.
 const LAST_QUESTIONS: usize = 40;
 
@@ -32,9 +35,6 @@ struct Write {
     outcome: Option<Receiver<Result<IngestOutcome, ApiError>>>,
     retry_at: u64,
 }
-
-/// `None`: the answer is partial.
-type Reply = Result<Option<Answer>, ApiError>;
 
 struct Client {
     oracle: Oracle,
@@ -80,6 +80,12 @@ impl Run {
         *delays.lock() = None;
         self.heal_all()?;
         self.finish_requests(&mut client)?;
+        if faults {
+            // Every node may name a leader that is deposed already.
+            self.ask(&mut client);
+            (0..ELECTION_MILLIS).for_each(|_| self.step(&mut client));
+            self.finish_requests(&mut client)?;
+        }
         client.has_faults = false;
         for _ in 0..LAST_QUESTIONS {
             self.ask(&mut client);
@@ -150,7 +156,7 @@ impl Run {
         client.questions.retain_mut(|(question, answer)| {
             let (verdict, count) = match answer.try_recv() {
                 Err(TryRecvError::Empty) => return true,
-                Ok(Ok(Some(answer))) => (client.oracle.check(question, &answer), &mut tally.complete_answers),
+                Ok(Ok(Ok(answer))) => (client.oracle.check(question, &answer), &mut tally.complete_answers),
                 Ok(Err(error)) if matches!(error.kind, Kind::Rejected | Kind::Internal) => (
                     Err(format!("{question:?} is refused: {error}")),
                     &mut tally.failed_answers,
@@ -159,7 +165,11 @@ impl Run {
                     let wrong = format!("without any fault, {question:?} is answered {outcome:?}");
                     (Err(wrong), &mut tally.failed_answers)
                 }
-                Ok(Ok(None)) => (Ok(()), &mut tally.partial_answers),
+                Ok(Ok(Err(missing))) => {
+                    self.world
+                        .note("client", &format!("the oracle's answer lacks {missing:?}"));
+                    (Ok(()), &mut tally.partial_answers)
+                }
                 Ok(Err(_)) | Err(TryRecvError::Closed) => (Ok(()), &mut tally.failed_answers),
             };
             *count += 1;
