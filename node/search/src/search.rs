@@ -254,7 +254,7 @@ impl Search {
             floor,
             found: Mutex::new(Found {
                 top: TopTraces::in_order(plan.request().limit, plan.order()),
-                deferred: DeferredFinds::default(),
+                deferred: DeferredFinds::new(),
                 has_unreadable: false,
                 split: BTreeMap::new(),
             }),
@@ -400,7 +400,7 @@ impl Search {
     /// Merges matches into the result, and removes their deferred entries at `places`.
     fn merge_read(&self, places: &[Place], finds: ChunkFinds, sizes: &PartSizes, budget: &Budget) -> query::Result<()> {
         let mut found = self.found.lock();
-        found.deferred.read(places);
+        budget.release(found.deferred.read(places));
         let held = |found: &Found| found.top.held_bytes() + found.split.len() * self.candidate_bytes();
         let before = held(&found);
         for trace in finds.traces {
