@@ -1,6 +1,8 @@
 //! Replication tests with three members on an in-memory network, in simulated time: leaders change, and no acknowledged
 //! entry is lost.
 
+mod cluster;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -11,146 +13,10 @@ use tokio::time::Instant;
 use wal::SimVfs;
 use wal::sim_vfs::Crash;
 
-use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, Node, TIMEOUT, fast_timing, propose, until};
+use self::cluster::{Cluster, Member};
+use crate::harness::{Journal, JournalMachine, Link, MemoryNetwork, TIMEOUT, fast_timing, propose, until};
 use crate::raft::Vote;
-use crate::{ConsensusError, Group, GroupId, GroupsOptions, Kind, Payload, Timing};
-
-struct Member {
-    node: Node,
-    ring: Group<JournalMachine>,
-    journal: Journal,
-}
-
-struct Cluster {
-    network: MemoryNetwork,
-    timing: Timing,
-    /// While true, no shard applies entries.
-    apply_paused: watch::Sender<bool>,
-    members: Vec<Member>,
-    /// The proposals that were acknowledged.
-    acknowledged: Vec<String>,
-}
-
-impl Cluster {
-    /// Members 1 to `count`, all of them voters, with a leader.
-    async fn of(count: u64) -> Self {
-        Self::with_timing(fast_timing(), count).await
-    }
-
-    async fn with_timing(timing: Timing, count: u64) -> Self {
-        let mut cluster = Self {
-            network: MemoryNetwork::new(),
-            timing,
-            apply_paused: watch::Sender::new(false),
-            members: Vec::new(),
-            acknowledged: Vec::new(),
-        };
-        for id in 1..=count {
-            cluster.start(id, SimVfs::new(id)).await;
-        }
-        let voters: BTreeSet<NodeId> = (1..=count).map(NodeId).collect();
-        cluster.members[0].ring.found(&voters).await.unwrap();
-        cluster.leader().await;
-        cluster
-    }
-
-    async fn start(&mut self, id: u64, disk: SimVfs) {
-        let options = GroupsOptions {
-            timing: self.timing,
-            apply_paused: Some(self.apply_paused.subscribe()),
-            ..Node::options(NodeId(id))
-        };
-        let node = Node::start_simulated(options, disk, &self.network);
-        let (ring, journal) = node.open().await;
-        self.members.push(Member { node, ring, journal });
-    }
-
-    fn member(&self, id: NodeId) -> &Member {
-        self.members.iter().find(|member| member.node.id == id).unwrap()
-    }
-
-    /// Simulates a power failure of a member; the returned disk holds only synced data.
-    async fn lose_power(&mut self, id: NodeId) -> SimVfs {
-        let position = self.members.iter().position(|member| member.node.id == id).unwrap();
-        let member = self.members.remove(position);
-        self.network.detach(id);
-        let disk = member.node.disk_after(Crash::DropUnsynced);
-        member.node.stop().await;
-        disk
-    }
-
-    /// The leader that a majority follows.
-    async fn leader(&self) -> NodeId {
-        let mut found = None;
-        let leads = |id: &NodeId| {
-            let followers = self
-                .members
-                .iter()
-                .filter(|member| member.ring.leader() == Some(*id))
-                .count();
-            followers * 2 > self.members.len() && self.member(*id).ring.is_leader()
-        };
-        until("a leader", || {
-            found = self.members.iter().map(|member| member.node.id).find(leads);
-            found.is_some()
-        })
-        .await;
-        found.unwrap()
-    }
-
-    /// Proposes to the current leader, retrying until the proposal is acknowledged.
-    async fn write(&mut self, text: &str) {
-        loop {
-            let leader = self.leader().await;
-            let proposal = propose(&self.member(leader).ring, text);
-            match tokio::time::timeout(Duration::from_secs(3), proposal).await {
-                Ok(Ok(_)) => break,
-                // Nothing was accepted, so a retry is safe.
-                Ok(Err(ConsensusError::NotLeader { .. } | ConsensusError::NoQuorum { .. })) => {
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-                Ok(Err(error)) => panic!("a retry could duplicate the entry: {error:?}"),
-                Err(_) => panic!("no response from a leader with a majority"),
-            }
-        }
-        self.acknowledged.push(text.to_owned());
-    }
-
-    async fn write_many(&mut self, name: &str, count: usize) {
-        for n in 0..count {
-            self.write(&format!("{name}{n}")).await;
-        }
-    }
-
-    /// Checks that every member applies every acknowledged entry exactly once, in the same order.
-    async fn converge(&self) {
-        for member in &self.members {
-            until(&format!("member {} to catch up", member.node.id), || {
-                member.journal.texts().len() >= self.acknowledged.len()
-            })
-            .await;
-        }
-        let expected = self.members[0].journal.texts();
-        let mut distinct = BTreeSet::new();
-        assert!(
-            expected.iter().all(|text| distinct.insert(text.clone())),
-            "an entry was applied twice"
-        );
-        assert!(
-            self.acknowledged.iter().all(|text| distinct.contains(text)),
-            "an acknowledged entry is lost"
-        );
-        for member in &self.members {
-            assert_eq!(member.journal.texts(), expected, "member {}", member.node.id);
-        }
-    }
-
-    async fn stop(self) {
-        for member in self.members {
-            member.node.stop().await;
-        }
-    }
-}
+use crate::{ConsensusError, Group, GroupId, Kind, Payload, Timing};
 
 #[tokio::test(start_paused = true)]
 async fn t10_three_members_apply_the_same_entries() {
@@ -725,26 +591,6 @@ async fn t50_an_idle_leader_keeps_its_lease() {
         }
         assert_eq!(ring.status().leadership.term, term, "a follower started an election");
         cluster.stop().await;
-    }
-}
-
-impl Cluster {
-    /// Opens a shard's group on every member; the first one leads it.
-    async fn open_shard(&self, shard: u32) -> Vec<Group<JournalMachine>> {
-        let id = GroupId::Shard(ShardId(shard), Generation(1));
-        let mut groups = Vec::new();
-        for member in &self.members {
-            let machine = JournalMachine(Journal::default());
-            groups.push(member.node.groups.open(id, machine).await.unwrap());
-        }
-        groups[0]
-            .found(&groups.iter().map(Group::node).collect())
-            .await
-            .unwrap();
-        while groups[0].read_index().await.is_err() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-        groups
     }
 }
 
