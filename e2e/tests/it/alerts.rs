@@ -25,6 +25,39 @@ const SAMPLES: u64 = 480;
 const NODE: &str = r#"namespace="tracing",pod="main-node-0",job="main-peers""#;
 const OPERATOR: &str = r#"namespace="tracing-system",pod="vivace-operator-0""#;
 
+macro_rules! alerts {
+    ($($name:ident),*) => {
+        /// An alert that no test expects is a variant that is never constructed, which the compiler reports.
+        #[derive(Debug)]
+        enum Alert {
+            $($name),*
+        }
+        const ALERT_NAMES: &[&str] = &[$(concat!("Vivace", stringify!($name))),*];
+    };
+}
+
+alerts!(
+    AccessStale,
+    BlocksWaiting,
+    BudgetWaiting,
+    CatalogCopyOld,
+    CertificateEnds,
+    CertificateStale,
+    ClusterNotReady,
+    ClusterStalled,
+    HousekeepingFails,
+    LogFull,
+    NodeDown,
+    OperatorDown,
+    OperatorErrors,
+    QuorumLost,
+    RetentionHeld,
+    ServiceChanged,
+    SpanMetricsLate,
+    SpansRefused,
+    SpansUnauthorized
+);
+
 fn repository(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
@@ -112,8 +145,10 @@ impl Recording {
     }
 
     /// Asserts that these alerts fire throughout the last hour; or, if there are none, that no alert ever fires.
-    fn assert_fires(&self, alerts: &[&str]) {
-        self.assert_rules_fire(&json!({"groups": [{"name": "all", "rules": rules()}]}), alerts);
+    fn assert_fires(&self, alerts: &[Alert]) {
+        let names = Vec::from_iter(alerts.iter().map(|alert| format!("Vivace{alert:?}")));
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        self.assert_rules_fire(&json!({"groups": [{"name": "all", "rules": rules()}]}), &names);
     }
 
     fn assert_rules_fire(&self, rules: &Value, alerts: &[&str]) {
@@ -271,7 +306,7 @@ async fn a_bucket_that_refuses_uploads_fills_the_log() {
     site.refuse(&WRITES, "l0");
     site.until_rises(REFUSED, &Page::new(), 40).await;
     let recording = site.record(REFUSED, RETRY, 40).await;
-    recording.assert_fires(&["VivaceLogFull", "VivaceBlocksWaiting", "VivaceSpansRefused"]);
+    recording.assert_fires(&[Alert::LogFull, Alert::BlocksWaiting, Alert::SpansRefused]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -280,14 +315,14 @@ async fn a_bucket_that_refuses_listings_or_merged_blocks_fails_housekeeping() {
     let site = Site::start("listing", |_| json!({})).await;
     site.refuse(&[Op::List], "");
     let recording = site.record(RUNS_FAILED, RETENTION_RUN, 0).await;
-    recording.assert_fires(&["VivaceHousekeepingFails"]);
+    recording.assert_fires(&[Alert::HousekeepingFails]);
 
     let site = Site::start("merging", |_| json!({})).await;
     site.refuse(&WRITES, "blocks");
     let recording = site
         .record("vivace_compaction_merges_failed_total", MERGE_RETRY, 0)
         .await;
-    recording.assert_fires(&["VivaceHousekeepingFails"]);
+    recording.assert_fires(&[Alert::HousekeepingFails]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -302,7 +337,7 @@ async fn a_checkpoint_that_is_not_written_is_old_also_after_a_restart() {
             site = site.restart().await;
         }
         let recording = site.record(RUNS_FAILED, RETENTION_RUN, 0).await;
-        recording.assert_fires(&["VivaceCatalogCopyOld"]);
+        recording.assert_fires(&[Alert::CatalogCopyOld]);
     }
 }
 
@@ -325,7 +360,7 @@ async fn a_shortened_retention_is_held_and_a_small_budget_waits() {
     .await;
     let page = site.scrape().await;
     let recording = site.finish((&page, &page), RETRY).await;
-    recording.assert_fires(&["VivaceRetentionHeld", "VivaceBudgetWaiting"]);
+    recording.assert_fires(&[Alert::RetentionHeld, Alert::BudgetWaiting]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -361,7 +396,7 @@ async fn spans_without_a_token_and_unusable_settings_and_certificates_are_report
     let first = scrape().await;
     assert!(matches!(site.send(Duration::ZERO, 0).await, Reply::Refused(_)));
     let recording = site.finish((&first, &scrape().await), RETRY).await;
-    recording.assert_fires(&["VivaceSpansUnauthorized", "VivaceAccessStale", "VivaceCertificateStale"]);
+    recording.assert_fires(&[Alert::SpansUnauthorized, Alert::AccessStale, Alert::CertificateStale]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -374,7 +409,7 @@ async fn a_receiver_of_span_metrics_that_is_down_makes_them_late() {
     )
     .await;
     let recording = site.record("vivace_span_metrics_lag_seconds", RETRY, 0).await;
-    recording.assert_fires(&["VivaceSpanMetricsLate"]);
+    recording.assert_fires(&[Alert::SpanMetricsLate]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -405,7 +440,7 @@ async fn a_slow_service_is_named_by_the_same_labels_after_a_restart() {
     assert_eq!(first, second);
     site.finish((&first, &second), RETRY)
         .await
-        .assert_fires(&["VivaceServiceChanged"]);
+        .assert_fires(&[Alert::ServiceChanged]);
 }
 
 /// The rules of the manual's page, on a node's counts of a thousand requests that recur every 30 seconds.
@@ -461,30 +496,25 @@ async fn the_burn_rate_alerts_of_the_manual_fire_at_their_rates() {
 #[ignore = "needs Debian's Prometheus"]
 fn lost_nodes_and_the_operators_findings_raise_their_alerts() {
     for (state, last_node, alerts) in [
-        ("healthy", Some(0), &["VivaceNodeDown"][..]),
-        ("pod_pending", None, &["VivaceNodeDown", "VivaceClusterNotReady"]),
-        ("quorum_lost", Some(1), &["VivaceQuorumLost"]),
-        ("stalled", Some(1), &["VivaceClusterStalled"]),
-        ("certificate_ends", Some(1), &["VivaceCertificateEnds"]),
-        ("runs_fail", Some(1), &["VivaceOperatorErrors"]),
-        ("not_leading", Some(1), &["VivaceOperatorDown"]),
+        ("healthy", Some(0), &[Alert::NodeDown][..]),
+        ("pod_pending", None, &[Alert::NodeDown, Alert::ClusterNotReady]),
+        ("quorum_lost", Some(1), &[Alert::QuorumLost]),
+        ("stalled", Some(1), &[Alert::ClusterStalled]),
+        ("certificate_ends", Some(1), &[Alert::CertificateEnds]),
+        ("runs_fail", Some(1), &[Alert::OperatorErrors]),
+        ("not_leading", Some(1), &[Alert::OperatorDown]),
     ] {
         Recording::default()
             .with_targets(last_node)
             .with_operator(state)
             .assert_fires(alerts);
     }
-    Recording::default().assert_fires(&["VivaceOperatorDown"]);
+    Recording::default().assert_fires(&[Alert::OperatorDown]);
 }
 
 #[test]
-fn every_alert_has_a_fault_in_this_file() {
-    let named: BTreeSet<&str> = include_str!("alerts.rs").split('"').collect();
+fn every_alert_has_a_fault() {
     let rules = rules();
-    let untested: Vec<_> = rules
-        .iter()
-        .map(|rule| rule["alert"].as_str().unwrap())
-        .filter(|alert| !named.contains(alert))
-        .collect();
-    assert!(rules.len() > 15 && untested.is_empty(), "{untested:?}");
+    let shipped = BTreeSet::from_iter(rules.iter().map(|rule| rule["alert"].as_str().unwrap()));
+    assert_eq!(shipped, BTreeSet::from_iter(ALERT_NAMES.iter().copied()));
 }
