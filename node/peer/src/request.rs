@@ -49,7 +49,7 @@ pub enum PeerRequest {
     },
     /// To any member of a generation without a leader: entries above `after` that it knows to be committed.
     Copy { group: GroupKey, after: LogIndex },
-    /// To any member, from the ring's leader: the lease of a job ([`shard::jobs::LeaseRequest`]). Needs feature level 2.
+    /// To any member, from the ring's leader: the lease of a job (`shard::jobs::LeaseRequest`). Needs feature level 2.
     Job(Bytes),
     /// To any member: the lagging shard replicas that it knows of.
     Behind,
@@ -63,9 +63,9 @@ pub enum PeerRequest {
     AdminStatus,
     /// To any member: the spans that it has received from these tenants, or from all. From feature level 2.
     Received(Vec<TenantId>),
-    /// To any member: scan these row groups ([`search::remote_scan::RemoteScanRequest`]).
+    /// To any member: scan these row groups (`search::remote_scan::RemoteScanRequest`).
     RemoteScan(Bytes),
-    /// To the leader of generations: scan their tails ([`search::live_scan::LiveScanRequest`]). From feature level 2.
+    /// To the leader of generations: scan their tails (`search::live_scan::LiveScanRequest`). From feature level 2.
     LiveScan(Bytes),
     /// To the leader of a generation: store this whole sub-batch. Sent by releases that do not know
     /// [`Self::StoreLimited`].
@@ -96,9 +96,9 @@ pub enum PeerResponse {
         reached: LogIndex,
         upto: LogIndex,
     },
-    /// A [`search::remote_scan::RemoteScanResponse`] or a [`search::live_scan::LiveScanResponse`].
+    /// A `search::remote_scan::RemoteScanResponse` or a `search::live_scan::LiveScanResponse`.
     ScanResult(Bytes),
-    /// The state of a leased job ([`shard::jobs::LeaseResponse`]).
+    /// The state of a leased job (`shard::jobs::LeaseResponse`).
     Job(Bytes),
     /// A member's part of the progress of erasure, as JSON.
     Erasure(Bytes),

@@ -23,7 +23,7 @@ pub struct CpuPool {
 
 /// The niceness of the query pool, above that of the process. A value of 2 gives two thirds of the weight, so a waking receiver
 /// thread usually runs first. A scan uses this pool only when queries have a thread for every CPU already
-/// ([`search::fair_scheduler::FairScheduler::on`]).
+/// (`search::fair_scheduler::FairScheduler::on`).
 ///
 /// Niceness counts against other programs too. With 5 (a third of the weight) and four busy programs on two CPUs, queries took
 /// twice as long. Queries lock the live spans that they scan, so the p90 of writes rose from 60 ms to 2 s.
