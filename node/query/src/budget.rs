@@ -323,6 +323,13 @@ impl Budget {
     pub fn held(&self) -> u64 {
         self.spent.held.load(Ordering::Relaxed)
     }
+
+    /// Memory that could be held in addition now, within the query's limit and the shared pools.
+    pub fn memory_free(&self) -> u64 {
+        let free = |pool: &Arc<SharedMemory>| pool.limit.load(Ordering::Relaxed).saturating_sub(pool.held());
+        let own = self.limits.memory_max.saturating_sub(self.held());
+        self.spent.shared.iter().map(free).fold(own, u64::min)
+    }
 }
 
 impl Default for Budget {

@@ -2,13 +2,14 @@
 //!
 //! Every kind of query goes through [`run`]: searches, metrics queries and tag lookups differ only in their
 //! [`ScanOperator`]. Threads may block; a computing thread holds a [`crate::fair_scheduler::CpuSlot`]. A query starts
-//! one thread per CPU slot, and another whenever a thread waits for the object store. For cached data, more threads
-//! would only produce more partial results to merge.
+//! one thread per CPU slot, and another whenever a thread waits for the object store, up to a [`ThreadLimit`]. For cached
+//! data, more threads would only produce more partial results to merge.
 //!
 //! Invariants: unreadable chunks and traces that exceed their cost limit are reported in [`ScanStats::missing`], and
 //! the scan continues. Every other error ends the query, and the other threads stop at their next budget check.
 
 mod remote;
+mod thread_limit;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use shard::blocks::OpenBlock;
 use tokio::sync::Notify;
 
 use self::remote::PendingJobs;
+use self::thread_limit::ThreadLimit;
 use crate::chunk::expansion::Expansion;
 use crate::chunk::joined::InputChunk;
 use crate::chunk::row_group::{FetchContext, RowGroupChunk, traces_in_row_group};
@@ -169,8 +171,7 @@ struct Threads {
     /// Threads that were not joined yet.
     running: Vec<tokio::task::JoinHandle<()>>,
     active: usize,
-    /// The limit of `active`.
-    max: usize,
+    limit: ThreadLimit,
 }
 
 struct State {
@@ -226,6 +227,7 @@ pub(crate) async fn run<W: ScanOperator>(
     context.scheduler.before_scan().await;
     stats.jobs = stats.jobs.saturating_add(u32::try_from(jobs.len()).unwrap_or(u32::MAX));
     let count = context.threads.max(1).min(jobs.len());
+    let largest = jobs.iter().filter_map(Job::row_group_bytes).max().unwrap_or(0);
     let pending = PendingJobs::new(jobs.len());
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
@@ -243,7 +245,7 @@ pub(crate) async fn run<W: ScanOperator>(
         threads: Mutex::new(Threads {
             running: Vec::new(),
             active: 0,
-            max: count,
+            limit: ThreadLimit::new(context.scheduler.at_once(), count, largest),
         }),
     });
     let start = || (0..context.scheduler.at_once().min(count)).for_each(|_| shared.start_thread());
@@ -293,14 +295,29 @@ impl<W: ScanOperator> Shared<W> {
     /// Starts a thread if jobs are pending and the thread limit allows it.
     fn start_thread(self: &Arc<Self>) {
         let has_pending_jobs = self.has_pending_jobs();
+        // While threads queue for the CPU, more of them would only hold more memory.
+        let is_cpu_short = self.context.scheduler.waiting() > 0;
         let mut threads = self.threads.lock();
-        if has_pending_jobs && threads.active < threads.max {
+        let limit = match is_cpu_short {
+            true => threads.limit.initial(),
+            false => threads.limit.current(&self.context.budget),
+        };
+        if has_pending_jobs && threads.active < limit {
             threads.active += 1;
             let shared = Arc::clone(self);
             threads
                 .running
                 .push(self.context.scheduler.spawn(move || shared.work()));
         }
+    }
+
+    /// Whether a thread should exit because memory has become short. It has just read a row group of `read_bytes`.
+    fn is_above_limit(&self, read_bytes: Option<u64>) -> bool {
+        let mut threads = self.threads.lock();
+        if let Some(bytes) = read_bytes {
+            threads.limit.count_read(bytes);
+        }
+        threads.active > threads.limit.current(&self.context.budget)
     }
 
     fn work(self: &Arc<Self>) {
@@ -324,7 +341,8 @@ impl<W: ScanOperator> Shared<W> {
             } else {
                 self.run_job(job, &mut part, &budget, &slot)
             };
-            if !self.end_job(at, outcome) {
+            let has_read = outcome.as_ref().is_ok_and(|cost| cost.row_groups > 0);
+            if !self.end_job(at, outcome) || self.is_above_limit(job.row_group_bytes().filter(|_| has_read)) {
                 break;
             }
             if self.operator.wants_progress() {
@@ -555,7 +573,7 @@ impl<W: ScanOperator> Shared<W> {
                     snapshot: &self.snapshot,
                     blocks: &blocks,
                     fetch_context: &fetch_context,
-                    at_once: self.threads.lock().max,
+                    at_once: self.threads.lock().limit.initial(),
                     spans_min: self.operator.spans_min(),
                 };
                 let joined = joiner.run(traces, |chunk| {

@@ -49,6 +49,14 @@ impl Job {
         }
     }
 
+    /// The stored size of a row group; `None` for other jobs.
+    pub(crate) fn row_group_bytes(&self) -> Option<u64> {
+        match self {
+            Self::RowGroup { block, group, .. } => block.index().fences().get(*group).map(|fence| fence.length),
+            Self::Live(_) | Self::Trace(_) | Self::Join { .. } => None,
+        }
+    }
+
     /// Whether spans of the job may start in `window`.
     pub(crate) fn may_start_in(&self, window: TimeRange) -> bool {
         let earliest = match self {

@@ -48,8 +48,7 @@ use context::NodeContext;
 use peer::PeerTransport;
 use process::cores;
 
-/// Threads of one query per CPU: most of them wait for the object store, whose responses take tens of milliseconds.
-const THREADS_PER_CPU: usize = 4;
+/// Threads of one query, most of which wait for the object store.
 const THREADS_MAX: usize = 32;
 /// Unused memory pools of tenants are dropped when there are this many.
 const TENANT_POOLS_MAX: usize = 1_000;
@@ -62,7 +61,6 @@ pub(crate) struct Reader {
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) caches: Arc<QueryCaches>,
     pub(crate) scheduler: Arc<FairScheduler>,
-    threads: usize,
     /// The memory pool shared by all queries.
     pub(crate) memory: Arc<SharedMemory>,
     tenant_pools: Mutex<HashMap<TenantId, Weak<SharedMemory>>>,
@@ -111,7 +109,6 @@ impl Reader {
                 cpu_slots,
                 Arc::clone(&node_context.clock),
             ),
-            threads: (cpu_slots * THREADS_PER_CPU).min(THREADS_MAX),
             memory: Arc::new(SharedMemory::new(
                 node_context.budgets.queries.bytes(),
                 "memory.queries",
@@ -135,7 +132,7 @@ impl Reader {
     ) -> (QueryContext, CancelOnDrop) {
         let mut shared = vec![Arc::clone(&self.memory)];
         shared.extend(tenants.first().map(|tenant| self.tenant_memory(tenant)));
-        let context = self.context_within(Budget::sharing(limits, shared), self.threads);
+        let context = self.context_within(Budget::sharing(limits, shared), THREADS_MAX);
         let cancel = CancelOnDrop(context.budget.clone());
         (QueryContext { view, ..context }, cancel)
     }

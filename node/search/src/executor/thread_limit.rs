@@ -1,0 +1,97 @@
+//! How many threads a scan may have. Most of them wait for the object store, whose responses take tens of milliseconds.
+//!
+//! A scan begins with a few threads for each CPU slot, and may have one more for every row group that it has read, as in
+//! TCP's slow start. So a search that ends early has read little in vain, and the memory that row groups take is known
+//! before many are in flight.
+
+use query::budget::Budget;
+
+const INITIAL_THREADS_PER_CPU: usize = 4;
+/// Further threads need this many times the expected peak of memory to be free.
+const MEMORY_MARGIN: u64 = 3;
+
+#[derive(Debug)]
+pub(super) struct ThreadLimit {
+    initial: usize,
+    max: usize,
+    /// The stored bytes of the scan's largest row group, and of the largest that it has read.
+    largest: u64,
+    largest_read: u64,
+    groups_read: usize,
+}
+
+impl ThreadLimit {
+    pub(super) fn new(cpu_slots: usize, max: usize, largest: u64) -> Self {
+        Self {
+            initial: max.min(cpu_slots.saturating_mul(INITIAL_THREADS_PER_CPU)),
+            max,
+            largest,
+            largest_read: 0,
+            groups_read: 0,
+        }
+    }
+
+    /// The limit that holds whatever the memory.
+    pub(super) fn initial(&self) -> usize {
+        self.initial
+    }
+
+    /// Counts a row group of this stored size as read.
+    pub(super) fn count_read(&mut self, bytes: u64) {
+        self.largest_read = self.largest_read.max(bytes);
+        self.groups_read += 1;
+    }
+
+    pub(super) fn current(&self, budget: &Budget) -> usize {
+        let peak = budget.held_most().saturating_mul(self.largest) / self.largest_read.max(1);
+        match peak.saturating_mul(MEMORY_MARGIN) <= budget.memory_free() {
+            true => self.max.min(self.initial + self.groups_read),
+            false => self.initial,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use query::budget::{Limits, SharedMemory};
+
+    use super::*;
+
+    fn after(groups: usize, bytes: u64) -> ThreadLimit {
+        let mut limit = ThreadLimit::new(2, 32, 1_000);
+        (0..groups).for_each(|_| limit.count_read(bytes));
+        limit
+    }
+
+    fn with_peak(mib: usize, shared: Vec<Arc<SharedMemory>>) -> Budget {
+        let budget = Budget::sharing(Limits::default(), shared);
+        budget.hold(mib << 20).unwrap();
+        budget.release(mib << 20);
+        budget
+    }
+
+    #[test]
+    fn each_row_group_allows_a_thread_up_to_the_maximum() {
+        let budget = with_peak(100, Vec::new());
+        let limits = [0, 1, 10, 100].map(|groups| after(groups, 1_000).current(&budget));
+        assert_eq!(limits, [8, 9, 18, 32]);
+        assert_eq!(ThreadLimit::new(2, 3, 1_000).current(&budget), 3);
+    }
+
+    #[test]
+    fn wide_scans_and_larger_row_groups_to_come_keep_the_initial_limit() {
+        assert_eq!(after(100, 1_000).current(&with_peak(200, Vec::new())), 8);
+        assert_eq!(after(100, 100).current(&with_peak(20, Vec::new())), 8);
+    }
+
+    #[test]
+    fn the_memory_of_other_queries_lowers_the_limit() {
+        let pool = Arc::new(SharedMemory::new(400 << 20, "memory.queries"));
+        let (budget, other) = (with_peak(100, vec![Arc::clone(&pool)]), with_peak(0, vec![pool]));
+        assert_eq!(after(100, 1_000).current(&budget), 32);
+        other.hold(150 << 20).unwrap();
+        assert_eq!(after(100, 1_000).current(&budget), 8);
+    }
+}
