@@ -12,9 +12,10 @@ use vivace_e2e::process::vivace_bin;
 
 use super::{LONG_TIMEOUT, PODS, ScenarioContext, lifecycle};
 
-/// Spans per second at the start. That is 55 % of a node's target, so ten times as many need six nodes, and four times
-/// as many need three.
+/// Spans per second at the start. That is 55 % of a node's target, so ten times as many need six nodes.
 const RATE: u64 = 100;
+/// Three nodes must stay below 80 % of their target, although spans sent at a rate are a seventh larger than the sample's.
+const RATE_AFTER_PEAK: u64 = 340;
 const PEAK: Duration = Duration::from_secs(330);
 /// The busiest node's CPU, as a multiple of the mean.
 const IMBALANCE_MAX: f64 = 1.3;
@@ -118,7 +119,7 @@ impl Run<'_> {
         spans += at_peak;
         let deadline = Instant::now() + LONG_TIMEOUT;
         for seed in 3.. {
-            spans += self.send(4 * RATE, Duration::from_secs(90), seed).await;
+            spans += self.send(RATE_AFTER_PEAK, Duration::from_secs(90), seed).await;
             if self.has_settled_at(3).await {
                 break;
             }
