@@ -221,9 +221,9 @@ async fn read(shared: Shared) {
 /// Reads back every acknowledged trace; returns their number.
 pub(super) async fn read_all(url: &str, ledger: &Ledger) -> usize {
     let tempo = Tempo::new(url, None).unwrap();
-    let mut read = 0;
-    for id in ledger.traces_of(TENANT) {
-        let floor = ledger.floor();
+    let (floor, traces) = (ledger.floor(), ledger.traces_of(TENANT));
+    let (mut read, mut spans) = (0, Vec::new());
+    for id in traces.iter().copied() {
         // Retry, because nodes may be down briefly; an error or a partial response is not a violation.
         let mut response = tempo.trace(id).await;
         for _ in 0..100 {
@@ -233,15 +233,18 @@ pub(super) async fn read_all(url: &str, ledger: &Ledger) -> usize {
             tokio::time::sleep(Duration::from_millis(200)).await;
             response = tempo.trace(id).await;
         }
-        let verdict = ledger.verify(&ReadResult {
-            floor,
-            tenant: TENANT,
-            traces: Some([id].into()),
-            spans: flatten(response.unwrap().resource_spans),
-        });
-        assert!(verdict.is_clean(), "{verdict}");
-        read += usize::from(verdict.required > 0);
+        let found = flatten(response.unwrap().resource_spans);
+        assert!(found.iter().all(|full| full.span.trace_id == id), "{found:?}");
+        read += usize::from(!found.is_empty());
+        spans.extend(found);
     }
-    assert!(read > 0);
+    // Once for all traces, because each verification goes through the whole ledger.
+    let verdict = ledger.verify(&ReadResult {
+        floor,
+        tenant: TENANT,
+        traces: Some(traces.into_iter().collect()),
+        spans,
+    });
+    assert!(verdict.is_clean() && verdict.required > 0, "{verdict}");
     read
 }
