@@ -177,6 +177,8 @@ struct Threads {
 struct State {
     pending: PendingJobs,
     in_flight: BTreeSet<usize>,
+    /// Jobs that are pending or in flight.
+    unfinished: usize,
     stats: ScanStats,
     failure: Option<query::Error>,
 }
@@ -228,7 +230,7 @@ pub(crate) async fn run<W: ScanOperator>(
     stats.jobs = stats.jobs.saturating_add(u32::try_from(jobs.len()).unwrap_or(u32::MAX));
     let count = context.threads.max(1).min(jobs.len());
     let largest = jobs.iter().filter_map(Job::row_group_bytes).max().unwrap_or(0);
-    let pending = PendingJobs::new(jobs.len());
+    let (pending, unfinished) = (PendingJobs::new(jobs.len()), jobs.len());
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
         snapshot: Arc::clone(snapshot),
@@ -238,6 +240,7 @@ pub(crate) async fn run<W: ScanOperator>(
         state: Mutex::new(State {
             pending,
             in_flight: BTreeSet::new(),
+            unfinished,
             stats: std::mem::take(stats),
             failure: None,
         }),
@@ -406,6 +409,7 @@ impl<W: ScanOperator> Shared<W> {
     fn count_job(&self, at: usize, outcome: query::Result<ScanStats>) -> bool {
         let mut state = self.state.lock();
         state.in_flight.remove(&at);
+        state.unfinished -= 1;
         match outcome {
             Ok(cost) => {
                 state.stats.jobs_done += 1;
@@ -569,11 +573,12 @@ impl<W: ScanOperator> Shared<W> {
                 slot.take();
                 let (blocks, missing) =
                     open_places(&self.snapshot, &self.context.blocks, places, traces, &fetch_context);
+                let threads = self.threads.lock().limit.initial();
                 let joiner = Joiner {
                     snapshot: &self.snapshot,
                     blocks: &blocks,
                     fetch_context: &fetch_context,
-                    at_once: self.threads.lock().limit.initial(),
+                    at_once: &|| threads.min(self.state.lock().unfinished),
                     spans_min: self.operator.spans_min(),
                 };
                 let joined = joiner.run(traces, |chunk| {

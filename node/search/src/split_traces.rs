@@ -48,14 +48,13 @@ const LOCATE_BATCH: usize = 8;
 /// An index into [`Joiner::blocks`], and a row group number.
 type Group = (usize, usize);
 
-#[derive(Debug)]
 pub(crate) struct Joiner<'a> {
     pub(crate) snapshot: &'a Snapshot,
     /// Every block that may hold a part of the traces.
     pub(crate) blocks: &'a [Arc<OpenBlock>],
     pub(crate) fetch_context: &'a FetchContext,
-    /// The number of joiners that share the budget's memory.
-    pub(crate) at_once: usize,
+    /// The number of joiners that share the budget's memory. It only falls, and the last ones then fetch more at once.
+    pub(crate) at_once: &'a dyn Fn() -> usize,
     /// Traces with fewer rows are left out, for the price of their trace ids alone.
     pub(crate) spans_min: usize,
 }
@@ -178,7 +177,7 @@ impl Joiner<'_> {
     /// Given the row groups of each trace, returns how many leading traces fit in one batch, and the row groups of that
     /// batch.
     fn next_batch(&self, traces: impl ExactSizeIterator<Item = Vec<Group>>) -> (usize, BTreeSet<Group>) {
-        let memory = self.fetch_context.budget.limits().memory_max / (2 * self.at_once.max(1) as u64);
+        let memory = self.fetch_context.budget.limits().memory_max / (2 * (self.at_once)().max(1) as u64);
         let cost = |(block, group): &Group| {
             let fence = self.blocks[*block].index().fences().get(*group);
             GROUP_BYTES + fence.map_or(0, |fence| fence.length.max(u64::from(fence.rows) * ROW_BYTES))
