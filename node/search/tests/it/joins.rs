@@ -99,3 +99,13 @@ async fn a_search_by_count_joins_only_the_split_traces_that_are_large_enough() {
         assert_eq!((answer.traces.len(), answer.stats.joined), (traces, joined), "{count}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_join_fetches_parent_ids_with_the_span_ids() {
+    let mut fixture = split_in_two().await;
+    fixture.close_blocks();
+    let minute = Intervals::instant(NOW - SECOND, NOW + 60 * SECOND).unwrap();
+    let query = "{ kind = server } >> { status = error } | count_over_time()";
+    let stats = fixture.measure(query, minute).await.1.stats;
+    assert_eq!((stats.joined, stats.reads), (1, 8));
+}

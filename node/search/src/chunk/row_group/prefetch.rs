@@ -23,7 +23,11 @@ pub(crate) fn prefetch_all<'c>(
     let mut missing: Vec<(&RowGroupChunk, Vec<usize>)> = Vec::new();
     for (chunk, rows) in chunks {
         chunk.charge(&chunk.uncharged_columns(expected)?)?;
-        let columns = chunk.missing_columns(expected, &rows)?;
+        let mut columns = chunk.missing_columns(expected, &rows)?;
+        // The few stored parent ids lie right after the span ids: they cost no request now, and one for a join's trees later.
+        if columns.last() == Some(&Field::SpanId.ordinal()) {
+            columns.push(Field::ParentSpanId.ordinal());
+        }
         if !columns.is_empty() {
             missing.push((chunk, columns));
         }
