@@ -342,7 +342,9 @@ async fn comparing_many_attributes_takes_the_memory_of_few() {
         };
         let query = query::parse("{ } | compare({ status = error }, 1)").unwrap();
         let plan = Arc::new(MetricsPlan::new(&query, request).unwrap());
-        let context = fixture.context(Budget::default());
+        let mut context = fixture.context(Budget::default());
+        // With more threads, the peak depends on which jobs overlap.
+        context.threads = 1;
         let answer = measure(&fixture.snapshot().await, &plan, &context, None).await.unwrap();
         assert_eq!(answer.stats.joined, 60);
         let of_answer = context.budget.held();
