@@ -60,11 +60,10 @@ fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, 
                 break;
             }
             let (output, passed) = seed_runner::one(seed, &["--seeded-bug", bug.name()])?;
-            if !passed {
-                let why = output.split_once("BROKEN: ").map_or(output.as_str(), |(_, why)| why);
+            if !passed && let Some(why) = product_failure(&output) {
                 let mut found = found.lock();
                 if found.as_ref().is_none_or(|(earlier, _)| *earlier > seed) {
-                    *found = Some((seed, why.lines().next().unwrap_or_default().to_owned()));
+                    *found = Some((seed, why.to_owned()));
                 }
             }
         }
@@ -78,4 +77,23 @@ fn find(bug: SeededBug, seeds: u64, jobs: usize) -> anyhow::Result<Option<(u64, 
         Ok::<_, std::io::Error>(())
     })?;
     Ok(found.into_inner())
+}
+
+/// The first line of a failed run's reason. `None` if the harness failed, which says nothing about the bug.
+fn product_failure(output: &str) -> Option<&str> {
+    let why = output.split_once("BROKEN: ").map_or(output, |(_, why)| why);
+    (!why.starts_with("harness: ")).then(|| why.lines().next().unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_of_the_harness_finds_no_bug() {
+        let lost = product_failure("seed 3: BROKEN: I1 a span is lost\nits history");
+        assert_eq!(lost, Some("I1 a span is lost"));
+        let stuck = product_failure("seed 3: BROKEN: harness: runtime and threads waited for each other");
+        assert_eq!(stuck, None);
+    }
 }
