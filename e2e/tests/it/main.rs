@@ -13,6 +13,7 @@
 //! | `rebuild` | recovery from the bucket after disk loss, and `vivace fsck` | the binary |
 //! | `full_disk` | a node on a full disk | the binary, root |
 //! | `memory_limit` | a node in a cgroup of 512 MiB | the binary, root |
+//! | `mid_query` | spans that arrive between the steps of a query | the binary |
 //! | `store_outage`, `store_refusals` | an unreachable or refusing object store | the binary; tools for some |
 //! | `tempo_clients` | the requests of Tempo's clients and Grafana | the binary |
 //! | `ui`, `ui_trace`, `ui_causes`, `ui_async`, `ui_sign_in`, `tutorial` | the web UI in a real browser | the binary, Chromium and its driver |
@@ -46,6 +47,7 @@ mod full_disk;
 mod limits_page;
 mod manual;
 mod memory_limit;
+mod mid_query;
 mod node_on_stores;
 mod operator;
 mod prometheus;

@@ -1,4 +1,4 @@
-//! The one snapshot that all steps of a query read: the scans for its links, both scans of a comparison, its lookups.
+//! The one snapshot that all steps of a query read: the scans for links and running spans, those of a comparison, lookups.
 //!
 //! ```text
 //! first step ─► catalog and local tails, kept here ─┬► later steps: the same ones
@@ -54,6 +54,8 @@ pub(super) struct PinnedLeaders {
 /// The pins of one attempt at a query. Dropping it releases them.
 pub(super) struct Pinning {
     tails: Arc<LiveTails>,
+    /// Whether later steps may need any generation.
+    pub(super) covers_all: bool,
     /// The generations that no leader is asked for; `None` stands for all.
     mirrored: Option<BTreeSet<GroupKey>>,
     /// Every pin that was asked for, whether or not its answer arrived.
@@ -109,6 +111,8 @@ pub(super) struct QuerySnapshot<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Steps {
     One,
+    /// Several, of which the later ones need no shard that the first does not.
+    Narrowing,
     Several,
 }
 
@@ -122,6 +126,7 @@ impl Reader {
     ) -> Result<Arc<Snapshot>, ApiError> {
         let pinning = Pinning {
             tails: Arc::clone(&self.tails),
+            covers_all: true,
             mirrored: None,
             asked: Mutex::default(),
         };
@@ -138,12 +143,13 @@ impl Reader {
     ) -> Result<T, ApiError> {
         let (mut attempt, mut mirrored) = (0, BTreeSet::new());
         loop {
-            let is_pinned = steps == Steps::Several && !seeded_bugs::is(SeededBug::SnapshotForEachStep);
+            let is_pinned = steps != Steps::One && !seeded_bugs::is(SeededBug::SnapshotForEachStep);
             let snapshot = Arc::new(QuerySnapshot {
                 reader: self,
                 consistency,
                 pinning: is_pinned.then(|| Pinning {
                     tails: Arc::clone(&self.tails),
+                    covers_all: steps == Steps::Several,
                     mirrored: (attempt < MIRRORING_ATTEMPT).then(|| mirrored.clone()),
                     asked: Mutex::default(),
                 }),

@@ -361,11 +361,15 @@ impl Querier for Reader {
         on_progress: OnProgress<SearchAnswer>,
     ) -> BoxFuture<'_, Result<SearchAnswer, ApiError>> {
         Box::pin(async move {
-            let has_lookups = query.tenants.len() > 1;
-            let steps = if has_lookups || query.plan.follows_links() {
-                Steps::Several
-            } else {
-                Steps::One
+            let steps = match &query.tenants[..] {
+                [tenant] if !query.plan.follows_links() => {
+                    // A pinned snapshot waits until all times were searched for erasure. Answers are partial until then anyway.
+                    match self.erasures.withholds(tenant, &self.node_context.limits.load(), 0) {
+                        true => Steps::One,
+                        false => Steps::Narrowing,
+                    }
+                }
+                _ => Steps::Several,
             };
             let run = |snapshot| self.run_search(snapshot, query.clone(), on_progress.clone());
             self.on_one_snapshot(query.consistency, steps, run).await

@@ -53,7 +53,7 @@ impl Reader {
         Ok(Arc::new(snapshot))
     }
 
-    /// [`Reader::snapshot`], which with `pinning` has all tails, for later steps too. Also returns the leaders' part in
+    /// [`Reader::snapshot`], which with `pinning` has the tails for later steps too. Also returns the leaders' part in
     /// those steps, unless the feature level rules that out.
     pub(super) async fn pinned_snapshot(
         &self,
@@ -113,7 +113,8 @@ impl Reader {
     ) -> Result<(Snapshot, Option<PinnedLeaders>), ApiError> {
         let unconfirmed = self.tails.confirm_ring(consistency).await;
         let is_for_plan = needed_by(plan, tenant);
-        let is_needed = |generation: &LiveGeneration| pinning.is_some() || is_for_plan(generation);
+        let needs_all = pinning.is_some_and(|pinning| pinning.covers_all);
+        let is_needed = |generation: &LiveGeneration| needs_all || is_for_plan(generation);
         let leaders_pin = self.ring.ring_view().state.feature_level >= feature_level::PINNED_SNAPSHOTS;
         let mut scans = plan
             .filter(|plan| leaders_pin || (plan.is_of_level_two() && context.view.is_none()))
