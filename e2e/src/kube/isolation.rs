@@ -7,6 +7,7 @@
 //! that the host's firewall does not see the traffic between machines.
 
 use std::net::Ipv4Addr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -133,8 +134,13 @@ pub(super) fn route_services(machine: u8) -> anyhow::Result<()> {
     run(&format!("ip route replace {SERVICES} via {}", address(machine)))
 }
 
+/// Identifies this process's network namespace. Each one has the addresses for one cluster.
+pub(super) fn network_id() -> u64 {
+    std::fs::metadata("/proc/self/ns/net").map_or(0, |namespace| namespace.ino())
+}
+
 pub(super) fn cgroup(machine: u8) -> String {
-    format!("vivace-machine-{machine}")
+    format!("vivace-{}-machine-{machine}", network_id())
 }
 
 /// The one hierarchy of cgroup v2, or those of v1.

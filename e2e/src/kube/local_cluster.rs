@@ -1,6 +1,6 @@
 //! A whole Kubernetes on this host: a control plane, and [`Machine`]s in zones that can be switched off, cut off and added.
 //!
-//! A host runs at most one such cluster at a time.
+//! A network namespace has at most one such cluster at a time.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -81,7 +81,7 @@ impl LocalCluster {
             return Err(reason);
         }
         let dir = scratch.dir("machine")?;
-        let lock = File::create(cache_root()?.join("machine.lock"))?;
+        let lock = File::create(cache_root()?.join(format!("machine-{}.lock", isolation::network_id())))?;
         let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
         while lock.try_lock().is_err() {
             if tokio::time::Instant::now() > deadline {
