@@ -25,8 +25,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn a_merge_is_the_union(parts in proptest::collection::vec(owned_spans(25), 1..5), batch_rows in 1u32..60) {
+    fn a_merge_is_the_union(
+        spans in owned_spans(100),
+        places in proptest::collection::vec(any::<usize>(), 100),
+        inputs in 1usize..5,
+        batch_rows in 1u32..60,
+    ) {
         let tenant = tenant("t");
+        // The inputs share one draw: separate ones could hold copies of a span, which a merge folds.
+        let mut parts = vec![Vec::new(); inputs];
+        for (span, place) in spans.into_iter().zip(places) {
+            parts[place % inputs].push(span);
+        }
         let tables: Vec<SpanTable> = parts.iter().map(|spans| table(spans)).collect();
         let blocks: Vec<_> = tables.iter().map(|t| write(&[(&tenant, &[t])])).collect();
         let mut expected: Vec<Vec<u8>> = tables.iter().flat_map(spans_of_table).collect();
