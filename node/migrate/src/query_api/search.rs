@@ -87,7 +87,7 @@ impl Searcher<'_, '_> {
                 self.push(service, window, &page).await?;
             }
             if !is_full {
-                searches.extend(self.rest(search, &page));
+                searches.extend(self.rest(service, &search, &page)?);
             } else if let Some(halves) = window.halves() {
                 searches.extend(halves.map(|half| Search::new(half, limit.min(self.limit))));
             } else {
@@ -104,33 +104,42 @@ impl Searcher<'_, '_> {
         Ok(has_found)
     }
 
-    /// The search for the traces that a result below the limit may still lack.
-    fn rest(&self, search: Search, page: &Page) -> Option<Search> {
+    /// The search for the traces that a result below the limit may still lack. It has an earlier end or a higher limit, so
+    /// that the searches end.
+    fn rest(&mut self, service: Option<&str>, search: &Search, page: &Page) -> Result<Option<Search>> {
         let previous: HashSet<TraceId> = page.traces.iter().map(|trace| trace.id).collect();
         let has_new = !previous.is_subset(&search.previous);
-        let may_be_cut = page.fills_index(search.limit) || (has_new && page.len() >= SILENT_LIMIT_MIN);
-        if !may_be_cut {
-            return None;
-        }
+        let fills_index = page.fills_index(search.limit);
+        let may_be_cut = fills_index || (has_new && page.len() >= SILENT_LIMIT_MIN);
+        let Some(unread) = may_be_cut.then(|| page.unread(search.limit)).flatten() else {
+            return Ok(None);
+        };
         let tick = self.protocol.tick();
-        let mut end = (page.unread(search.limit)? / tick + 1) * tick;
-        let limit = match has_new {
+        let mut window = Window {
+            end: search.window.end.min((unread / tick + 1) * tick),
+            ..search.window
+        };
+        let limit = match has_new && window != search.window {
             true => search.limit.min(self.limit),
             false => search.limit.saturating_mul(4).min(RAISED_LIMIT_MAX).max(search.limit),
         };
-        // So many spans of one instant are no rows of Jaeger's index, which has at most ten for a microsecond.
-        if !has_new && limit == search.limit && end >= search.window.end {
-            end -= tick;
+        if (window, limit) == (search.window, search.limit) {
+            window.end = window.end.saturating_sub(tick);
+            // So many spans of one instant are no rows of Jaeger's index, which has at most ten for a microsecond.
+            if fills_index && self.protocol == Protocol::Zipkin {
+                let last = Window {
+                    start: window.end,
+                    ..search.window
+                };
+                let problem = format!("{limit} spans or more in one millisecond, which may hide others");
+                self.report(service, last, &problem)?;
+            }
         }
-        let window = Window {
-            end: end.min(search.window.end),
-            ..search.window
-        };
-        (window.start < window.end).then_some(Search {
+        Ok((window.start < window.end).then_some(Search {
             window,
             limit,
             previous,
-        })
+        }))
     }
 
     /// Pages through a window that Zipkin on Elasticsearch has cut, with limits so low that all spans fit. Halving would

@@ -18,6 +18,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 /// Times are microseconds.
 pub(crate) const HOUR: u64 = 3_600_000_000;
 pub(crate) const START: u64 = 480_000 * HOUR;
+/// An import that repeats one search more often is in a loop.
+const REPEATS_MAX: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Backend {
@@ -55,6 +57,7 @@ pub(crate) struct Outcome {
     pub(crate) stored: BTreeSet<u64>,
     pub(crate) searches: usize,
     pub(crate) spans_served: usize,
+    repeats: HashMap<String, usize>,
 }
 
 impl Fake {
@@ -151,6 +154,9 @@ impl Fake {
             }
             _ => outcome.searches += 1,
         }
+        let repeats = outcome.repeats.entry(target.to_owned()).or_default();
+        *repeats += 1;
+        assert!(*repeats <= REPEATS_MAX, "the import repeats {target}");
         let mut traces = BTreeMap::<u64, Vec<String>>::new();
         for at in self.search(&query) {
             let (Span { trace, service, start }, id) = (self.spans[at], at + 1);

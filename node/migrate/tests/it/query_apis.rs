@@ -54,6 +54,38 @@ fn a_trace_with_more_spans_than_index_rows_does_not_hide_older_ones() {
     }
 }
 
+/// Five small traces, and then traces with these numbers of spans, which begin a microsecond apart, the first one last.
+fn burst(sizes: &[u64]) -> Vec<Span> {
+    let mut spans = traces(5, 1_000_000, 2, 1);
+    for (n, size) in (0..).zip(sizes) {
+        spans.extend((0..*size).map(|_| Span {
+            trace: 900 + n,
+            service: "a",
+            start: START + HOUR / 2 + 500 - n,
+        }));
+    }
+    spans
+}
+
+#[test]
+fn traces_that_hide_each_other_within_a_millisecond_all_arrive() {
+    for backend in [JaegerCassandra, ZipkinCassandra] {
+        assert!(assert_whole(backend, &burst(&[40, 400, 40]), 20).searches < 20);
+        assert!(assert_whole(backend, &burst(&[70, 400, 40]), 20).searches < 20);
+    }
+}
+
+#[test]
+fn a_millisecond_with_more_index_rows_than_zipkin_reads_fails_the_import_and_costs_no_other() {
+    let outcome = Fake::new(ZipkinCassandra, &burst(&[30_001, 1])).import(5_000);
+    assert!(
+        !outcome.is_ok && outcome.output.contains("spans or more in one millisecond"),
+        "{}",
+        outcome.output
+    );
+    assert_eq!(outcome.stored.len(), 10 + 30_001);
+}
+
 #[test]
 fn a_source_that_cuts_nothing_is_read_about_once() {
     let spans = traces(400, HOUR / 401, 10, 100);
