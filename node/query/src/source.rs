@@ -198,7 +198,8 @@ pub trait Chunk: Send + Sync {
     }
 
     /// False only if no row has this value in this column (Bloom filters, dictionaries, min and max). Must be cheap: it
-    /// is called before anything is read. Values are text, integers, trace ids and span ids as hex text.
+    /// is called before anything is read. Trace ids and span ids are hex text. A row also has the number or boolean that
+    /// its text spells.
     fn may_contain(&self, column: &ColumnRef, value: &Static) -> bool {
         let _ = (column, value);
         true

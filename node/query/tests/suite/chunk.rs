@@ -11,7 +11,7 @@ use query::Result;
 use query::source::{Chunk, ColumnRef, Distinct, Preorder, TimeRange, TraceRows};
 use query::value::Static;
 
-use crate::naive::parents;
+use crate::naive::{parents, plain, spelled};
 use crate::spans::{Span, span_id, trace_id};
 
 pub(crate) struct MemoryChunk {
@@ -519,13 +519,8 @@ impl Chunk for MemoryChunk {
                 .spans
                 .iter()
                 .flat_map(|s| s.in_scope(*scope, key))
-                .any(|v| match v {
-                    Value::Array(_) => true,
-                    Value::Bool(v) => *value == Static::Bool(*v),
-                    Value::Int(v) => Static::Int(*v).order(value) == Some(std::cmp::Ordering::Equal),
-                    Value::Double(v) => Static::Float(*v).order(value) == Some(std::cmp::Ordering::Equal),
-                    _ => false,
-                }),
+                .flat_map(plain)
+                .any(|v| spelled(&v).order(value) == Some(std::cmp::Ordering::Equal)),
             _ => true,
         }
     }

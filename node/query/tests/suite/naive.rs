@@ -23,8 +23,8 @@ use query::field::{Field, Intrinsic, Name, PRECEDENCE};
 use query::value::{CompareOp, SpanKind, Static, Status};
 
 use self::mentioned::mentioned;
-use self::values::{arith, compare_with_text, fold, plain, regex_lite};
-pub(crate) use self::values::{grouped, list, spelled};
+use self::values::{arith, compare_with_text, fold, regex_lite};
+pub(crate) use self::values::{grouped, list, plain, spelled};
 use crate::spans::{Span, span_id, trace_id};
 
 const SERVER: i64 = 2;

@@ -54,7 +54,7 @@ impl Pattern<'_> {
     }
 }
 
-pub(super) fn plain(value: &Value) -> Vec<Static> {
+pub(crate) fn plain(value: &Value) -> Vec<Static> {
     match value {
         Value::String(text) => vec![Static::str(text)],
         Value::Bool(v) => vec![Static::Bool(*v)],
