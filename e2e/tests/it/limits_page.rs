@@ -190,7 +190,7 @@ fn every_limit_names_existing_tests() {
 /// Every setting's default in the example file, by path. `None` for a setting that is commented out because it has no
 /// default.
 fn defaults() -> BTreeMap<String, Option<String>> {
-    let example = std::fs::read_to_string(workspace().join("node/settings/example.yaml")).unwrap();
+    let example = std::fs::read_to_string(workspace().join("node/base/settings/example.yaml")).unwrap();
     let mut found = BTreeMap::new();
     let mut path: Vec<(usize, String)> = Vec::new();
     for line in example.lines() {
@@ -245,7 +245,7 @@ fn abbreviated_test_names_are_resolved() {
         name: name.to_owned(),
     };
     let tests = [
-        test("node/wire/src/inflate/tests", "a_bomb_is_stopped"),
+        test("node/ingest/wire/src/inflate/tests", "a_bomb_is_stopped"),
         test("node/server/tests/it/api", "answers_at_the_limit"),
     ];
     let targets = BTreeSet::from(["block_open".to_owned()]);

@@ -576,7 +576,7 @@ fn tests_that_conformance_names_exist() {
             .any(|(modules, text)| modules.iter().any(|known| known == module) && text.contains(&opening))
     };
     let is_section = |(file, section): (&str, &str)| {
-        let path = workspace().join("node/query/testdata").join(file);
+        let path = workspace().join("node/read/query/testdata").join(file);
         let heading = format!("# {}", section.replace("\\|", "|"));
         std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line == heading))
     };

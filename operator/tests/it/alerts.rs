@@ -164,13 +164,13 @@ fn every_queried_metric_exists() {
     // The nodes' registry prefixes every name with "vivace_", and adds a suffix to some.
     let mut node = String::new();
     for part in [
-        "access",
-        "context",
-        "datastore",
-        "net",
-        "ports",
-        "remote_write",
-        "telemetry",
+        "api/access",
+        "cluster/context",
+        "cluster/datastore",
+        "base/net",
+        "api/ports",
+        "ingest/remote_write",
+        "base/telemetry",
     ] {
         sources(&repository(&format!("node/{part}/src")), &mut node);
     }

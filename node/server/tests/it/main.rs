@@ -38,13 +38,13 @@ mod otlp_wrong_port;
 mod pages;
 mod parquet_export;
 mod parts_and_links;
-#[path = "../../../query/tests/suite/random.rs"]
+#[path = "../../../read/query/tests/suite/random.rs"]
 mod random;
 mod range_edges;
 mod redaction;
 mod references;
 mod refused;
-#[path = "../../../fuzz/replay.rs"]
+#[path = "../../../testing/fuzz/replay.rs"]
 mod replay;
 mod resharding;
 mod restore;
@@ -52,7 +52,7 @@ mod revision;
 mod shown_and_found;
 mod sign_in;
 mod single_node;
-#[path = "../../../query/tests/suite/spans.rs"]
+#[path = "../../../read/query/tests/suite/spans.rs"]
 #[allow(dead_code, reason = "the tests of `query` use the rest")]
 mod spans;
 mod streaming;

@@ -128,7 +128,7 @@ async fn the_openapi_document_has_the_nodes_routes_methods_and_parameters() {
         }
     }
 
-    let code: String = sources(&repository().join("node/ports/src/api"))
+    let code: String = sources(&repository().join("node/api/ports/src/api"))
         .into_values()
         .collect();
     for name in &names {
@@ -294,7 +294,7 @@ fn the_traceql_page_has_every_intrinsic_and_valid_examples() {
         [Conformance](tempo-compatibility.md) has the differences from Tempo, and [Limits](limits.md) the bounds of a query.\n"
         .to_owned();
     for part in ["basic", "structural", "aggregates", "metrics"] {
-        let path = repository().join(format!("node/ports/src/api/mcp/traceql/{part}.md"));
+        let path = repository().join(format!("node/api/ports/src/api/mcp/traceql/{part}.md"));
         let text = std::fs::read_to_string(path).unwrap().replace("\n## ", "\n### ");
         let text = text.strip_prefix("# TraceQL: ").unwrap();
         write!(page, "\n## {}{}", text[..1].to_uppercase(), &text[1..]).unwrap();

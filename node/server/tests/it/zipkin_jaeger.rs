@@ -34,7 +34,11 @@ limits: {defaults: {retention: 36500d, search_range_max: 7d}}
 ";
 
 fn example(name: &str) -> Vec<u8> {
-    std::fs::read(format!("{}/../compat/fuzz/corpus/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    std::fs::read(format!(
+        "{}/../ingest/compat/fuzz/corpus/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap()
 }
 
 struct Node {

@@ -1,4 +1,4 @@
-//! Generates the reference of the settings from the declarations in `node/settings/src`: names, types and doc comments
+//! Generates the reference of the settings from the declarations in `node/base/settings/src`: names, types and doc comments
 //! from their text, defaults from their values.
 
 use std::collections::BTreeMap;
@@ -178,12 +178,12 @@ impl Declarations {
 
 #[test]
 fn the_settings_page_lists_every_setting() {
-    let declarations = Declarations(sources(&repository().join("node/settings/src")));
+    let declarations = Declarations(sources(&repository().join("node/base/settings/src")));
     let mut printed = serde_json::to_value(settings::NodeSettings::default()).unwrap();
     printed["span_metrics"] = serde_json::to_value(settings::NodeSettings::default().span_metrics).unwrap();
     let mut page = "# Settings\n\nThe keys of a node's settings file (`vivace serve --config FILE`), generated from the \
         code. Every key is optional, and an unknown one is refused. Sizes are written as `64MiB`, durations as `90s` or \
-        `7d`. [example.yaml](../../node/settings/example.yaml) shows them as a file; under Kubernetes they go into \
+        `7d`. [example.yaml](../../node/base/settings/example.yaml) shows them as a file; under Kubernetes they go into \
         `spec.config`.\n"
         .to_owned();
     let (root, sections) = declarations.section("NodeSettings", "").unwrap();

@@ -1,0 +1,182 @@
+//! OpenTelemetry's semantic conventions, current and former: the span attributes that name a peer, an error or a route.
+//!
+//! The service graph and comparisons read these lists. The web UI has a copy in `core/conventions.js`, which a test
+//! compares with them. In each list the first attribute that is present counts.
+
+pub mod llm;
+pub mod llm_messages;
+
+use std::net::IpAddr;
+
+/// The other end of a call, by its service name or host.
+pub const PEER: [&str; 6] = [
+    "service.peer.name",
+    "peer.service",
+    "server.address",
+    "net.peer.name",
+    "peer.hostname",
+    "http.host",
+];
+/// The URL of a client's request; its host names the peer if no attribute of [`PEER`] does.
+pub const URL: [&str; 2] = ["url.full", "http.url"];
+/// The port at the host of [`PEER`].
+pub const PORT: [&str; 2] = ["server.port", "net.peer.port"];
+/// The address that a client is connected to.
+pub const PEER_IP: [&str; 3] = ["network.peer.address", "net.sock.peer.addr", "net.peer.ip"];
+/// The interface that an RPC calls; it names the peer if no attribute of [`PEER`] does.
+pub const RPC_SERVICE: [&str; 1] = ["rpc.service"];
+pub const QUEUE: [&str; 2] = ["messaging.destination.name", "messaging.destination"];
+pub const DATABASE: [&str; 2] = ["db.system.name", "db.system"];
+pub const STATEMENT: [&str; 2] = ["db.query.text", "db.statement"];
+/// The status of an HTTP or gRPC response.
+pub const STATUS: [&str; 5] = [
+    "http.response.status_code",
+    "http.status_code",
+    "rpc.response.status_code",
+    "rpc.status_code",
+    "rpc.grpc.status_code",
+];
+pub const ERROR_TYPE: [&str; 2] = ["error.type", "exception.type"];
+/// The reason of an error whose span has no status message.
+pub const ERROR_MESSAGE: [&str; 3] = ["error.message", "exception.message", "grpc.error_message"];
+/// The endpoint of an HTTP request: its template, else its path.
+pub const ROUTE: [&str; 3] = ["http.route", "url.path", "http.target"];
+
+/// A peer's name without its port. `None` for an IP address, which names only the pod that the caller happens to be
+/// connected to.
+pub fn peer_name(value: &str) -> Option<&str> {
+    let is_port = |port: &str| !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+    let with_port = value.rsplit_once(':').filter(|(_, port)| is_port(port));
+    let name = with_port.map_or(value, |(name, _)| name);
+    let is_address = |text: &str| text.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+    (!name.is_empty() && !is_address(value) && !is_address(name)).then_some(name)
+}
+
+/// The host and port of an absolute URL, without credentials.
+pub fn url_host(url: &[u8]) -> Option<&[u8]> {
+    let (scheme, rest) = url.split_at(url.iter().position(|byte| *byte == b'/')?);
+    let rest = rest.strip_prefix(b"//").filter(|_| scheme.ends_with(b":"))?;
+    let authority = rest.split(|byte| matches!(byte, b'/' | b'?' | b'#')).next()?;
+    authority.rsplit(|byte| *byte == b'@').next()
+}
+
+/// Whether a span's name stands for many endpoints. HTTP spans without a route are named by their method alone, and
+/// catch-all routes by a wildcard.
+pub fn is_generic_name(name: &str) -> bool {
+    const METHODS: [&str; 10] = [
+        "GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH", "HTTP",
+    ];
+    let is_wildcard = |word: &str| word.ends_with("/*") || word.ends_with("/**") || word == "*";
+    let mut words = name.split_whitespace().filter(|word| !METHODS.contains(word));
+    words.all(is_wildcard)
+}
+
+/// A value of [`STATUS`], with gRPC's name instead of its number.
+pub fn status_name(status: &str) -> &str {
+    const GRPC: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+        RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+    let name = status.parse().ok().and_then(|code| GRPC.split(' ').nth(code));
+    name.unwrap_or(status)
+}
+
+/// Whether an error's type and message say that a time limit has passed. The conventions have no attribute for that.
+pub fn is_timeout(error: &str) -> bool {
+    let error = error.to_ascii_lowercase();
+    ["timeout", "timed out", "timedout", "deadline"]
+        .iter()
+        .any(|word| error.contains(word))
+}
+
+/// Whether the error of a call says that the caller stopped waiting. Some clients report their timeout as a cancellation.
+pub fn has_given_up(error: &str) -> bool {
+    is_timeout(error) || error.to_ascii_lowercase().contains("cancel")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeouts_are_told_from_refusals() {
+        let timeouts = [
+            "java.net.http.HttpTimeoutException",
+            "context deadline exceeded",
+            "ETIMEDOUT",
+            status_name("4"),
+        ];
+        assert_eq!(timeouts.map(is_timeout), [true; 4]);
+        let others = [
+            "net/http: request canceled",
+            "connection refused",
+            status_name("14"),
+            status_name("503"),
+        ];
+        assert_eq!(others.map(has_given_up), [true, false, false, false]);
+    }
+
+    #[test]
+    fn peers_are_named_without_ports_and_never_by_an_ip_address() {
+        for (value, name) in [
+            ("cart", Some("cart")),
+            ("cart.shop.svc:7070", Some("cart.shop.svc")),
+            ("arn:queue", Some("arn:queue")),
+            ("10.0.0.7", None),
+            ("10.0.0.7:80", None),
+            ("fe80::1", None),
+            ("[fe80::1]:80", None),
+            ("", None),
+        ] {
+            assert_eq!(peer_name(value), name, "{value}");
+        }
+    }
+
+    #[test]
+    fn the_host_of_a_url_has_no_credentials_and_no_path() {
+        for (url, host) in [
+            ("https://pay.example/v1?to=a@b", Some("pay.example")),
+            ("http://me:secret@cart:80?a", Some("cart:80")),
+            ("/login?next=https://shop/", None),
+            ("cart", None),
+        ] {
+            assert_eq!(url_host(url.as_bytes()), host.map(str::as_bytes), "{url}");
+        }
+    }
+
+    #[test]
+    fn the_web_ui_has_the_same_lists() {
+        let script = concat!(
+            include_str!("../../../api/ui/page/core/conventions.js"),
+            include_str!("../../../api/ui/page/agents/conventions.js")
+        );
+        for (name, keys) in [
+            ("PEER", &PEER[..]),
+            ("URL", &URL),
+            ("STATEMENT", &STATEMENT),
+            ("RPC_SERVICE", &RPC_SERVICE),
+            ("QUEUE", &QUEUE),
+            ("DATABASE", &DATABASE),
+            ("ERROR_MESSAGE", &ERROR_MESSAGE),
+            ("LLM_KIND", &llm::KIND),
+            ("LLM_MODEL", &llm::MODEL),
+            ("LLM_INPUT_TOKENS", &llm::INPUT_TOKENS),
+            ("LLM_OUTPUT_TOKENS", &llm::OUTPUT_TOKENS),
+            ("LLM_CACHED_TOKENS", &llm::CACHED_TOKENS),
+            ("LLM_TOOL", &llm::TOOL),
+            ("LLM_CONVERSATION", &llm::CONVERSATION),
+            ("LLM_USER", &llm::USER),
+            ("LLM_OTHER_STEPS", &llm::OTHER_STEPS),
+            ("LLM_MODEL_CALLS", &llm::MODEL_CALLS),
+        ] {
+            let line = format!("export const {name} = {keys:?};").replace('"', "'");
+            assert!(script.contains(&line), "{line}");
+        }
+    }
+
+    #[test]
+    fn methods_and_wildcards_are_generic() {
+        let generic = ["GET", "HTTP POST", "/*", "GET /**", "POST /api/*", "*"];
+        assert_eq!(generic.map(is_generic_name), [true; 6]);
+        let specific = ["GET /", "GET /cart", "SELECT *", "Get", "shop.Cart/Get"];
+        assert_eq!(specific.map(is_generic_name), [false; 5]);
+    }
+}

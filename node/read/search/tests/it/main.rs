@@ -1,0 +1,60 @@
+//! Integration tests that drive shards as a node does: entries are applied in order, blocks are cut at any point and
+//! uploaded to an object store, and queries run at every stage.
+
+#![expect(clippy::unwrap_used, reason = "a test panics on any error")]
+
+// Inside its own tests the crate has its package name; everywhere else it is `search`.
+extern crate vivace_search as search;
+
+mod against_naive;
+mod block_aggregates;
+mod charges;
+mod cold_search;
+mod corpus;
+mod counted;
+mod counting;
+mod cross_tenant;
+mod cut_anywhere;
+mod estimates;
+mod faults;
+mod fixture;
+mod frozen;
+mod full_store;
+mod generations;
+mod golden_blocks;
+mod joins;
+mod late_spans;
+mod leadership;
+mod live_scans;
+mod long_searches;
+mod model_usage;
+mod module_graph;
+#[path = "../../../query/tests/suite/naive.rs"]
+mod naive;
+mod parts_and_links;
+mod queries;
+#[path = "../../../query/tests/suite/random.rs"]
+mod random;
+mod remote_scans;
+#[path = "../../../../testing/fuzz/replay.rs"]
+mod replay;
+#[path = "../../../query/tests/suite/series.rs"]
+mod series;
+mod shared_ids;
+#[path = "../../../query/tests/suite/spans.rs"]
+mod spans;
+mod stand_ins;
+#[path = "../../../../store/shard/src/housekeeping/fixture/mod.rs"]
+#[allow(dead_code, reason = "the tests of `shard` use the rest")]
+mod store_fixture;
+mod summaries;
+mod threads;
+mod trace_indexes;
+mod views;
+mod zero_ids;
+
+// `store_fixture` belongs to `shard`, and imports these modules through `crate::`.
+use shard::{
+    Error, Result, blocks, catalog_checkpoint, catalog_client, compaction, flush, garbage_collector, housekeeping,
+    retention, spool, store, trace_index,
+};
