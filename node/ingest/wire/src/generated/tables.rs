@@ -1,4 +1,4 @@
-// The fields of each message, for reading and writing JSON; made by tests/generated.rs from proto/*.proto.
+// The fields of each message, for reading and writing JSON; made by tests/it/generated.rs from proto/*.proto.
 
 /// `tempopb.Exemplar`
 pub static EXEMPLAR: Message = Message {

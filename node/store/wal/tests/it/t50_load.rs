@@ -1,14 +1,10 @@
 //! Load tests with real threads and many groups: acknowledged entries survive a power failure at any moment.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use support::*;
+use crate::support::*;
 use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, RealVfs, SimVfs, Wal};
 

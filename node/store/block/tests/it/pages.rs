@@ -1,14 +1,11 @@
 //! Tests that reading a few pages of a column gives the same values as reading all of them.
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
 
 use std::collections::BTreeMap;
 
+use crate::support::*;
 use block::{Columns, Field, PAGE_ROWS};
 use model::column::{Column, Dict, DictView, OwnedValues, Rows, Values, Verdict, slice_at};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
-use support::*;
 
 /// Values by row, as text.
 fn values(columns: &[Column]) -> BTreeMap<u32, String> {

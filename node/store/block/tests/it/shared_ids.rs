@@ -1,16 +1,12 @@
 //! Tests server spans that share their client's id: they are its children in new blocks, are detected in earlier
 //! blocks, and are reordered by a merge.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::sync::Arc;
 
+use crate::support::*;
 use block::{Block, Columns, MemoryReader, MergeOptions, RowGroup, SectionLocation, merge};
 use bytes::Bytes;
 use opentelemetry_proto::tonic::trace::v1::Span;
-use support::*;
 
 /// Trace, id, parent, start, kind.
 type TestSpan = (u8, u8, u8, u64, i32);

@@ -1,13 +1,9 @@
 //! Tests corruption: it is distinguished from a torn tail, never read as an entry, and always reported.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use support::*;
+use crate::support::*;
 use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, Recovery, SimVfs, Wal};
 

@@ -1,14 +1,13 @@
 //! The corpus of the fuzz targets (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 use model::{ShardId, TenantId};
 use prost::Message;
 use wire::frame::{BatchHash, EntryBuilder};
 use wire::{fuzzing, ingest, json, tempopb};
 
-#[path = "../../../testing/fuzz/replay.rs"]
+#[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
-#[path = "../benches/synthetic.rs"]
+#[path = "../../benches/synthetic.rs"]
 mod synthetic;
 
 use replay::replay;

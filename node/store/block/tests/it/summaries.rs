@@ -1,15 +1,11 @@
 //! Tests that a rewrite keeps a summary's counts, and forgets the span names that it removes.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::support::{open, sample_spans, table, tenant, wait, write};
 use block::summary::{Detail, Grain, StoredSummary, Summary};
 use block::{BlockSummary, MemoryReader, RangeReader};
-use support::{open, sample_spans, table, tenant, wait, write};
 
 fn hours(bytes: &[u8], block: &BlockSummary) -> Summary {
     let reader: Arc<dyn RangeReader> = Arc::new(MemoryReader::new(bytes.to_vec().into()));

@@ -1,12 +1,9 @@
 //! The corpus of the fuzz target (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
-mod support;
-
-#[path = "../../../testing/fuzz/replay.rs"]
+#[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
 
-use support::{append, drain, ignore, open_ok, payload, tiny};
+use crate::support::{append, drain, ignore, open_ok, payload, tiny};
 use vivace_wal::{GroupKey, SimVfs, Vfs};
 
 /// The segments of a log with entries, votes, a truncation and a purge.
@@ -25,7 +22,7 @@ fn segments() -> Vec<Vec<u8>> {
     append(&wal, 1, 4, 64);
     wal.purge_to(GroupKey(2), 0, 1, payload(2, 0, 1, 16), ignore()).unwrap();
     wal.close();
-    let files = vfs.list(support::dir()).unwrap();
+    let files = vfs.list(crate::support::dir()).unwrap();
     let segments = files
         .iter()
         .filter(|path| path.extension().is_some_and(|end| end == "wal"));

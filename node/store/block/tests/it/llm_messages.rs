@@ -1,15 +1,11 @@
 //! Tests that the repeated histories of agents are stored once and come back whole: flushed, merged and rewritten.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
+use crate::support::*;
 use block::{Block, BlockSummary, Columns, MergeOptions, merge, rewrite};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
 use opentelemetry_proto::tonic::trace::v1::span::Event;
 use proptest::prelude::*;
 use prost::Message as _;
-use support::*;
 
 fn text(key: &str, value: &str) -> KeyValue {
     let value = Some(AnyValue {

@@ -1,12 +1,8 @@
 //! Format compatibility: logs written by released versions must always open. The files in `testdata` never change.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 
-use support::*;
+use crate::support::*;
 use vivace_wal::{GroupKey, Recovery, SimVfs, Wal};
 
 fn testdata(version: &str) -> PathBuf {

@@ -1,17 +1,13 @@
 //! Tests that a corrupt byte is harmless or gives an error that names the object, and never a wrong row.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::sync::Arc;
 
+use crate::support::*;
 use block::summary::{Detail, Grain, StoredSummary};
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{Block, BlockSummary, Columns, Kind, MemoryReader, SectionLocation};
 use bytes::Bytes;
 use model::TraceId;
-use support::*;
 
 fn small_block() -> (Vec<u8>, BlockSummary) {
     let mut spans = sample_spans(12);

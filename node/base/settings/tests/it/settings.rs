@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use settings::{ByteSize, NodeSettings, Period, SettingsError, load, parse};
 
-const EXAMPLE: &str = include_str!("../example.yaml");
+const EXAMPLE: &str = include_str!("../../example.yaml");
 
 /// The error message, one line per problem.
 fn problems(text: &str) -> String {

@@ -1,16 +1,12 @@
 //! Property tests: any table round-trips through a block.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::collections::BTreeSet;
 
+use crate::support::*;
 use block::{Columns, Field};
 use model::{SpanTable, TraceId};
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use proptest::prelude::*;
-use support::*;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(192))]

@@ -1,14 +1,13 @@
 //! The corpus of the fuzz target (`fuzz/corpus`), replayed and mutated.
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "../../../testing/fuzz/replay.rs"]
+#[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
 
 #[test]
 fn settings_yaml() {
     replay::replay("settings_yaml", settings::fuzzing::settings_yaml, 500, || {
         [
-            include_str!("../example.yaml"),
+            include_str!("../../example.yaml"),
             "flush: {tail_age: 30s}\nlimits: {tenants: {acme: {retention: 3d}}}",
             "limits: {defaults: {ingest_rate: 1GB}, tenants: {'a*b': {attribute_oversize: reject, trace_spans_max: 7}}}",
             "storage: {type: S3, prefix: a/b, s3: {bucket: b, endpoint: 'http://x', allow_http: true}}",

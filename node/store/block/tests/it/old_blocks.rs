@@ -3,13 +3,10 @@
 //! `testdata/vN/*.block` are golden objects, which are never regenerated. Each has a `.txt` file with a line per
 //! section (tenant, index range, bloom range) and, after `--` and the section's number, a hash per span.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::support::*;
 use block::summary::{Detail, Grain, StoredSummary};
 use block::{Block, Columns, MemoryReader, MergeOptions, RangeReader, SectionLocation};
 use bytes::Bytes;
@@ -18,7 +15,6 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use prost::Message;
-use support::*;
 
 fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
@@ -128,7 +124,7 @@ fn summarised_spans(object: Bytes, end: u64, owner: &model::TenantId) -> Option<
 }
 
 /// Writes a golden block of the current version, once. Run it when a version is released: `cargo test -p vivace-block
-/// --test old_blocks -- --ignored`.
+/// --test it old_blocks -- --ignored`.
 #[test]
 #[ignore = "writes into testdata"]
 fn freeze_a_block_of_this_version() {

@@ -1,14 +1,10 @@
 //! Boundary tests of the format's limits: one below, at, and one above each limit.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
+use crate::support::*;
 use block::trace_index::{BLOCKS_MAX, TraceIndexWriter};
 use block::{AttributeKey, Columns, Kind, format};
 use model::{SpanTable, TraceId, ValueType};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
-use support::*;
 
 fn text(key: &str, value: &str) -> KeyValue {
     let value = Some(AnyValue {

@@ -1,14 +1,10 @@
 //! Tests that scrubbing finds damage in sealed segments and reports no false positives.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
-use support::*;
+use crate::support::*;
 use vivace_wal::{DamagedPosition, GroupKey, Scrub, ScrubStep, SimVfs, Vfs, VfsFile, VfsLock, Wal};
 
 /// A log with some sealed segments.

@@ -1,12 +1,8 @@
 //! Tests disk space: levels, pins, recycling, and idle groups that must not pin segments.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::sync::atomic::Ordering::Relaxed;
 
-use support::*;
+use crate::support::*;
 use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, Level, SimVfs, Vfs as _, Wal, WalError, WalOptions, WriterMode};
 

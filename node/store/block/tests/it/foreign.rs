@@ -2,17 +2,13 @@
 //!
 //! Needs a Python with both libraries: the one that `VIVACE_PYTHON` names, or `python3`.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::process::Command;
 
+use crate::support::*;
 use block::Columns;
 use model::column::slice_at;
 use model::{ValueRef, ValueType};
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value::Value};
-use support::*;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|b| format!("{b:02x}")).collect()

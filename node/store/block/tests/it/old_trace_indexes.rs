@@ -5,19 +5,15 @@
 //! and the directory's offset, a line per block (object, index range, bloom range, start and end of each row group),
 //! and after `--` a line per trace with its locations (block/row group).
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::support::*;
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{Block, MemoryReader, SectionLocation};
 use bytes::Bytes;
 use model::{TenantId, TraceId};
-use support::*;
 
 fn testdata() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata")
@@ -95,7 +91,7 @@ fn check(path: &Path) {
 }
 
 /// Writes a golden index of the current version, over the golden blocks. Run it when the version changes: `cargo test
-/// -p vivace-block --test old_trace_indexes -- --ignored`.
+/// -p vivace-block --test it old_trace_indexes -- --ignored`.
 #[test]
 #[ignore = "writes into testdata"]
 fn freeze_a_trace_index_of_this_version() {

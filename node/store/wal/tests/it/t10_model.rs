@@ -1,13 +1,9 @@
 //! Model-based tests: the log and a reference store must match the model under any sequence of calls, reopens and
 //! crashes.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
+use crate::support::file_per_group::FilePerGroup;
+use crate::support::store::{check, ops};
 use proptest::prelude::*;
-use support::file_per_group::FilePerGroup;
-use support::store::{check, ops};
 use vivace_wal::Wal;
 
 proptest! {

@@ -1,5 +1,4 @@
 //! Checks that `src/generated` is up to date with `proto/*.proto`. Run with `UPDATE_GENERATED=1` to write it.
-#![allow(clippy::unwrap_used, reason = "a test may panic on any error")]
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -23,7 +22,7 @@ fn generated_code_is_up_to_date() {
     }
     assert!(
         read(&folder) == expected,
-        "src/generated is stale: run UPDATE_GENERATED=1 cargo test -p vivace-wire --test generated"
+        "src/generated is stale: run UPDATE_GENERATED=1 cargo test -p vivace-wire --test it generated"
     );
 }
 
@@ -39,7 +38,7 @@ fn rust(set: &FileDescriptorSet) -> BTreeMap<String, String> {
         .unwrap();
     let files = read(&folder);
     fs::remove_dir_all(&folder).unwrap();
-    let header = "// Tempo's messages as types, made by tests/generated.rs from proto/*.proto.\n";
+    let header = "// Tempo's messages as types, made by tests/it/generated.rs from proto/*.proto.\n";
     let with_header = |(name, text)| (name, format!("{header}{text}"));
     files.into_iter().map(with_header).collect()
 }
@@ -70,7 +69,7 @@ fn tables(set: &FileDescriptorSet) -> String {
         );
     }
     let mut out = String::from(
-        "// The fields of each message, for reading and writing JSON; made by tests/generated.rs from proto/*.proto.\n",
+        "// The fields of each message, for reading and writing JSON; made by tests/it/generated.rs from proto/*.proto.\n",
     );
     for (path, message) in &messages {
         let name = constant(path);

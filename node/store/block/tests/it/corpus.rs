@@ -1,17 +1,14 @@
 //! Replays and mutates the corpus of the fuzz targets (`fuzz/corpus`).
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
 
-mod support;
-
-#[path = "../../../testing/fuzz/replay.rs"]
+#[path = "../../../../testing/fuzz/replay.rs"]
 mod replay;
 
 use std::ops::Range;
 
+use crate::support::{open, sample_spans, table, tenant, wait, write};
 use block::fuzzing;
 use block::trace_index::TraceIndexWriter;
 use replay::replay;
-use support::{open, sample_spans, table, tenant, wait, write};
 
 /// Takes a few tenths of a second per target in a debug build.
 const ROUNDS: u32 = 2_000;

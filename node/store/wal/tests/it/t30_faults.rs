@@ -1,14 +1,10 @@
 //! Tests disks that fail, fill up, or belong to another node.
 
-#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
-
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
-use support::*;
+use crate::support::*;
 use vivace_wal::sim_vfs::Crash;
 use vivace_wal::{ErrorKind, GroupKey, Level, RealVfs, SimVfs, Space, Vfs, Wal, WalError, WalOptions, WriterMode};
 

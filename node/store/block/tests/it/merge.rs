@@ -1,17 +1,13 @@
 //! Tests that a merged block holds each span of its inputs once, with every trace in one piece.
 
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
-
 use std::sync::Arc;
 
+use crate::support::*;
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{Block, BlockSummary, Columns, MemoryReader, MergeOptions, merge};
 use bytes::Bytes;
 use model::{SpanTable, TraceId};
 use proptest::prelude::*;
-use support::*;
 
 fn merged(blocks: &[(Vec<u8>, BlockSummary)], batch_rows: u32) -> (Vec<u8>, BlockSummary) {
     let inputs: Vec<Block> = blocks

@@ -1,13 +1,11 @@
 //! Tests retries of corrupt reads: a bit flipped in transit costs only a second request, and one flipped at rest gives
 //! an error with its location.
-#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
-
-mod support;
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::support::*;
 use block::trace_index::{TraceIndex, TraceIndexWriter};
 use block::{
     Block, BlockSummary, Columns, Error, Filters, Kind, MemoryReader, MergeOptions, RangeReader, Result,
@@ -15,7 +13,6 @@ use block::{
 };
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use support::*;
 
 /// Flips one bit in the `wrong`th read, and in its retry too if the bit is flipped at rest.
 #[derive(Debug)]

@@ -1,0 +1,5 @@
+//! The integration tests of the settings, in one program.
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
+
+mod corpus;
+mod settings;

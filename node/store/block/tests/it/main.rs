@@ -1,0 +1,17 @@
+//! The integration tests of blocks, in one program.
+#![allow(clippy::unwrap_used, reason = "a test panics on any error")]
+
+mod bounds;
+mod corpus;
+mod corruption;
+mod foreign;
+mod llm_messages;
+mod merge;
+mod old_blocks;
+mod old_trace_indexes;
+mod pages;
+mod read_retries;
+mod round_trip;
+mod shared_ids;
+mod summaries;
+mod support;
