@@ -16,8 +16,8 @@ test CRATE:
     cargo test -p vivace-{{CRATE}}
 
 # the property tests with new random inputs, many of them: just explore 5000
-explore CASES="2000":
-    PROPTEST_CASES={{CASES}} cargo test --workspace
+explore CASES="2000" SEED=`date +%s`:
+    PROPTEST_RNG_SEED={{SEED}} PROPTEST_CASES={{CASES}} cargo test --workspace
 
 # the custom resources' YAML and reference, from their types
 crds:

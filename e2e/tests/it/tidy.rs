@@ -13,6 +13,7 @@ use serde_json::Value;
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Bugs that the simulation switches on; compiled out of everything else.
     ("vivace-seeded-bugs", &[]),
+    ("vivace-workspace-hack", &[]),
     ("vivace-model", &["conventions"]),
     ("vivace-settings", &[]),
     ("vivace-admin-protocol", &["settings", "usage"]),
@@ -366,19 +367,40 @@ fn crate_dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// `cargo deny` runs only where advisories can be fetched. This test checks its rule on duplicate crates offline.
-#[test]
-fn deny_toml_lists_every_duplicate_crate() {
+/// The output of `cargo tree` with dev-dependencies, a crate on each line.
+fn cargo_tree(arguments: &[&str]) -> String {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
-        .args(["tree", "--workspace", "--offline", "--locked", "--prefix", "none"])
+        .args(["tree", "--offline", "--locked", "--prefix", "none"])
         .args(["--edges", "normal,build,dev", "--target", "x86_64-unknown-linux-gnu"])
+        .args(arguments)
         .current_dir(workspace())
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8_lossy(&output.stdout).replace(" (*)", "")
+}
+
+#[test]
+fn one_crate_is_tested_with_the_features_of_the_workspace() {
+    let of_workspace = cargo_tree(&["--workspace", "--format", "{p} [{f}]"]);
+    let mut problems = BTreeSet::new();
+    for package in crate_dependencies().keys() {
+        let alone = cargo_tree(&["--package", package, "--format", "{p} [{f}]"]);
+        for line in alone.lines().filter(|line| !of_workspace.contains(line)) {
+            let name = line.split('[').next().unwrap();
+            let wanted = of_workspace.lines().find(|wanted| wanted.starts_with(name));
+            problems.insert(format!("{line} instead of {}", wanted.unwrap()));
+        }
+    }
+    assert!(problems.is_empty(), "add the features to workspace_hack: {problems:#?}");
+}
+
+/// `cargo deny` runs only where advisories can be fetched. This test checks its rule on duplicate crates offline.
+#[test]
+fn deny_toml_lists_every_duplicate_crate() {
     let mut versions: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    let tree = String::from_utf8_lossy(&output.stdout);
+    let tree = cargo_tree(&["--workspace"]);
     for line in tree.lines() {
         if let Some((name, rest)) = line.split_once(" v") {
             let version = rest.split(' ').next().unwrap_or_default();
@@ -467,7 +489,8 @@ fn dependencies_are_declared_once() {
     {
         let text = std::fs::read_to_string(&path).unwrap();
         // The fuzzing crates have a workspace of their own, because they need flags that nothing else may have.
-        if text.contains("\ncargo-fuzz = true\n") {
+        // `workspace_hack` names indirect dependencies.
+        if text.contains("\ncargo-fuzz = true\n") || path.ends_with("workspace_hack/Cargo.toml") {
             continue;
         }
         let mut inside = false;

@@ -1,0 +1,3 @@
+//! Cargo resolves the features of build dependencies only for a package with a build script.
+
+fn main() {}
