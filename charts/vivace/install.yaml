@@ -15,7 +15,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -34,7 +34,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 ---
@@ -47,7 +47,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     grafana_dashboard: "1"
@@ -426,7 +426,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
   name: tracingclusters.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -4941,7 +4941,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/part-of: tracing
-    app.kubernetes.io/version: 0.2.0
+    app.kubernetes.io/version: 0.3.0
   name: tracingtenants.tracing.vivace.dev
 spec:
   group: tracing.vivace.dev
@@ -5942,7 +5942,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -5965,7 +5965,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -6045,7 +6045,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-view: "true"
@@ -6063,7 +6063,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
@@ -6080,7 +6080,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
@@ -6098,7 +6098,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator-read}
@@ -6112,7 +6112,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: tracing-system-vivace-operator}
@@ -6128,7 +6128,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 rules:
@@ -6149,7 +6149,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: vivace-operator-leader}
@@ -6164,7 +6164,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -6178,7 +6178,7 @@ spec:
       labels:
         app.kubernetes.io/name: vivace-operator
         app.kubernetes.io/instance: vivace-operator
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/version: "0.3.0"
         app.kubernetes.io/part-of: tracing
         app.kubernetes.io/managed-by: Helm
     spec:
@@ -6189,7 +6189,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: vivace-operator:0.2.0
+          image: vivace-operator:0.3.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAME
@@ -6245,7 +6245,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:
@@ -6270,7 +6270,7 @@ metadata:
   labels:
     app.kubernetes.io/name: vivace-operator
     app.kubernetes.io/instance: vivace-operator
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/version: "0.3.0"
     app.kubernetes.io/part-of: tracing
     app.kubernetes.io/managed-by: Helm
 spec:

@@ -17,7 +17,7 @@ use super::{GAP_MAX, GAP_SLACK, SETTLE_SECONDS};
 use crate::fixture::eventually;
 
 /// The feature levels of the last release and of this program.
-const FORMER_LEVEL: u64 = 1;
+const FORMER_LEVEL: u64 = 3;
 const LEVEL: u64 = 3;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use vivace_e2e::spans::Workload;
 use super::{PODS, ScenarioContext, TENANT, lifecycle};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-const FORMER_VERSION: &str = "0.1.0";
+const FORMER_VERSION: &str = "0.2.0";
 
 impl ScenarioContext<'_> {
     /// Upgrades and finalizes a single node, which the operator reads from its status pages until then.
@@ -33,8 +33,10 @@ impl ScenarioContext<'_> {
         let load = self.load(&ledger).await;
         self.change(json!({"spec": {"version": VERSION, "image": {"tag": "next"}}}))
             .await;
-        self.wait("the finalize", |cluster| cluster["status"]["formatVersion"] == 3)
-            .await;
+        self.wait("the finalize", |cluster| {
+            cluster["status"]["finalizedVersion"] == VERSION
+        })
+        .await;
         self.ready().await;
         load.check("the single node is upgraded and finalized").await;
         self.end(&ledger, load).await;
@@ -59,7 +61,6 @@ impl ScenarioContext<'_> {
                 assert_eq!(pod["spec"]["containers"][0]["image"], format!("vivace:{tag}"));
             }
             assert_ne!(found["status"]["finalizedVersion"], VERSION);
-            assert_eq!(found["status"]["shards"], 8);
             let mut members = found["status"]["members"].as_array().unwrap().iter();
             assert!(members.all(|member| member["walBytes"].as_u64() > Some(0)), "{found:#}");
             load.check(&format!("the nodes run vivace:{tag}")).await;

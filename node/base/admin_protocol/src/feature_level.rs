@@ -12,3 +12,20 @@ pub const PINNED_SNAPSHOTS: u32 = 3;
 pub const SMALL_WRITES: u32 = PINNED_SNAPSHOTS;
 /// The newest level that this program knows.
 pub const NEWEST: u32 = PINNED_SNAPSHOTS;
+
+#[cfg(test)]
+mod tests {
+    /// The highest level of each released minor version. A release adds its row.
+    const RELEASED: [(&str, u32); 2] = [("0.1.", 1), ("0.2.", 3)];
+
+    /// The operator refuses a rollback by the minor version, so a released one must keep its level.
+    #[test]
+    fn a_new_level_has_a_new_minor_version() {
+        for (version, level) in RELEASED {
+            if env!("CARGO_PKG_VERSION").starts_with(version) {
+                assert_eq!(super::NEWEST, level, "raise the minor version in Cargo.toml");
+            }
+            assert!(super::NEWEST >= level);
+        }
+    }
+}
