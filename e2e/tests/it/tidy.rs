@@ -39,6 +39,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     (
         "vivace-search",
         &[
+            "api-error",
             "block",
             "catalog",
             "comparison",
@@ -66,39 +67,44 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ),
     // Raft replicates the catalog and is independent of storage.
     ("vivace-consensus", &["catalog", "model", "seeded-bugs", "wal"]),
+    ("vivace-api-error", &["compat", "query", "settings", "wire"]),
     (
         "vivace-backend",
         &[
             "admin-protocol",
+            "api-error",
             "comparison",
-            "compat",
-            "consensus",
             "lifecycle",
             "model",
             "query",
             "search",
             "settings",
-            "shard",
             "usage",
-            "wal",
-            "wire",
         ],
     ),
     (
         "vivace-process",
-        &["admin-protocol", "backend", "model", "query", "settings"],
+        &["admin-protocol", "api-error", "model", "query", "settings"],
     ),
     (
         "vivace-telemetry",
-        &["admin-protocol", "backend", "catalog", "model", "settings", "usage"],
+        &["admin-protocol", "api-error", "catalog", "model", "settings", "usage"],
     ),
     (
         "vivace-net",
-        &["backend", "compat", "model", "process", "settings", "telemetry", "wire"],
+        &[
+            "api-error",
+            "compat",
+            "model",
+            "process",
+            "settings",
+            "telemetry",
+            "wire",
+        ],
     ),
     (
         "vivace-access",
-        &["backend", "model", "net", "process", "query", "settings", "telemetry"],
+        &["api-error", "model", "net", "process", "query", "settings", "telemetry"],
     ),
     (
         "vivace-object-store-client",

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use settings::Role;
 
 use super::AccessRequest;
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 use net::grpc::is_call;
 
 const MISSING_TEXT: &str =

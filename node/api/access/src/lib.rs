@@ -48,7 +48,7 @@ use settings::{AccessMode, AccessSettings, NodeSettings, Role, TokenDigest};
 use tokio::sync::Notify;
 
 use crate::tenant::{TENANT_HEADER, Tenancy};
-use backend::api_error::ApiError;
+use api_error::ApiError;
 use credential::{CredentialError, PresentedToken};
 use denial::Denial;
 use identity::Identity;

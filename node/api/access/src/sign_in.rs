@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::Access;
 use super::keys::{IssuerKeys, client, discover, quoted, read, read_body};
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 use telemetry::request_error;
 
 /// How long the outcome of discovery is cached after a success, and after a failure.

@@ -11,7 +11,7 @@ use model::{InvalidTenant, TenantId};
 use parking_lot::RwLock;
 use settings::{LimitSettings, NodeSettings};
 
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// The header that names the tenant, over HTTP and as gRPC metadata.
 pub const TENANT_HEADER: &str = "x-scope-orgid";

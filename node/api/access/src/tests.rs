@@ -9,7 +9,7 @@ use model::ManualClock;
 use serde_json::json;
 
 use super::*;
-use backend::api_error::Kind;
+use api_error::Kind;
 
 const SHOP: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789sho";
 const BOTH: &str = "vvt_0123456789abcdefghijABCDEFGHIJ0123456789two";

@@ -10,7 +10,7 @@ use http::{HeaderMap, HeaderValue};
 use query::view::{split_at_claim, with_claims};
 use serde::{Deserialize, Serialize};
 
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 pub(crate) const VIEW_HEADER: &str = "x-vivace-view";
 

@@ -9,7 +9,6 @@
 )]
 
 pub mod admin;
-pub mod api_error;
 pub mod ingest;
 pub mod progress;
 pub mod querier;
@@ -17,6 +16,8 @@ pub mod querier;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+
+pub use api_error;
 
 use admin::AdminService;
 use ingest::Ingest;

@@ -13,7 +13,7 @@ use model::TenantId;
 use parking_lot::Mutex;
 use settings::ByteSize;
 
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// A budget for the bytes held by requests in flight.
 #[derive(Debug)]

@@ -14,7 +14,7 @@ use settings::{ByteSize, Period};
 use tokio::time::Instant;
 
 use crate::admission::Permit;
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// Bounds of one body as it is sent, before decompression.
 #[derive(Debug, Clone, Copy)]

@@ -17,7 +17,7 @@ use http_body::{Body, Frame, SizeHint};
 use prost::Message as _;
 
 use super::rpc_status::Status;
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 use framing::ACCEPTED;
 
 const GRPC: &str = "application/grpc";

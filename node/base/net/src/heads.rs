@@ -29,7 +29,7 @@ use tokio::time::Sleep;
 use super::lingering::Lingering;
 use super::{HEADER_BYTES_MAX, text_response};
 use crate::client_identity::Client;
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// The overhead that RFC 9113 counts per header field.
 const FIELD_BYTES: usize = 32;

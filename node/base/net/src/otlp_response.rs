@@ -7,7 +7,7 @@ use http_body_util::Full;
 use prost::Message as _;
 
 use super::rpc_status::{ExportResponse, Status};
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 const PROTOBUF: &str = "application/x-protobuf";
 const JSON: &str = "application/json";

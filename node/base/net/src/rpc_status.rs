@@ -5,8 +5,8 @@
 
 use prost::Message;
 
-use backend::api_error::ApiError;
-use backend::ingest::IngestOutcome;
+use api_error::ApiError;
+use api_error::IngestOutcome;
 
 /// `google.rpc.Status`
 #[derive(Clone, PartialEq, Message)]

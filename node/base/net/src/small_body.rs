@@ -11,7 +11,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use wire::inflate::{InflateLimits, inflate};
 
 use super::grpc::framing;
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// The limits of a body: its size, and the time it may take to arrive.
 const POSTED_BYTES_MAX: usize = 1 << 20;

@@ -30,7 +30,7 @@ use tokio_util::either::Either;
 use crate::certificates::{FromFiles, TlsError, authorities, identity};
 use crate::client_identity::ClientCertificate;
 use crate::{grpc, otlp_response, text_response};
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// The first byte of a TLS connection: the record type of a handshake.
 const HANDSHAKE: u8 = 0x16;

@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 /// Bounds how many CPU-bound jobs run at once. Clones share the bound.
 #[derive(Debug, Clone)]

@@ -9,8 +9,8 @@ use model::TenantId;
 use parking_lot::Mutex;
 use usage::Received;
 
-use backend::api_error::ApiError;
-use backend::ingest::IngestOutcome;
+use api_error::ApiError;
+use api_error::IngestOutcome;
 
 /// Beyond this, the longest-idle tenant is evicted: senders can invent names.
 const TENANTS_MAX: usize = 1024;
@@ -162,7 +162,7 @@ impl TenantIngest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use backend::api_error::Kind;
+    use api_error::Kind;
 
     fn tenant(name: &str) -> TenantId {
         TenantId::new(name).unwrap()

@@ -75,9 +75,8 @@ const SERVER_CRATES: [&str; 12] = [
 ];
 /// The targets of version 0.1 below `server::`, and of 0.2.0 below `server_base::` or after `server_`, that have
 /// another name today. Any other one is a crate of its name or a module of `ports`.
-const FORMER_TARGETS: [(&str, &str); 4] = [
+const FORMER_TARGETS: [(&str, &str); 3] = [
     ("node", "datastore"),
-    ("api_error", "backend::api_error"),
     ("span_metrics::remote_write", "remote_write"),
     ("span_metrics", "remote_write"),
 ];

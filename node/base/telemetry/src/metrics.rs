@@ -20,8 +20,8 @@ use prometheus_client::registry::{Metric, Registry, Unit};
 
 use crate::ingest_stats::IngestStats;
 use crate::refusals::Refusals;
-use backend::api_error::Kind;
-use backend::ingest::IngestOutcome;
+use api_error::IngestOutcome;
+use api_error::Kind;
 
 /// A counter without labels.
 pub type Count = Counter<u64, AtomicU64>;

@@ -38,6 +38,7 @@
 
 pub mod admin_api;
 mod background;
+mod error;
 mod membership;
 mod memory_gauges;
 pub mod platform;

@@ -59,6 +59,21 @@ fn filesystem_reason(cause: &(dyn std::error::Error + 'static)) -> Option<String
     Some(reason.map_or_else(|| "the file is truncated or unreadable".to_owned(), ToString::to_string))
 }
 
+impl From<Error> for api_error::ApiError {
+    fn from(error: Error) -> Self {
+        match error {
+            Error::Query(error) => error.into(),
+            Error::Storage(error) => {
+                let kind = match error.kind() {
+                    shard::Kind::Unavailable | shard::Kind::Fenced => api_error::Kind::Unavailable,
+                    shard::Kind::Corrupt | shard::Kind::Internal => api_error::Kind::Internal,
+                };
+                Self::new(kind, error.to_string())
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use block::{RangeReader as _, StoreReader};

@@ -7,7 +7,7 @@ use bytes::{Buf as _, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use wire::inflate::Encoding;
 
-use backend::api_error::{ApiError, Kind};
+use api_error::{ApiError, Kind};
 
 const GRPC_ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 /// The supported encodings; sent with every refusal of an unknown encoding.

@@ -213,7 +213,7 @@ impl PeerServiceParts {
         match outcome {
             Ok(index) => PeerResponse::At(index),
             Err(ConsensusError::NotLeader { leader, .. }) => self.not_leader(leader),
-            Err(error) => PeerResponse::Refused(error.into()),
+            Err(error) => PeerResponse::Refused(crate::error::of_consensus(error)),
         }
     }
 

@@ -183,7 +183,9 @@ impl Reader {
             Some(_) if readable.has_retired => return Ok(Err(keep_moving())),
             Some(view) => Snapshot::at(Arc::clone(view.state.catalog.view()), &readable.shards, tenant),
             // On a standalone node the shards are never behind the catalog, so it is enough to wait for the catalog.
-            None if self.tails.is_standalone() => Ok(Snapshot::take(&*self.ring, &readable.shards, tenant).await?),
+            None if self.tails.is_standalone() => Ok(Snapshot::take(&*self.ring, &readable.shards, tenant)
+                .await
+                .map_err(crate::error::of_storage)?),
             None => Snapshot::take_now(&*self.ring, &readable.shards, tenant),
         };
         Ok(match snapshot {
@@ -194,7 +196,7 @@ impl Reader {
                 ..snapshot
             }),
             Ok(_) => Err(keep_moving()),
-            Err(stale) => Err(shard::Error::from(stale).into()),
+            Err(stale) => Err(crate::error::of_storage(stale.into())),
         })
     }
 }

@@ -101,7 +101,10 @@ impl Importer {
         let (outcome, mut overlap) = self.context.cpu.run(move || decode(&owner, &body, &limits)).await??;
 
         overlap.refuse_erased(&erased);
-        overlap.check(&self.blocks, &self.ring.view()).await?;
+        overlap
+            .check(&self.blocks, &self.ring.view())
+            .await
+            .map_err(crate::error::of_storage)?;
         self.check_substitute_ids(&tenant, &mut overlap, now).await?;
         let rejected = outcome.reasons().map(|(reason, count)| (reason.label(), count));
         let rejected: Vec<_> = rejected.chain(overlap.refused()).collect();
@@ -179,11 +182,14 @@ impl Importer {
         let owner = tenant.clone();
         let (block, mut overlap) = self.context.cpu.run(move || (build(&owner, &overlap), overlap)).await?;
         let block = block.map_err(internal)?;
-        let object = self.upload(&block).await?;
+        let object = self.upload(&block).await.map_err(crate::error::of_storage)?;
         let (id, new_spans) = ((self.new_block_id)(), overlap.new_spans());
         for _ in 0..ADOPT_ATTEMPTS_MAX {
             let view = self.ring.view();
-            overlap.check(&self.blocks, &view).await?;
+            overlap
+                .check(&self.blocks, &view)
+                .await
+                .map_err(crate::error::of_storage)?;
             if overlap.new_spans() != new_spans {
                 break;
             }
@@ -199,7 +205,7 @@ impl Importer {
             match self.ring.change(command).await {
                 Ok(_) => return Ok(block.section.totals.spans),
                 Err(shard::Error::Refused(CatalogError::Stale { .. })) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(crate::error::of_storage(error)),
             }
         }
         Err(ApiError::new(

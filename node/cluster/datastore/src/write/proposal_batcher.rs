@@ -67,7 +67,7 @@ impl From<ConsensusError> for WriteError {
                 Self::NotLeader(leader)
             }
             ConsensusError::NoQuorum { .. } | ConsensusError::Closed { .. } => Self::NotLeader(None),
-            error => Self::Refused(error.into()),
+            error => Self::Refused(crate::error::of_consensus(error)),
         }
     }
 }

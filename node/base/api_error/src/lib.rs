@@ -4,6 +4,7 @@
 //! from [`Kind`] here and nowhere else; every crate's own `Kind` is turned into this one at the edge of the server.
 
 mod conversions;
+mod partial_success;
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -13,6 +14,8 @@ use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use hyper::ext::ReasonPhrase;
 use tonic::Code;
+
+pub use partial_success::IngestOutcome;
 
 /// How the client should handle the error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
