@@ -28,6 +28,10 @@ pub use status::{
 pub const STATUS_PATH: &str = "/admin/v1/status";
 /// `POST` runs a [`Command`].
 pub const COMMAND_PATH: &str = "/admin/v1/command";
+/// In the last error of a node that neither founds nor rebuilds a cluster, because the prefix's owner is alive.
+pub const PREFIX_IN_USE: &str = "is in use by a running cluster";
+/// The exit status of `vivace purge` if the prefix is another cluster's. Nothing was deleted.
+pub const EXIT_NOT_OWNER: u8 = 3;
 
 /// The hash of the limits' canonical YAML, by which nodes report the limits in effect.
 pub fn limits_hash(limits: &LimitSettings) -> String {

@@ -18,6 +18,10 @@ pub struct NodeStatus {
     /// The cluster this disk belongs to; absent on an empty disk.
     #[serde(default)]
     pub cluster_id: Option<String>,
+    /// The id under which the cluster owns its prefix, for `vivace purge --owner`. A rebuild changes it. Absent before
+    /// version 0.3, where it equals `cluster_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner_id: Option<String>,
     /// The node's id in the ring; absent on an empty disk.
     #[serde(default)]
     pub raft_id: Option<RaftId>,
@@ -169,6 +173,10 @@ pub enum StorageProblem {
     AccessDenied,
     BucketNotFound,
     Unreachable,
+    /// Another cluster has taken the prefix.
+    Fenced,
+    /// Objects that the catalog names are gone.
+    ObjectsMissing,
 }
 
 /// A lasting refusal of spans that is caused by the node or its cluster, not by a sender.

@@ -30,6 +30,9 @@ section! {
         /// With `rebuild`: ignore the catalog checkpoint in the bucket, if it is damaged or gone. Spans of blocks that were
         /// merged shortly before the loss are counted twice.
         rebuild_without_root: bool = false,
+        /// With `rebuild`: take the prefix even from a cluster that still runs. That cluster is fenced: it stores no more spans.
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        rebuild_force: bool = false,
         /// A prefix in the same bucket whose blocks a new cluster copies. The source cluster is not affected.
         /// Ignored unless the disk is empty.
         #[serde(skip_serializing_if = "Option::is_none")]

@@ -151,6 +151,9 @@ section! {
         /// are former keys, whose hashes searches still find.
         #[serde(skip_serializing_if = "is_unset")]
         redact_key_file: Option<PathBuf> = None,
+        /// Tenants whose rules are not known. Their senders get 503 and retry, and their stored spans stay readable.
+        #[serde(skip_serializing_if = "is_unset")]
+        suspended_tenants: Vec<String> = Vec::new(),
     }
 }
 

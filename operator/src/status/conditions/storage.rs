@@ -14,6 +14,8 @@ fn storage_reason(problem: StorageProblem) -> &'static str {
         StorageProblem::AccessDenied => "AccessDenied",
         StorageProblem::BucketNotFound => "BucketNotFound",
         StorageProblem::Unreachable => "StorageUnreachable",
+        StorageProblem::Fenced => "Fenced",
+        StorageProblem::ObjectsMissing => "ObjectsMissing",
     }
 }
 
@@ -23,6 +25,10 @@ fn remedy(problem: StorageProblem) -> &'static str {
         StorageProblem::AccessDenied => "correct the Secret's keys, or their permissions in the bucket's policy",
         StorageProblem::BucketNotFound => "create the bucket, or correct its name in spec.storage",
         StorageProblem::Unreachable => "check the endpoint in spec.storage, and that pods of this namespace reach it",
+        StorageProblem::Fenced => "send spans to the cluster that has the prefix now, and salvage those on the volumes",
+        StorageProblem::ObjectsMissing => {
+            "restore the objects, and find the lifecycle rule or the job that deletes them"
+        }
     }
 }
 

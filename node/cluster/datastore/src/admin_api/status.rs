@@ -53,6 +53,7 @@ impl Admin {
         // Computed after the hash, so that it never describes older limits than the hash does.
         let erasure = self.reader.erasure();
         NodeStatus {
+            owner_id: None,
             version: telemetry::VERSION.to_owned(),
             incarnation: me.incarnation(),
             cluster_id: is_bootstrapped.then(|| format!("{:032x}", view.state.cluster)),
