@@ -200,6 +200,7 @@ limits:
     tag_names_max: 10000 # per scope
     metrics_series_max: 10000
     exemplars_max: 100
+  # suspended_tenants: [acme] # their senders get 503 and retry
   tenants: {}
   # tenants:
   #   acme: {retention: 30d, ingest_rate: 100MB}

@@ -25,6 +25,7 @@ pub mod listen;
 pub mod memory;
 pub mod node;
 mod origin;
+pub mod policy;
 pub mod prices;
 mod problem;
 pub mod quantity;

@@ -142,7 +142,8 @@ section! {
     pub struct LimitSettings {
         /// Limits of a tenant that has no override.
         defaults: Limits = Limits::default(),
-        /// Overrides by tenant id; each names only the fields that differ.
+        /// Overrides by tenant id; each names only the fields that differ. A tenant whose entry is removed keeps its
+        /// retention and redaction; `{}` resets them.
         tenants: BTreeMap<String, LimitsPatch> = BTreeMap::new(),
         /// Size budget of all tenants together; beyond it the oldest blocks are deleted, whoever owns them. Absent: none.
         #[serde(skip_serializing_if = "is_unset")]

@@ -1,0 +1,196 @@
+//! The limits that protect stored spans, and how they outlive a slip in the settings.
+//!
+//! A cluster stores the last [`Policy`] of the defaults and of each tenant. The settings replace a stored field, unless
+//! they leave it *unstated*: the tenant has no entry, or a name stands without a value ([`Emptied`]).
+//!
+//! Invariant: where a field is unstated, the limits in effect delete no sooner and redact no less than both the stored
+//! policy and the settings. Out of scope: storing policies (`datastore::storage::policies`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+
+use crate::redaction::inherit;
+use crate::{ByteSize, LimitSettings, Limits, LimitsPatch, Period, RedactRule};
+
+/// A tenant's id, or `None` for the defaults.
+pub type Scope = Option<String>;
+pub type Policies = BTreeMap<Scope, Policy>;
+
+/// The fields that a scope sets itself. Queries are left out, because they may spell a secret.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Policy {
+    pub retention: Option<Period>,
+    pub retention_bytes_max: Option<ByteSize>,
+    pub thin_after: Option<Period>,
+    pub has_keep: bool,
+    pub keep_percent: Option<f64>,
+    pub redact: Vec<RedactRule>,
+}
+
+impl Policy {
+    fn written(limits: &LimitSettings, scope: &Scope) -> Self {
+        let Some(tenant) = scope else {
+            // Without a budget or `thin_after` in the defaults less is deleted, so neither is stored.
+            let own = &limits.defaults;
+            return Self {
+                retention: Some(own.retention).filter(|kept| *kept > Limits::default().retention),
+                has_keep: !own.keep.is_empty(),
+                keep_percent: Some(own.keep_percent).filter(|percent| *percent > 0.0),
+                redact: own.redact.clone(),
+                ..Self::default()
+            };
+        };
+        limits.tenants.get(tenant).map_or_else(Self::default, |own| Self {
+            retention: own.retention,
+            retention_bytes_max: own.retention_bytes_max.flatten(),
+            thin_after: own.thin_after.flatten(),
+            has_keep: own.keep.as_ref().is_some_and(|keep| !keep.is_empty()),
+            keep_percent: own.keep_percent,
+            redact: own.redact.clone().unwrap_or_default(),
+        })
+    }
+
+    /// This policy with the fields of `stored` that are unstated.
+    fn or_stored(mut self, stored: &Self, is_unstated: impl Fn(&str) -> bool) -> Self {
+        macro_rules! take {
+            ($($field:ident: $name:literal),*) => {$(
+                if is_unstated($name) {
+                    self.$field.clone_from(&stored.$field);
+                }
+            )*};
+        }
+        take!(
+            retention: "retention", retention_bytes_max: "retention_bytes_max", thin_after: "thin_after", has_keep: "keep",
+            keep_percent: "keep_percent", redact: "redact"
+        );
+        self
+    }
+
+    /// Adds to `patch` the fields that protect more than `base` does.
+    fn strengthen(&self, base: &Limits, patch: &mut LimitsPatch) {
+        if self.retention > Some(base.retention) {
+            patch.retention = self.retention;
+        }
+        if base.retention_bytes_max.is_some() && self.retention_bytes_max > base.retention_bytes_max {
+            patch.retention_bytes_max = Some(self.retention_bytes_max);
+        }
+        if base.thin_after.is_some() && (self.has_keep || self.thin_after > base.thin_after) {
+            patch.thin_after = Some(self.thin_after.filter(|_| !self.has_keep));
+        }
+        if self.keep_percent > Some(base.keep_percent) {
+            patch.keep_percent = self.keep_percent;
+        }
+        if self.redact.iter().any(|rule| !base.redact.contains(rule)) {
+            patch.redact = Some(inherit(&base.redact, &self.redact));
+        }
+    }
+}
+
+/// The names below `limits` that a settings file has without a value, which [`LimitSettings`] cannot tell from absent ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Emptied(BTreeMap<Scope, Option<BTreeSet<String>>>);
+
+impl Emptied {
+    /// Reads valid settings. In a text without any setting, the defaults count as emptied.
+    pub fn of(text: &str) -> Self {
+        type Fields = Option<BTreeMap<String, Option<IgnoredAny>>>;
+        #[derive(Deserialize)]
+        struct File {
+            #[serde(default = "absent_limits")]
+            limits: Option<Sections>,
+        }
+        #[derive(Default, Deserialize)]
+        struct Sections {
+            #[serde(default = "absent_fields")]
+            defaults: Fields,
+            tenants: Option<BTreeMap<String, Fields>>,
+        }
+        fn absent_fields() -> Fields {
+            Some(BTreeMap::new())
+        }
+        fn absent_limits() -> Option<Sections> {
+            Some(Sections {
+                defaults: absent_fields(),
+                tenants: None,
+            })
+        }
+        let file = serde_saphyr::from_str::<Option<File>>(text).ok().flatten();
+        let Sections { defaults, tenants } = file.and_then(|file| file.limits).unwrap_or_default();
+        let tenants = tenants
+            .into_iter()
+            .flatten()
+            .map(|(tenant, fields)| (Some(tenant), fields));
+        let emptied = tenants.chain([(None, defaults)]).filter_map(|(scope, fields)| {
+            let Some(mut fields) = fields else {
+                return Some((scope, None));
+            };
+            fields.retain(|_, value| value.is_none());
+            (!fields.is_empty()).then(|| (scope, Some(fields.into_keys().collect())))
+        });
+        Self(emptied.collect())
+    }
+}
+
+/// The section `limits` as it is written.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Written {
+    pub limits: LimitSettings,
+    pub emptied: Emptied,
+}
+
+impl Written {
+    fn is_unstated(&self, scope: &Scope, field: &str) -> bool {
+        let emptied = self.emptied.0.get(scope);
+        scope
+            .as_ref()
+            .is_some_and(|tenant| !self.limits.tenants.contains_key(tenant))
+            || emptied.is_some_and(|fields| fields.as_ref().is_none_or(|fields| fields.contains(field)))
+    }
+
+    /// The policies that succeed `stored`, without empty ones.
+    pub fn policies(&self, stored: &Policies) -> Policies {
+        let tenants = self.limits.tenants.keys().cloned().map(Some);
+        let scopes: BTreeSet<Scope> = tenants.chain([None]).chain(stored.keys().cloned()).collect();
+        let policies = scopes.into_iter().filter_map(|scope| {
+            let mut policy = Policy::written(&self.limits, &scope);
+            if let Some(stored) = stored.get(&scope) {
+                policy = policy.or_stored(stored, |field| self.is_unstated(&scope, field));
+            }
+            (policy != Policy::default()).then_some((scope, policy))
+        });
+        policies.collect()
+    }
+
+    /// The limits in effect, and the scopes in which `stored` overrides the settings.
+    pub fn in_effect(&self, stored: &Policies) -> (LimitSettings, Vec<Scope>) {
+        let (mut limits, mut overridden) = (self.limits.clone(), Vec::new());
+        // The defaults sort first, so tenants inherit the result for them.
+        for (scope, stored) in stored {
+            let held = Policy::default().or_stored(stored, |field| self.is_unstated(scope, field));
+            let own = scope.as_ref().and_then(|tenant| limits.tenants.get(tenant));
+            let own = own.cloned().unwrap_or_default();
+            let mut patch = own.clone();
+            held.strengthen(&limits.defaults.of_tenant(&own), &mut patch);
+            let mut has_changed = patch != own;
+            match scope {
+                Some(tenant) if has_changed => drop(limits.tenants.insert(tenant.clone(), patch)),
+                Some(_) => {}
+                None => {
+                    limits.defaults = limits.defaults.patched(&patch);
+                    // Tenants with a `thin_after` of their own inherit `keep` too.
+                    for own in limits.tenants.values_mut().filter(|_| held.has_keep) {
+                        has_changed |= own.thin_after.take().is_some();
+                    }
+                }
+            }
+            overridden.extend(has_changed.then(|| scope.clone()));
+        }
+        (limits, overridden)
+    }
+}
+
+#[cfg(test)]
+mod tests;

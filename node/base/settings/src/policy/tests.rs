@@ -1,0 +1,104 @@
+//! Tests that no single slip in the limits deletes a trace sooner or redacts less, and that a written value does.
+
+use super::*;
+
+const FILE: &str = "\
+limits:
+  defaults:
+    retention: 30d
+    retention_bytes_max: 1GB
+    thin_after: 2d
+    keep: ['{ status = error }']
+    keep_percent: 5
+    redact: [{attribute: token}]
+  tenants:
+    shop:
+      retention: 90d
+      retention_bytes_max: 9GB
+      thin_after: 9d
+      keep: ['{ duration > 1s }']
+      keep_percent: 20
+      redact: [{attribute: password}]
+    brief:
+      retention: 3d
+      thin_after: 1d
+";
+
+fn written(text: &str) -> Option<Written> {
+    let limits = crate::parse(text).ok()?.limits;
+    Some(Written {
+        limits,
+        emptied: Emptied::of(text),
+    })
+}
+
+/// The file with one name emptied, misspelt or given a wrong value, with one tenant lost, and without any setting.
+fn slips(file: &str) -> Vec<String> {
+    let lines: Vec<&str> = file.lines().collect();
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let mut slips = vec![String::new(), "# limits:\n".to_owned()];
+    for (at, line) in lines.iter().enumerate() {
+        let (name, value) = line.split_once(':').unwrap();
+        let end = at
+            + 1
+            + lines[at + 1..]
+                .iter()
+                .take_while(|below| indent(below) > indent(line))
+                .count();
+        let with = |new: String, rest: usize| [&lines[..at], &[&new], &lines[rest..]].concat().join("\n");
+        slips.extend(["", " ~", " ''", " 9x"].map(|value| with(format!("{name}:{value}"), end)));
+        slips.push(with(format!("{name}s:{value}"), at + 1));
+        if ["tenants", "shop", "brief"].contains(&name.trim()) {
+            slips.push(with(String::new(), end));
+        }
+    }
+    slips
+}
+
+fn protects_as_much(new: &Limits, old: &Limits) -> bool {
+    let thins_no_more = new.thins_after().is_none_or(|after| {
+        let keeps_as_much = new.keep_percent >= old.keep_percent && old.keep.iter().all(|rule| new.keep.contains(rule));
+        after >= old.retention || (old.thins_after().is_some_and(|old| after >= old) && keeps_as_much)
+    });
+    let budget = |limits: &Limits| limits.retention_bytes_max.map_or(u64::MAX, |max| max.0);
+    new.retention >= old.retention
+        && budget(new) >= budget(old)
+        && thins_no_more
+        && old.redact.iter().all(|rule| new.redact.contains(rule))
+}
+
+#[test]
+fn after_one_slip_no_trace_goes_sooner_and_no_rule_is_lost() {
+    let fields = FILE.lines().filter(|line| !line.ends_with(':'));
+    let files = fields.map(|field| FILE.replace(&format!("{field}\n"), ""));
+    let mut harmful_without_policies = 0;
+    for file in files.chain([FILE.to_owned()]) {
+        let before = written(&file).unwrap();
+        let stored = before.policies(&Policies::new());
+        assert_eq!(before.in_effect(&stored), (before.limits.clone(), vec![]));
+        for slip in slips(&file) {
+            // A refused file changes nothing.
+            let Some(after) = written(&slip) else { continue };
+            let (limits, _) = after.in_effect(&after.policies(&stored));
+            for tenant in ["shop", "brief", "other"] {
+                let old = before.limits.of(tenant);
+                assert!(protects_as_much(&limits.of(tenant), &old), "{tenant}:\n{file}\n{slip}");
+                harmful_without_policies += usize::from(!protects_as_much(&after.limits.of(tenant), &old));
+            }
+        }
+    }
+    assert!(harmful_without_policies > 100, "{harmful_without_policies}");
+}
+
+#[test]
+fn a_written_value_or_an_entry_without_the_field_replaces_the_policy() {
+    let stored = written(FILE).unwrap().policies(&Policies::new());
+    for entry in ["{}", "{retention: 1h, redact: []}"] {
+        let after = written(&format!("limits: {{tenants: {{shop: {entry}}}}}")).unwrap();
+        assert_eq!(after.in_effect(&stored), (after.limits.clone(), vec![]));
+        // A deleted tenant's hour does not outlive its entry.
+        let (limits, overridden) = written("{}").unwrap().in_effect(&after.policies(&stored));
+        assert_eq!((limits, overridden), (LimitSettings::default(), vec![]));
+    }
+    assert_eq!(written("{}").unwrap().in_effect(&stored).1, [Some("shop".to_owned())]);
+}
