@@ -14,7 +14,10 @@ const KEYS_MAX: usize = 8;
 
 /// The current key, and then the former ones. Its `Debug` shows no key.
 #[derive(Debug, Clone, Default)]
-pub struct Keys(Arc<[hmac::Key]>);
+pub struct Keys {
+    keys: Arc<[hmac::Key]>,
+    is_lost: bool,
+}
 
 impl Keys {
     /// Reads one key from each line that is not blank.
@@ -28,19 +31,40 @@ impl Keys {
             ));
         }
         let key = |line: &&str| hmac::Key::new(hmac::HMAC_SHA256, line.as_bytes());
-        Ok(Self(lines.iter().map(key).collect()))
+        Ok(Self {
+            keys: lines.iter().map(key).collect(),
+            is_lost: false,
+        })
+    }
+
+    /// Stands for a key that hashed stored values and is not in the file any more.
+    pub fn lost() -> Self {
+        Self {
+            keys: Arc::default(),
+            is_lost: true,
+        }
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_lost
+    }
+
+    /// A name of each key that does not reveal it, the current key's first.
+    pub fn fingerprints(&self) -> Vec<String> {
+        let of = |key| String::from_utf8_lossy(&hash(Some(key), b"fingerprint")[PREFIX.len()..][..16]).into_owned();
+        self.keys.iter().map(of).collect()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.keys.is_empty()
     }
 
     pub(crate) fn current(&self) -> Option<&hmac::Key> {
-        self.0.first()
+        self.keys.first()
     }
 
     pub(crate) fn all(&self) -> &[hmac::Key] {
-        &self.0
+        &self.keys
     }
 }
 

@@ -31,6 +31,7 @@ use settings::{NodeSettings, Problem, RedactRule};
 pub use self::hash::Keys;
 pub use self::request::{Hit, with_resource};
 use self::rule::{Action, Rule};
+pub use self::search::{Purpose, Rewritten, rewrite, without_secrets};
 
 /// One tenant's rules.
 #[derive(Debug, Clone)]
