@@ -261,4 +261,17 @@ impl S3 for Memory {
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
         self.uploads(req)
     }
+
+    /// The buckets have no versioning, and callers ask only for former versions.
+    async fn list_object_versions(
+        &self,
+        req: S3Request<ListObjectVersionsInput>,
+    ) -> S3Result<S3Response<ListObjectVersionsOutput>> {
+        let (name, is_truncated) = (Some(req.input.bucket), Some(false));
+        Ok(S3Response::new(ListObjectVersionsOutput {
+            name,
+            is_truncated,
+            ..Default::default()
+        }))
+    }
 }

@@ -27,9 +27,12 @@ pub struct FsckArgs {
     #[arg(long)]
     deep: bool,
     /// Instead, prove that a secret is gone: read every object, decompressed, and exit with 1 if one holds a line of
-    /// this file. Names the places that it cannot read
+    /// this file, or if a place cannot be checked
     #[arg(long, value_name = "FILE", conflicts_with_all = ["deep", "output"])]
     absent: Option<PathBuf>,
+    /// With --absent: succeed although former versions or unfinished uploads cannot be listed
+    #[arg(long, requires = "absent")]
+    allow_unchecked: bool,
     /// Output format
     #[arg(short, long, value_enum, default_value = "text")]
     output: Output,
@@ -72,7 +75,7 @@ pub async fn command(args: FsckArgs, out: &mut (dyn Write + Send)) -> anyhow::Re
     let settings = settings::load(&args.config)?;
     let (store, cluster) = open_store(&settings).await?;
     if let Some(file) = &args.absent {
-        return absent::prove(&settings, &store, file, out).await;
+        return absent::prove(&settings, &store, file, args.allow_unchecked, out).await;
     }
     let depth = if args.deep { Depth::Bytes } else { Depth::Names };
     let findings = shard::fsck::fsck(&store, cluster, depth).await?;

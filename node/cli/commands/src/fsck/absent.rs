@@ -6,7 +6,8 @@
 //! | S3 | listed; their parts cannot be read | listed and read |
 //! | Google, Azure | unknown | unknown |
 //!
-//! Data that is known to exist and was not read fails the command. A place that cannot even be listed is named.
+//! Data that is known to exist and was not read fails the command. So does a place that cannot even be listed,
+//! unless the caller has checked it otherwise (`--allow-unchecked`).
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
@@ -40,6 +41,7 @@ pub(super) async fn prove(
     settings: &NodeSettings,
     store: &Store,
     file: &Path,
+    allows_unchecked: bool,
     out: &mut (dyn Write + Send),
 ) -> Result<()> {
     let text = settings::read_text(file)?;
@@ -70,7 +72,7 @@ pub(super) async fn prove(
                 .to_owned(),
         ),
     }
-    found.report(file, out)
+    found.report(file, allows_unchecked, out)
 }
 
 impl Findings {
@@ -148,7 +150,7 @@ impl Findings {
         }
     }
 
-    fn report(&self, file: &Path, out: &mut (dyn Write + Send)) -> Result<()> {
+    fn report(&self, file: &Path, allows_unchecked: bool, out: &mut (dyn Write + Send)) -> Result<()> {
         let (objects, file) = (self.objects, file.display());
         for (label, lines) in [
             ("", &self.holding),
@@ -164,6 +166,11 @@ impl Findings {
             "what was not read may hold a line of {file}. An upload that is running ends within minutes; one that a crash \
              left is deleted after retention.orphan_age, or can be aborted now"
         );
+        ensure!(
+            allows_unchecked || self.unseen.is_empty(),
+            "none of {objects} objects holds a line of {file}, but what was not checked may. Grant the missing right, or \
+             check those places yourself and pass --allow-unchecked"
+        );
         let scope = if self.unseen.is_empty() {
             ""
         } else {
@@ -173,5 +180,20 @@ impl Findings {
             out,
             "none of {objects} objects holds a line of {file}{scope}"
         )?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unchecked_place_is_no_proof() {
+        let found = Findings {
+            unseen: vec!["former versions".to_owned()],
+            ..Findings::default()
+        };
+        let report = |allows_unchecked| found.report(Path::new("secrets"), allows_unchecked, &mut Vec::new());
+        assert!(report(false).is_err() && report(true).is_ok());
     }
 }
