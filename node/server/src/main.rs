@@ -53,7 +53,7 @@ fn run(command: Command) -> anyhow::Result<()> {
         Command::Redact(args) => runtime()?.block_on(commands::redact::command(args, out)),
         Command::Retention(args) => runtime()?.block_on(commands::retention::command(args, out)),
         Command::Usage(args) => runtime()?.block_on(commands::usage::command(args, out)),
-        Command::Purge(args) => runtime()?.block_on(commands::purge::command(args, out)),
+        Command::Purge(args) => std::process::exit(runtime()?.block_on(commands::purge::command(args, out))?),
         Command::Load(args) => runtime()?.block_on(commands::load::command(args, out)),
         Command::Standalone(args) => {
             let settings = match args.settings() {
@@ -102,6 +102,7 @@ async fn standalone(
     let stop = stop_on_signal()?;
     let mut context = NodeContext::new(settings, Arc::new(SystemClock::new()));
     context.query_runtime = Some(query_runtime);
+    context::reload::note_emptied(args.config.as_deref(), &context);
     let objects = object_store_client::open(&context.settings)?;
     if let Some(folder) = &context.settings.storage.move_from {
         let moving = FolderMove::new(

@@ -57,7 +57,7 @@ pub enum Command {
     Export(super::import_export::ExportArgs),
     /// Copy a running single node's blocks from its folder into a bucket, before it restarts on that bucket.
     CopyBlocks(super::copy_blocks::CopyBlocksArgs),
-    /// Delete everything under the bucket's prefix, after the last node was stopped permanently.
+    /// Delete a cluster's objects from the bucket, after the last node was stopped permanently.
     Purge(super::purge::PurgeArgs),
     /// Dry-run keep and erase rules before enabling them, or print the rule that keeps a trace.
     Retention(super::retention::RetentionArgs),

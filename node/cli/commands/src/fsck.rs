@@ -174,7 +174,7 @@ pub(super) async fn open_store(settings: &NodeSettings) -> anyhow::Result<(Store
         );
     }
     let objects = object_store_client::open(settings)?;
-    let cluster = Node::owner_of(settings, &*objects).await?;
+    let cluster = Node::owner_of(settings, &objects).await?;
     let store = Store::new(objects, object_store_client::prefix(settings));
     Ok((store.with_uploads(object_store_client::unfinished(settings)?), cluster))
 }

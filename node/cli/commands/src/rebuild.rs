@@ -1,9 +1,8 @@
 //! `vivace catalog rebuild`: disaster recovery. Creates a data directory from the object store after all disks were
 //! lost.
 //!
-//! **Invariant:** nothing is written to the object store. A rebuild writes only into a data directory that belongs to no
-//! cluster, and the directory belongs to none until the rebuild is complete. Out of scope: whether other nodes of the
-//! cluster still run; a rebuild assumes that their disks are lost.
+//! **Invariant:** no block is written or deleted. A rebuild writes only into a data directory that belongs to no cluster,
+//! and the directory belongs to none until the rebuild is complete.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -49,6 +48,9 @@ struct RebuildArgs {
     /// were merged shortly before the end are counted twice
     #[arg(long)]
     without_root: bool,
+    /// Rebuild even if the cluster still runs. It is fenced: it takes no more spans, and writes and deletes nothing
+    #[arg(long)]
+    force: bool,
 }
 
 /// Runs the subcommand and reports on `out`.
@@ -64,18 +66,21 @@ pub async fn command(args: CatalogArgs, out: &mut (dyn Write + Send)) -> anyhow:
         return Ok(());
     }
     let (store, cluster) = open_store(&settings).await?;
+    (settings.cluster.rebuild_without_root, settings.cluster.rebuild_force) = (args.without_root, args.force);
     let node_context = NodeContext::new(settings, Arc::new(SystemClock::new()));
-    let new_block_id = Node::block_ids(Arc::clone(&node_context.clock));
-    let options = RebuildOptions {
-        without_root: args.without_root,
-    };
-    let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*new_block_id).await;
-    let rebuilt = rebuilt.context("nothing was written; --without-root rebuilds without the catalog checkpoint")?;
-    print_report(&rebuilt.report, out)?;
     if args.dry_run {
-        return Ok(());
+        let new_block_id = Node::block_ids(Arc::clone(&node_context.clock));
+        let options = RebuildOptions {
+            without_root: args.without_root,
+        };
+        let rebuilt = shard::rebuild::rebuild(&store, cluster, options, &*new_block_id).await;
+        let rebuilt = rebuilt.context("nothing was written; --without-root rebuilds without the catalog checkpoint")?;
+        return Ok(print_report(&rebuilt.report, out)?);
     }
-    Node::rebuild_from_store(&node_context, cluster, &rebuilt).await?;
+    print_report(
+        &Node::rebuild_from_store(&node_context, store.inner(), cluster).await?,
+        out,
+    )?;
     let data_dir = node_context.settings.node.data_dir.display();
     writeln!(out, "{data_dir} belongs to cluster {cluster:032x} now")?;
     Ok(())

@@ -5,6 +5,7 @@
     reason = "the server reads clocks and random numbers and passes them to the other crates"
 )]
 
+pub mod policies;
 pub mod redactors;
 pub mod reload;
 pub mod span_counters;
@@ -18,6 +19,7 @@ use model::Clock;
 use settings::memory::Budgets;
 use settings::{LimitSettings, NodeSettings, SpanMetricsSettings};
 
+use crate::policies::LimitSources;
 use crate::redactors::Redactors;
 use crate::span_counters::{OwnMetrics, SpanCounters};
 use access::Access;
@@ -37,7 +39,9 @@ pub struct NodeContext {
     /// The hot-reloaded sections of the settings.
     pub limits: Arc<ArcSwap<LimitSettings>>,
     pub span_metrics: Arc<ArcSwap<SpanMetricsSettings>>,
-    /// The file from which they are reloaded, if there is one.
+    /// The written and the stored part of `limits`.
+    pub limit_sources: Arc<LimitSources>,
+    /// The file from which the settings are reloaded, if there is one.
     pub settings_file: Arc<OnceLock<PathBuf>>,
     /// The traces that `erase` hides, and the progress of their deletion.
     pub erasures: Arc<Erasures>,
@@ -71,14 +75,16 @@ impl NodeContext {
         let span_metrics = Arc::new(ArcSwap::from_pointee(settings.span_metrics.clone()));
         let limits = Arc::new(ArcSwap::from_pointee(settings.limits.clone()));
         let erasures = Arc::new(Erasures::new(limits.load_full()));
+        let (metrics, notices) = (Metrics::new(), Arc::<Notices>::default());
+        let redaction = Arc::new(Redactors::new(&settings.limits, Arc::clone(&notices)));
         let span_counters = Arc::new(SpanCounters::new(
             Arc::clone(&span_metrics),
             Arc::clone(&limits),
             Arc::clone(&erasures),
+            Arc::clone(&redaction),
             Arc::clone(&clock),
             budgets.span_metrics.as_usize(),
         ));
-        let (metrics, notices) = (Metrics::new(), Arc::<Notices>::default());
         metrics.register(|registry| {
             registry.register_collector(Box::new(OwnMetrics(Arc::clone(&span_counters))));
         });
@@ -91,9 +97,10 @@ impl NodeContext {
         Self {
             limits,
             span_metrics,
+            limit_sources: Arc::new(LimitSources::new(settings.limits.clone())),
             settings_file: Arc::default(),
             erasures,
-            redaction: Arc::new(Redactors::new(&settings.limits, Arc::clone(&notices))),
+            redaction,
             span_counters,
             tenancy: Arc::new(Tenancy::new(&settings)),
             access: Arc::new(access),

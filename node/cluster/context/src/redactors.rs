@@ -1,8 +1,10 @@
 //! The redactor of each tenant, compiled from the limits and the key's file.
 //!
-//! Invariant: a tenant with rules gets a redactor that can apply all of them, or its spans are refused.
+//! Invariants:
+//! - A tenant with rules gets a redactor that can apply all of them, or its spans are refused.
+//! - Queries ask for the hashes of every rule under which stored spans arrived ([`Hashing`]).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +12,9 @@ use arc_swap::ArcSwap;
 use model::TenantId;
 use parking_lot::Mutex;
 use redaction::{Keys, Redactor};
+pub use redaction::{Purpose, Rewritten};
+use serde::{Deserialize, Serialize};
+use settings::policy::Scope;
 use settings::{LimitSettings, RedactRule};
 
 use backend::api_error::{ApiError, Kind};
@@ -20,6 +25,18 @@ const NOTICE: &str = "redaction";
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 const NO_KEY: &str = "the key of redaction cannot be read: see limits.redact_key_file";
 const NO_RULES: &str = "the rules of redaction cannot be read: see the node's log";
+const NOT_STORED: &str = "the tenant's rules of redaction have left the settings: write its redact again";
+const SUSPENDED: &str =
+    "the tenant is suspended until its rules are valid: see its TracingTenant, or limits.suspended_tenants";
+
+/// Rules that hash, with the key that they use.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Hashing {
+    pub tenant: Scope,
+    pub rules: Vec<RedactRule>,
+    /// See [`Keys::fingerprints`].
+    pub key: String,
+}
 
 /// `Ok(None)`: the tenant has no rules.
 type Compiled = Result<Option<Arc<Redactor>>, &'static str>;
@@ -29,6 +46,12 @@ struct State {
     default: Compiled,
     /// The tenants with rules of their own.
     tenants: HashMap<String, Compiled>,
+    suspended: HashSet<String>,
+    /// The hashing that these redactors do.
+    hashing: Vec<Hashing>,
+    /// For the hashes of other rules and keys.
+    former: HashMap<Scope, Vec<Arc<Redactor>>>,
+    lost_key: Option<String>,
     is_key_unreadable: bool,
     is_file_unreadable: bool,
 }
@@ -37,6 +60,8 @@ struct State {
 #[derive(Default, Clone, PartialEq)]
 struct Inputs {
     lists: Vec<(String, Vec<RedactRule>)>,
+    suspended: Vec<String>,
+    stored: Vec<Hashing>,
     /// The key file's last readable content, with which searches go on while spans are refused.
     key: Option<String>,
     key_problem: Option<String>,
@@ -62,21 +87,12 @@ impl Redactors {
             inputs: Mutex::default(),
             notices,
         };
-        redactors.configure(limits);
+        redactors.configure(limits, &[], false);
         redactors
     }
 
-    /// Reads the key's file, and applies the rules of validated limits.
-    pub fn configure(&self, limits: &LimitSettings) {
-        self.update(limits, false);
-    }
-
-    /// [`Redactors::configure`] while the settings file cannot be read; `limits` are the former ones.
-    pub(crate) fn suspend(&self, limits: &LimitSettings) {
-        self.update(limits, true);
-    }
-
-    fn update(&self, limits: &LimitSettings, is_file_unreadable: bool) {
+    /// Reads the key's file, and applies the limits in effect. `stored` is the hashing of the stored spans.
+    pub(crate) fn configure(&self, limits: &LimitSettings, stored: &[Hashing], is_file_unreadable: bool) {
         let key = limits.redact_key_file.as_ref().map(|path| {
             let text = settings::read_text(path).map_err(|error| error.to_string())?;
             Keys::parse(&text)
@@ -89,6 +105,8 @@ impl Redactors {
                 .redact_lists()
                 .map(|(section, rules)| (section, rules.to_vec()))
                 .collect(),
+            suspended: limits.suspended_tenants.clone(),
+            stored: stored.to_vec(),
             key_problem: key.clone().and_then(Result::err),
             key: key.and_then(Result::ok).or_else(|| known.key.clone()),
             is_file_unreadable,
@@ -107,43 +125,59 @@ impl Redactors {
         }
         self.notices
             .set(NOTICE, refusal.map(|refusal| format!("spans are refused: {refusal}")));
+        let lost = state.lost_key.as_ref().map(|key| {
+            format!(
+                "stored spans have hashes under the key with the fingerprint {key}, which limits.redact_key_file lacks: \
+                 searches and erasure miss them until it is a line of that file"
+            )
+        });
+        lost.iter().for_each(|notice| tracing::warn!("{notice}"));
+        self.notices.set_of(NOTICE, 1, lost);
         self.state.store(Arc::new(state));
         *known = inputs;
     }
 
     /// The redactor for a tenant's spans; `None` if it has no rules.
     ///
-    /// Errors: the rules or their key cannot be read.
+    /// Errors: the rules or their key cannot be read, or the tenant is suspended.
     pub fn for_spans(&self, tenant: &TenantId) -> Result<Option<Arc<Redactor>>, ApiError> {
         let state = self.state.load();
+        if state.suspended.contains(tenant.as_str()) {
+            return Err(unavailable(SUSPENDED));
+        }
         state.usable(state.of(tenant)).map_err(unavailable)
     }
 
-    /// The redactor whose hashes a tenant's queries have to find.
-    pub fn for_queries(&self, tenant: &TenantId) -> Option<Arc<Redactor>> {
-        self.state
-            .load()
-            .of(tenant)
-            .clone()
-            .ok()?
-            .filter(|redactor| redactor.hashes())
+    /// The hashing that this node applies to new spans.
+    pub fn hashing(&self) -> Vec<Hashing> {
+        self.state.load().hashing.clone()
     }
 
-    /// See [`Redactor::query`].
+    /// The redactors whose hashes a tenant's queries have to find.
+    pub fn for_queries(&self, tenant: &TenantId) -> Vec<Arc<Redactor>> {
+        let (state, scopes) = (self.state.load(), [None, Some(tenant.to_string())]);
+        let current = [&state.default].into_iter().chain(state.tenants.get(tenant.as_str()));
+        let current = current.flatten().flatten().filter(|redactor| redactor.hashes());
+        let former = scopes.iter().filter_map(|scope| state.former.get(scope)).flatten();
+        current.chain(former).cloned().collect()
+    }
+
+    /// See [`redaction::rewrite`].
     ///
     /// Errors: the query may ask for a hashed value, and the key has never been read.
-    pub fn query(&self, tenant: &TenantId, text: &str) -> Result<String, ApiError> {
-        with_hashes(self.for_queries(tenant).as_slice(), text)
+    pub fn query(&self, tenant: &TenantId, text: &str, purpose: Purpose) -> Result<Rewritten, ApiError> {
+        rewrite(&self.for_queries(tenant), text, purpose)
     }
 }
 
-/// A query that finds the hashes of all `redactors`. Errors: as [`Redactors::query`].
+/// A search that finds the hashes of all `redactors`. Errors: as [`Redactors::query`].
 pub fn with_hashes(redactors: &[Arc<Redactor>], text: &str) -> Result<String, ApiError> {
-    let rewrite = |text: String, redactor: &Arc<Redactor>| redactor.query(&text).map(String::from);
-    redactors
-        .iter()
-        .try_fold(text.to_owned(), rewrite)
-        .ok_or_else(|| unavailable(NO_KEY))
+    Ok(rewrite(redactors, text, Purpose::Search)?.text)
+}
+
+/// [`Redactors::query`] for the redactors of several tenants.
+pub fn rewrite(redactors: &[Arc<Redactor>], text: &str, purpose: Purpose) -> Result<Rewritten, ApiError> {
+    redaction::rewrite(redactors, text, purpose).ok_or_else(|| unavailable(NO_KEY))
 }
 
 impl State {
@@ -166,21 +200,68 @@ fn compile(inputs: &Inputs, limits: &LimitSettings) -> State {
         .as_ref()
         .and_then(|text| Keys::parse(text).ok())
         .unwrap_or_default();
-    let compile = |own: &[RedactRule]| {
+    let (fingerprints, mut hashing) = (keys.fingerprints(), Vec::<Hashing>::new());
+    let mut compile = |tenant: Scope, own: &[RedactRule]| -> Compiled {
         let rules = settings::redaction::inherit(&limits.defaults.redact, own);
-        let redactor = (!rules.is_empty()).then(|| Redactor::new(&rules, keys.clone()).map(Arc::new));
-        redactor.transpose().map_err(|_| NO_RULES)
+        if rules.is_empty() {
+            return Ok(None);
+        }
+        // Written rules are validated, so this one is stored without its pattern.
+        let redactor = Redactor::new(&rules, keys.clone()).map_err(|_| NOT_STORED)?;
+        let rules = redaction::without_secrets(&redactor.hashing_rules(&rules));
+        let is_inherited = hashing
+            .first()
+            .is_some_and(|first| first.tenant.is_none() && first.rules == rules);
+        if let Some(key) = fingerprints
+            .first()
+            .filter(|_| !rules.is_empty() && !is_inherited)
+            .cloned()
+        {
+            hashing.push(Hashing { tenant, rules, key });
+        }
+        Ok(Some(Arc::new(redactor)))
     };
-    let own = limits
-        .tenants
-        .iter()
-        .filter_map(|(tenant, patch)| Some((tenant.clone(), compile(patch.redact.as_ref()?))));
+    let default = compile(None, &[]);
+    let own = limits.tenants.iter();
+    let own =
+        own.filter_map(|(tenant, patch)| Some((tenant.clone(), compile(Some(tenant.clone()), patch.redact.as_ref()?))));
+    let (tenants, mut former, mut lost_key) = (own.collect(), HashMap::<_, Vec<_>>::new(), None);
+    let current: HashMap<_, _> = hashing.iter().map(|now| (&now.tenant, &now.rules)).collect();
+    for stored in &inputs.stored {
+        let keys = match fingerprints.contains(&stored.key) {
+            true if current.get(&stored.tenant) == Some(&&stored.rules) => continue,
+            true => keys.clone(),
+            false => {
+                lost_key = Some(stored.key.clone());
+                Keys::lost()
+            }
+        };
+        let redactor = Redactor::new(&stored.rules, keys).unwrap_or_else(|_| of_unknown_pattern());
+        former
+            .entry(stored.tenant.clone())
+            .or_default()
+            .push(Arc::new(redactor));
+    }
     State {
-        default: compile(&[]),
-        tenants: own.collect(),
+        default,
+        tenants,
+        suspended: inputs.suspended.iter().cloned().collect(),
+        hashing,
+        former,
+        lost_key,
         is_key_unreadable: inputs.key_problem.is_some(),
         is_file_unreadable: inputs.is_file_unreadable,
     }
+}
+
+/// Stands for a pattern that was not stored: any text may be hashed, and no hash can be computed.
+fn of_unknown_pattern() -> Redactor {
+    let rule = RedactRule {
+        pattern: Some(".+".to_owned()),
+        with: settings::redaction::HASH.to_owned(),
+        ..RedactRule::default()
+    };
+    Redactor::new(&[rule], Keys::lost()).expect("the pattern is valid")
 }
 
 fn unavailable(message: &'static str) -> ApiError {

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use settings::{NodeSettings, SettingsError, SpanMetricsSettings};
+use settings::policy::{Emptied, Written};
+use settings::{LimitSettings, NodeSettings, SettingsError, SpanMetricsSettings};
 use tokio_util::sync::CancellationToken;
 
 use crate::NodeContext;
@@ -47,30 +48,31 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
     // The reloadable sections name no secret files, so those are not checked: a certificate that is only mounted at the
     // next start must not block changes of limits and tokens.
     let text = settings::read_text(path);
-    // An empty file is a write that was cut short, and no wish to store secrets.
-    let has_rules = context.limits.load().redact_lists().any(|(_, rules)| !rules.is_empty());
-    if has_rules && text.as_ref().map_or(true, |text| text.trim().is_empty()) {
-        context.redaction.suspend(&context.limits.load());
+    // An empty file is a write that was cut short, and no wish to store secrets or to show erased traces.
+    let has_limits = context.limit_sources.written().limits != LimitSettings::default();
+    if has_limits && text.as_ref().map_or(true, |text| text.trim().is_empty()) {
+        context.keep_limits(true);
+        context.notices.set(NOTICE, Some(REFUSED.to_owned()));
         let problem = text.map_or_else(|error| error.to_string(), |_| "the file is empty".to_owned());
         context.access.set_stale(Some(&problem));
         return Reload::Refused(problem);
     }
-    let settings = text.and_then(|text| parse(&text));
-    let former = context.limits.load();
-    context
-        .redaction
-        .configure(settings.as_ref().map_or(&former, |settings| &settings.limits));
+    let settings = text.and_then(|text| Ok((parse(&text)?, Emptied::of(&text))));
     context
         .notices
         .set(NOTICE, settings.is_err().then(|| REFUSED.to_owned()));
-    let settings = match settings {
+    let (settings, emptied) = match settings {
         Ok(settings) => settings,
         Err(error) => {
+            context.keep_limits(false);
             let problems = error.to_string();
             context.access.set_stale(Some(&problems));
             return Reload::Refused(problems);
         }
     };
+    // Before access: a new tenant's first span must meet its rules.
+    let limits = settings.limits.clone();
+    let has_new_limits = context.set_limits(Written { limits, emptied });
     let was_open = context.access.is_open();
     let policy = context.access.configure(&settings);
     context.access.set_stale(policy.err());
@@ -84,9 +86,7 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
         Ok(false) => Reload::Unchanged,
         Err(problem) => Reload::Refused(problem.to_owned()),
     };
-    if settings.limits != **context.limits.load() {
-        context.tenancy.configure(&settings.limits);
-        context.limits.store(Arc::new(settings.limits));
+    if has_new_limits {
         outcome = outcome.or_applied();
     }
     if settings.span_metrics != **context.span_metrics.load() {
@@ -95,6 +95,15 @@ pub fn reload(path: &Path, context: &NodeContext) -> Reload {
         outcome = outcome.or_applied();
     }
     outcome
+}
+
+/// Notes at startup which limits the file leaves without a value. Without a file, all are.
+pub fn note_emptied(path: Option<&Path>, context: &NodeContext) {
+    let text = path.and_then(|path| settings::read_text(path).ok()).unwrap_or_default();
+    context.set_limits(Written {
+        limits: context.settings.limits.clone(),
+        emptied: Emptied::of(&text),
+    });
 }
 
 fn read(path: &Path) -> Result<NodeSettings, SettingsError> {
@@ -181,6 +190,7 @@ mod tests {
         let path = folder.path().join("node.yaml");
         std::fs::write(&path, "").unwrap();
         let context = NodeContext::new(settings::load(&path).unwrap(), Arc::new(ManualClock::at(0)));
+        note_emptied(Some(&path), &context);
         assert_eq!(reload(&path, &context), Reload::Unchanged);
         std::fs::write(&path, "span_metrics: {defaults: {processors: [span-metrics]}}").unwrap();
         assert_eq!(reload(&path, &context), Reload::Applied);
@@ -256,8 +266,8 @@ mod tests {
         let finds_x = || {
             context
                 .redaction
-                .query(&a, r#"{ name = "x" }"#)
-                .is_ok_and(|query| query.contains("hmac:"))
+                .query(&a, r#"{ name = "x" }"#, redaction::Purpose::Search)
+                .is_ok_and(|query| query.text.contains("hmac:"))
         };
         assert_eq!((hashes_x(), finds_x()), (None, false));
         std::fs::write(&key, "k".repeat(32)).unwrap();

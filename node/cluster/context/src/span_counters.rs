@@ -25,6 +25,7 @@ use shard::span_counter::{SpanCounter, Uncounted};
 use span_metrics::{Memory, Now, Options, Series, ShardKey, TableCache, TenantCounters};
 
 use self::redaction::Redaction;
+use crate::redactors::{Purpose, Redactors};
 use telemetry::metrics::encode_values;
 
 /// Rows counted per lock acquisition. Appends to the table and readers of the counters wait for one slice, which takes
@@ -36,6 +37,7 @@ pub struct SpanCounters {
     enablement: ArcSwap<Enablement>,
     limits: Arc<ArcSwap<LimitSettings>>,
     erasures: Arc<Erasures>,
+    redactors: Arc<Redactors>,
     clock: Arc<dyn Clock>,
     memory: Arc<Memory>,
     tenants: RwLock<HashMap<TenantId, Arc<Mutex<TenantState>>>>,
@@ -112,6 +114,7 @@ impl SpanCounters {
         settings: Arc<ArcSwap<SpanMetricsSettings>>,
         limits: Arc<ArcSwap<LimitSettings>>,
         erasures: Arc<Erasures>,
+        redactors: Arc<Redactors>,
         clock: Arc<dyn Clock>,
         bytes_max: usize,
     ) -> Self {
@@ -120,6 +123,7 @@ impl SpanCounters {
             settings,
             limits,
             erasures,
+            redactors,
             clock,
             memory: Memory::new(bytes_max),
             tenants: RwLock::default(),
@@ -334,7 +338,10 @@ impl SpanCounter for ShardCounter {
         let mut notes = TableCache::default();
         let hiding = self.counters.erasures.hiding(tenant, &self.counters.limits.load());
         let has_rules = !hiding.rules.is_empty();
-        let redaction = has_rules.then(|| Redaction::new(&chunk.table(), &hiding)).flatten();
+        let with_hashes = |rule: &str| Some(self.counters.redactors.query(tenant, rule, Purpose::Erase).ok()?.text);
+        let redaction = has_rules
+            .then(|| Redaction::new(&chunk.table(), &hiding, with_hashes))
+            .flatten();
         let slices = uncounted.iter().flat_map(|Uncounted { rows, arrived }| {
             let starts = rows.clone().step_by(SLICE_ROWS as usize);
             starts.map(|start| (start..rows.end.min(start.saturating_add(SLICE_ROWS)), *arrived))

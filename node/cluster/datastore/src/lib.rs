@@ -26,6 +26,7 @@
 //! | ring clock, catalog notifications, corruption check of the ring's log | nothing | open | stop token |
 //! | remote write of span metrics ([`remote_write`]), and one task per receiver | series, requests | open; receiver is configured | stop token; receiver is removed from the settings |
 //! | searches for erased traces, wipes of the log, rounds of thinning and erasure ([`retention_rules`]) | their findings | open | stop token |
+//! | checks of the prefix's owner; following, recording and backing up of [`storage::policies`] | nothing | open | stop token |
 //! | merges, retention, orphans | nothing | open | stop token; see [`storage::housekeeping`] |
 //!
 //! Invariants: a write is acknowledged only when every sub-batch of the request is committed, which means synced on a
@@ -59,7 +60,7 @@ use model::{BlockId, Clock};
 use object_store::ObjectStore;
 use settings::NodeSettings;
 use shard::catalog_client::CatalogClient as _;
-use shard::rebuild::Rebuilt;
+use shard::rebuild::Report;
 use wal::Wal;
 
 use admin_api::Admin;
@@ -74,6 +75,7 @@ use process::memory;
 use read::ReadPath;
 use remote_write::RemoteWrite;
 use storage::Storage;
+pub use storage::purge::{NotOwner, purge};
 use write::WritePath;
 
 /// Timeout for transferring leaderships at shutdown.
@@ -183,10 +185,19 @@ impl Node {
     /// Rebuilds the cluster with the id `cluster` in an empty data directory, from the contents of its object store
     /// ([`shard::rebuild`]). The next [`Node::open`] starts that cluster.
     ///
-    /// Errors: a step failed. A retry resumes at that step.
-    pub async fn rebuild_from_store(context: &NodeContext, cluster: u128, rebuilt: &Rebuilt) -> anyhow::Result<()> {
+    /// Errors: the cluster is alive and `cluster.rebuild_force` is not set, or a step failed. A retry resumes at that step.
+    pub async fn rebuild_from_store(
+        context: &NodeContext,
+        objects: &Arc<dyn ObjectStore>,
+        cluster: u128,
+    ) -> anyhow::Result<Report> {
         let platform = Platform::machine();
         let settings = &context.settings;
+        if !settings.cluster.rebuild_force {
+            let dead = storage::prefix_owner::ensure_dead(settings, &**objects).await;
+            dead.context("nothing was rebuilt; --force fences a running cluster")?;
+        }
+        let founding = membership::bootstrap_mode::rebuild_cluster(context, objects, cluster).await?;
         let data_dir = settings.node.data_dir.as_path();
         let snapshot_dir = membership::snapshot_dir(data_dir);
         for dir in [data_dir, &snapshot_dir] {
@@ -196,10 +207,10 @@ impl Node {
         let wal = storage::disk::open_wal(context, id, &platform, &data_dir.join("wal"))?;
         let options = GroupsOptions::new(id, settings.node.cluster.clone(), snapshot_dir);
         let groups = Groups::new(options, wal.clone(), platform.vfs, Arc::new(NoPeers))?;
-        let founded = membership::bootstrap::rebuild_from_store(context, &groups, cluster, rebuilt).await;
+        let founded = membership::bootstrap::rebuild_from_store(context, &groups, &founding).await;
         groups.shutdown().await;
         wal.close();
-        founded
+        founded.map(|()| founding.rebuilt.map(|rebuilt| rebuilt.report).unwrap_or_default())
     }
 
     /// Opens the log of a data directory on which no node runs, to salvage its entries.
@@ -220,7 +231,7 @@ impl Node {
     /// The id of the cluster that owns the object store prefix.
     ///
     /// Errors: the prefix has no owner, the owner's name differs from `node.cluster`, or the store is unreachable.
-    pub async fn owner_of(settings: &NodeSettings, objects: &dyn ObjectStore) -> anyhow::Result<u128> {
+    pub async fn owner_of(settings: &NodeSettings, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<u128> {
         storage::prefix_owner::of(objects, &object_store_client::prefix(settings), &settings.node.cluster).await
     }
 

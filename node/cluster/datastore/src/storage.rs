@@ -5,7 +5,9 @@ pub(crate) mod disk;
 pub(crate) mod flusher;
 pub(crate) mod housekeeping;
 pub(crate) mod jobs;
+pub(crate) mod policies;
 pub(crate) mod prefix_owner;
+pub(crate) mod purge;
 pub(crate) mod scrub;
 pub(crate) mod shards;
 pub(crate) mod stored_blocks;
@@ -56,7 +58,14 @@ impl Storage {
     ) -> anyhow::Result<Self> {
         let (settings, ring) = (&context.settings, &membership.ring);
         let spool_dir = disk::spool_dir(&settings.node.data_dir);
+        policies::follow(context, ring, background).await;
         let stored = StoredBlocks::open(context, ring, objects, &spool_dir).await?;
+        let owning = stored.clone().keep_owning(context.clone(), Arc::clone(ring));
+        let recording = policies::record(context.clone(), Arc::clone(ring));
+        let backing_up = policies::back_up(Arc::clone(ring), stored.store.clone());
+        background.spawn(|stop| stop.run_until_cancelled_owned(owning));
+        background.spawn(|stop| stop.run_until_cancelled_owned(recording));
+        background.spawn(|stop| stop.run_until_cancelled_owned(backing_up));
         let heads_max = context.budgets.heads.as_usize();
         let new_block_id = Node::block_ids(Arc::clone(ring) as Arc<dyn Clock>);
         let threads = process::cores();

@@ -42,6 +42,7 @@ impl WritePath {
             ring: Arc::clone(ring),
             shards: Arc::clone(shards),
             router: Arc::clone(&router),
+            ownership: Arc::clone(&storage.stored.ownership),
             importer: Importer::new(context, ring, storage),
             heads_max,
             pacing: Pacing::new(Stage::Gateway, context),

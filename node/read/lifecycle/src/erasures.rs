@@ -41,6 +41,8 @@ pub(crate) struct Findings {
     pub(crate) searched_from: Option<u64>,
     /// Why matches may be missing after that pass.
     pub(crate) problem: Option<String>,
+    /// Why matches may be missing among hashed values. The others are erased, but the erasure is never done.
+    pub(crate) undecided: Option<String>,
     /// Changes with the queries and with every match, also of a known trace.
     pub(crate) epoch: u64,
     /// When `epoch` last changed, by the monotonic clock.
@@ -232,7 +234,13 @@ impl Erasures {
                     .as_deref()
                     .unwrap_or("this node's log is not wiped yet")
             });
-            let reasons = [incomplete(findings, &limits.erase_rules(tenant.as_str())), bucket, log];
+            let undecided = findings.and_then(|findings| findings.undecided.as_deref());
+            let reasons = [
+                undecided,
+                incomplete(findings, &limits.erase_rules(tenant.as_str())),
+                bucket,
+                log,
+            ];
             let reasons: Vec<&str> = reasons.into_iter().flatten().collect();
             (!reasons.is_empty()).then(|| (tenant.to_string(), reasons.join("; ")))
         };

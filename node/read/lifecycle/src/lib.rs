@@ -58,13 +58,20 @@ pub use self::thinner::Thinner;
 const LARGE_DROP_DIVISOR: u64 = 5;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 
+/// The setting that holds a rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum List {
+    Keep,
+    Erase,
+}
+
 /// The node on which the rules run.
 pub trait Host: Send + Sync {
     /// The limits in effect now.
     fn limits(&self) -> Arc<LimitSettings>;
-    /// A rule's query that also finds the values which redaction has hashed.
-    fn with_hashes(&self, _tenant: &TenantId, query: &str) -> anyhow::Result<String> {
-        Ok(query.to_owned())
+    /// A rule's query that also finds the values which redaction has hashed, and why it may still miss some.
+    fn with_hashes(&self, _: &TenantId, _: List, query: &str) -> anyhow::Result<(String, Option<String>)> {
+        Ok((query.to_owned(), None))
     }
     fn settings(&self) -> &RetentionSettings;
     fn catalog(&self) -> &dyn CatalogClient;
@@ -81,14 +88,15 @@ pub trait Host: Send + Sync {
     fn background_context(&self) -> QueryContext;
 }
 
-/// The rules of the settings for one tenant's spans.
+/// The rules of the settings for one tenant's spans: those of `keep` with their sample, or those of `erase`.
 fn tenant_rules(
     host: &dyn Host,
     tenant: &TenantId,
     queries: &[String],
     sample_percent: Option<f64>,
 ) -> anyhow::Result<Arc<Rules>> {
-    let queries = queries.iter().map(|query| host.with_hashes(tenant, query));
+    let list = sample_percent.map_or(List::Erase, |_| List::Keep);
+    let queries = queries.iter().map(|query| Ok(host.with_hashes(tenant, list, query)?.0));
     Ok(rules(&queries.collect::<anyhow::Result<Vec<_>>>()?, sample_percent)?)
 }
 

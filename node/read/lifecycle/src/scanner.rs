@@ -14,7 +14,7 @@ use search::snapshot::Snapshot;
 
 use crate::erasures::{Erasures, Findings};
 use crate::suspects::{SETTLE_NANOS, Suspects};
-use crate::{Host, select, sorted, tenant_rules, tombstones};
+use crate::{Host, List, select, sorted, tenant_rules, tombstones};
 
 /// Blocks of one tenant in one pass, so that a long history delays neither live spans nor other tenants.
 const BLOCKS_PER_PASS: usize = 64;
@@ -37,6 +37,8 @@ pub struct Scanner {
 #[derive(Debug, Default)]
 struct Progress {
     findings: Findings,
+    /// The queries with their hashes, which change with the keys.
+    rewritten: Vec<String>,
     suspects: Suspects,
     /// The catalog's tombstones when they were last read.
     tombstones: Option<Arc<[Arc<Tombstones>]>>,
@@ -71,7 +73,13 @@ impl Scanner {
         for tenant in tenants {
             let progress = self.tenants.entry(tenant.clone()).or_default();
             let queries = host.limits().erase_rules(tenant.as_str());
-            progress.sync_queries(queries, self.traces_max, host.clock().monotonic());
+            // The search reports an error.
+            let rewritten = queries
+                .iter()
+                .flat_map(|query| host.with_hashes(tenant, List::Erase, query));
+            let (rewritten, undecided): (_, Vec<_>) = rewritten.unzip();
+            progress.sync_queries(queries, rewritten, self.traces_max, host.clock().monotonic());
+            progress.findings.undecided = undecided.into_iter().flatten().next();
             if progress.matches < self.traces_max {
                 match progress.search(host, tenant, self.traces_max).await {
                     Ok(has_more) => has_blocks_left |= has_more,
@@ -100,9 +108,10 @@ impl Scanner {
 
 impl Progress {
     /// Starts over if the queries have changed. The matches of the remaining queries stay hidden meanwhile.
-    fn sync_queries(&mut self, queries: Vec<String>, traces_max: usize, now: Duration) {
+    fn sync_queries(&mut self, queries: Vec<String>, rewritten: Vec<String>, traces_max: usize, now: Duration) {
         let is_full = self.matches >= traces_max;
-        if self.findings.queries == queries && !(is_full && self.findings.changed_at + REBUILD_FULL_AFTER <= now) {
+        let is_same = self.findings.queries == queries && self.rewritten == rewritten;
+        if is_same && !(is_full && self.findings.changed_at + REBUILD_FULL_AFTER <= now) {
             return;
         }
         let before = std::mem::take(self);
@@ -113,7 +122,7 @@ impl Progress {
             self.findings.certain.retain(|query, _| queries.contains(query));
             self.suspects.start_over();
         }
-        (self.findings.queries, self.has_changed) = (queries, true);
+        (self.findings.queries, self.rewritten, self.has_changed) = (queries, rewritten, true);
     }
 
     async fn search(&mut self, host: &dyn Host, tenant: &TenantId, traces_max: usize) -> anyhow::Result<bool> {

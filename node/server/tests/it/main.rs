@@ -27,6 +27,7 @@ mod mcp;
 mod metrics_api;
 mod metrics_from_spans;
 mod migration;
+mod mistakes;
 mod neighbours;
 mod non_interference;
 mod otlp_browsers;

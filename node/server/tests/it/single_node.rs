@@ -437,11 +437,14 @@ async fn a_new_data_directory_does_not_take_over_an_owned_prefix() {
         settings.node.data_dir = dir.to_owned();
         let context = NodeContext::new(settings, Arc::new(SystemClock::new()));
         let objects = object_store_client::open(&context.settings).unwrap();
-        Node::open(context, objects).await.map(drop).unwrap_err().to_string()
+        format!("{:#}", Node::open(context, objects).await.unwrap_err())
     };
     // The prefix is owned even before the first flush.
     let refused = open(second.path()).await;
-    assert!(refused.contains("belongs to cluster"), "{refused}");
+    assert!(
+        refused.contains(admin_protocol::PREFIX_IN_USE) && !refused.contains("rebuild"),
+        "{refused}"
+    );
     node.stop().await;
     // If the owner file is deleted, the cluster claims the prefix again at its next start.
     std::fs::remove_file(store.path().join("owner.json")).unwrap();

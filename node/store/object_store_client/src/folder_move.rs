@@ -27,7 +27,7 @@ use tokio::io::AsyncWriteExt as _;
 pub const FOLDERS: [&str; 4] = ["l0", "blocks", "traces", "catalog"];
 const OWNER: &str = "owner.json";
 /// In the bucket: a copy of the folder's owner file, while the move is under way.
-const MARKER: &str = "moving.json";
+pub const MARKER: &str = "moving.json";
 /// In the folder: the owner file after the commit, until the folder is emptied.
 const MOVED: &str = "moved.json";
 const PART_BYTES: usize = 8 << 20;

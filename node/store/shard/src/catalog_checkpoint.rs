@@ -261,6 +261,16 @@ pub async fn read_newest(store: &Store, cluster: u128) -> Result<Option<Newest>>
     Ok(Some(Newest { root, catalog }))
 }
 
+/// The cluster that wrote the newest intact root.
+pub async fn cluster_of_newest(store: &Store) -> Result<Option<u128>> {
+    for revision in revisions(store).await?.into_iter().rev() {
+        if let Ok(root) = Root::decode(&store.get(&Root::key(revision)).await?) {
+            return Ok(Some(root.cluster));
+        }
+    }
+    Ok(None)
+}
+
 /// Whether the bucket has a root of any revision.
 pub async fn has_root(store: &Store) -> Result<bool> {
     Ok(!revisions(store).await?.is_empty())

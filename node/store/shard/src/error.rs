@@ -91,7 +91,7 @@ impl Error {
     }
 
     /// The path of the object that the store did not find, if that is the error.
-    pub(crate) fn missing_object(&self) -> Option<&str> {
+    pub fn missing_object(&self) -> Option<&str> {
         match self {
             Self::Store {
                 path,

@@ -2,13 +2,15 @@
 //!
 //! ```text
 //! <prefix>/owner.json                                        the cluster that owns this prefix
+//! <prefix>/ping                                              asks whether that cluster is alive
 //! <prefix>/cluster.json                                      the operator's marker
 //! <prefix>/l0/<shard>-<generation>/<from>-<to>-<uuid>.parquet   as flushed, all tenants of a cut
 //! <prefix>/blocks/<tenant>/<uuid>.parquet                    merged, one tenant
 //! <prefix>/traces/<tenant>/<uuid>.index                      merged trace-id index
 //! <prefix>/catalog/…                                         the catalog itself ([`crate::catalog_checkpoint`])
+//! <prefix>/catalog/policies.json                             the tenants' last retention and redaction
 //! ```
-//! Keys are never reused and objects are immutable, so an upload needs no precondition and may be repeated.
+//! Keys of data are never reused and their objects are immutable, so an upload needs no precondition and may be repeated.
 
 use std::path::Path as FilePath;
 use std::sync::Arc;

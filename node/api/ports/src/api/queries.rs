@@ -25,7 +25,7 @@ use backend::querier::{
     Consistency, MetricsAnswer, MetricsQuery, OptionalView, SearchAnswer, SearchQuery, TagsAnswer, TagsQuery, Tenants,
     TraceAnswer, TraceQuery, ValuesAnswer, ValuesQuery, budget_limits,
 };
-use context::redactors::with_hashes;
+use context::redactors::{Purpose, rewrite};
 use query::view::View;
 use redaction::Redactor;
 
@@ -101,9 +101,14 @@ impl Api {
         let tenants = self.tenancy.of_read(headers)?;
         let first = tenants.first().map_or("", |tenant| tenant.as_str());
         let limits = self.limits.load().of(first);
-        let redactors = Vec::from_iter(tenants.iter().filter_map(|tenant| self.redaction.for_queries(tenant)));
+        let redactors = Vec::from_iter(tenants.iter().flat_map(|tenant| self.redaction.for_queries(tenant)));
         let view_grants = access::view::of(headers)?;
-        let written = |grant: &GrantView| Ok((with_hashes(&redactors, &grant.spans)?, grant.hide.clone()));
+        let written = |grant: &GrantView| {
+            Ok((
+                rewrite(&redactors, &grant.spans, Purpose::View)?.text,
+                grant.hide.clone(),
+            ))
+        };
         let written: Vec<_> = view_grants.iter().map(written).collect::<Result<_, ApiError>>()?;
         let view = (!written.is_empty())
             .then(|| View::new(written).map(Arc::new))

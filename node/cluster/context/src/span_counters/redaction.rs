@@ -32,17 +32,21 @@ pub(super) struct Redaction {
 
 impl Redaction {
     /// `None` if the table has no erased trace.
-    pub(super) fn new(table: &SpanTable, hiding: &Hiding) -> Option<Self> {
+    pub(super) fn new(
+        table: &SpanTable,
+        hiding: &Hiding,
+        with_hashes: impl Fn(&str) -> Option<String>,
+    ) -> Option<Self> {
         let is_hidden = |trace| hiding.traces.binary_search(trace).is_ok();
         let mut is_erased: Vec<bool> = table.traces().iter().map(is_hidden).collect();
         for rule in &hiding.rules {
             let select = |rule: TraceSelector| rule.select(&TableChunk::new(table), &|_| false, &Budget::default());
-            match TraceSelector::parse(rule).and_then(select) {
-                Ok(found) => {
+            match with_hashes(rule).and_then(|rule| TraceSelector::parse(&rule).and_then(select).ok()) {
+                Some(found) => {
                     let numbers = found.iter().filter_map(|trace| table.find_trace(trace));
                     numbers.for_each(|number| is_erased[number as usize] = true);
                 }
-                Err(_) => is_erased.fill(true),
+                None => is_erased.fill(true),
             }
         }
         let services = ErasedServices::new(&hiding.rules);

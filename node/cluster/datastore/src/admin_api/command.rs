@@ -1,6 +1,5 @@
 //! Admin commands, and the safety checks that refuse them.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use consensus::ring::{Body, NodeRecord, NodeState, RingCommandError};
 use consensus::{ConsensusError, Kind};
 use model::{Generation, NodeId, ShardId};
 use settings::LimitSettings;
+use settings::policy::Written;
 use shard::catalog_client::CatalogClient as _;
 
 use super::listener::truncated;
@@ -79,9 +79,10 @@ impl Admin {
             .validate()
             .and_then(|()| context::reload::check_rules(&settings))
             .map_err(|problems| CommandError::refused(problems.to_string()))?;
-        self.context.redaction.configure(&settings.limits);
-        self.context.tenancy.configure(&settings.limits);
-        self.context.limits.store(Arc::new(settings.limits));
+        self.context.set_limits(Written {
+            limits: settings.limits,
+            ..Written::default()
+        });
         Ok(())
     }
 

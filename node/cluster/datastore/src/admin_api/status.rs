@@ -49,11 +49,11 @@ impl Admin {
         let is_bootstrapped = view.state.is_bootstrapped();
         let hashes = self.peers.as_ref().and_then(PeerTransport::tls).map(|tls| tls.hashes());
         let probed = context.metrics.store_probed_unix.load(Ordering::Relaxed);
-        let limits = limits_hash(&context.limits.load());
+        let limits = limits_hash(&context.limit_sources.written().limits);
         // Computed after the hash, so that it never describes older limits than the hash does.
         let erasure = self.reader.erasure();
         NodeStatus {
-            owner_id: None,
+            owner_id: is_bootstrapped.then(|| self.ownership.as_owner().owner_id()),
             version: telemetry::VERSION.to_owned(),
             incarnation: me.incarnation(),
             cluster_id: is_bootstrapped.then(|| format!("{:032x}", view.state.cluster)),
@@ -83,7 +83,13 @@ impl Admin {
     }
 
     fn storage(&self, used_bytes: Option<u64>) -> StorageView {
-        match object_store_client::watch::current_problem(&self.context.notices) {
+        let notices = &self.context.notices;
+        let fenced = self.ownership.loss().map(|loss| (StorageProblem::Fenced, loss));
+        let missing = housekeeping::missing_objects(notices).map(|notice| (StorageProblem::ObjectsMissing, notice));
+        match fenced
+            .or_else(|| object_store_client::watch::current_problem(notices))
+            .or(missing)
+        {
             Some((problem, message)) => StorageView::Unusable { problem, message },
             None if self.reads.is_open() => StorageView::Unusable {
                 problem: StorageProblem::Unreachable,

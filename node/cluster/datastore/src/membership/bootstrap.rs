@@ -95,6 +95,7 @@ pub(crate) async fn open_ring(
                 )
                 .await?;
             }
+            founding.records.restore(&ring).await?;
             let cluster = ring.ring_view().state.cluster;
             identity::store_cluster_id(data_dir, cluster)?;
             if let Some(transport) = &transport {
@@ -145,8 +146,7 @@ pub(crate) async fn open_ring(
 pub(crate) async fn rebuild_from_store(
     context: &NodeContext,
     groups: &Groups,
-    cluster: u128,
-    rebuilt: &Rebuilt,
+    founding: &NewCluster,
 ) -> anyhow::Result<()> {
     let settings = &context.settings;
     let (machine, view) = RingMachine::new();
@@ -158,9 +158,18 @@ pub(crate) async fn rebuild_from_store(
     group.wait_recovered(RECOVERY_TIMEOUT).await?;
     if !ring.ring_view().state.is_bootstrapped() {
         let info = NodeInfo::of(settings, group.node());
-        found_cluster(context, &ring, cluster, Some(rebuilt), STANDALONE_ADDRESS.into(), &info).await?;
+        found_cluster(
+            context,
+            &ring,
+            founding.cluster,
+            founding.rebuilt.as_ref(),
+            STANDALONE_ADDRESS.into(),
+            &info,
+        )
+        .await?;
     }
-    identity::store_cluster_id(&settings.node.data_dir, cluster)
+    founding.records.restore(&ring).await?;
+    identity::store_cluster_id(&settings.node.data_dir, founding.cluster)
 }
 
 /// Bootstraps a single-node cluster that holds all shards, with the rebuilt catalog if there is one.

@@ -3,7 +3,8 @@
 //!
 //! Invariants:
 //! - A rebuild requires an explicit setting (`cluster.rebuild`), a prefix that has an owner, and that no node of that
-//!   owner responds at any join address. It writes nothing to the object store.
+//!   owner responds at any join address or to a ping in the object store. It fences the former nodes, but only once the
+//!   catalog has proved readable.
 //! - A new cluster may start with another cluster's blocks (`cluster.restore_from`). It claims its own prefix before it
 //!   copies, and writes nothing below the source prefix.
 
@@ -20,6 +21,7 @@ use shard::store::Store;
 
 use super::identity;
 use crate::Node;
+use crate::storage::policies::Backup;
 use crate::storage::prefix_owner;
 use context::NodeContext;
 use peer::PeerTransport;
@@ -33,11 +35,16 @@ pub(crate) struct NewCluster {
     pub(crate) cluster: u128,
     /// The contents of the object store, if the cluster existed before.
     pub(crate) rebuilt: Option<Rebuilt>,
+    pub(crate) records: Backup,
 }
 
 impl NewCluster {
     fn new(cluster: u128) -> Self {
-        Self { cluster, rebuilt: None }
+        Self {
+            cluster,
+            rebuilt: None,
+            records: Backup::default(),
+        }
     }
 }
 
@@ -55,19 +62,19 @@ pub(crate) async fn for_empty_disk(
     let lost = match peers.filter(|_| !cluster.join.is_empty()) {
         None => {
             let lost = match cluster.rebuild {
-                true => prefix_owner::of(&**objects, prefix, name).await.ok(),
+                true => prefix_owner::of(objects, prefix, name).await.ok(),
                 false => None,
             };
             match (lost, &cluster.restore_from) {
                 (Some(lost), _) => lost,
                 (None, None) => {
-                    prefix_owner::ensure_vacant(&**objects, prefix).await?;
+                    ensure_vacant(context, objects, prefix).await?;
                     return Ok(Some(NewCluster::new(identity::new_cluster())));
                 }
                 (None, Some(source)) => {
                     let id = identity::founding(&settings.node.data_dir)?;
                     if !prefix_owner::take(objects, prefix, id, name).await? {
-                        prefix_owner::ensure_vacant(&**objects, prefix).await?;
+                        ensure_vacant(context, objects, prefix).await?;
                     }
                     return restore_cluster(context, objects, prefix, source, id).await.map(Some);
                 }
@@ -87,11 +94,12 @@ pub(crate) async fn for_empty_disk(
                     None => NewCluster::new(id),
                 }));
             }
-            let owner = prefix_owner::of(&**objects, prefix, name).await?;
+            let owner = prefix_owner::of(objects, prefix, name).await?;
             if any_member_responds(peers, &cluster.join, owner).await {
                 return Ok(None);
             }
             if !cluster.rebuild {
+                prefix_owner::ensure_dead(settings, &**objects).await?;
                 bail!(
                     "the prefix \"{prefix}\" of the object store belongs to cluster {owner:032x}, this disk is empty, \
                      and no node of that cluster answers: start one that has its disk; if all are lost, \
@@ -101,6 +109,11 @@ pub(crate) async fn for_empty_disk(
             owner
         }
     };
+    if !cluster.rebuild_force {
+        prefix_owner::ensure_dead(settings, &**objects)
+            .await
+            .context("cluster.rebuild_force is not set")?;
+    }
     tracing::warn!(
         cluster = format!("{lost:032x}"),
         "all disks of the cluster are lost; rebuilding it from the object store"
@@ -110,11 +123,51 @@ pub(crate) async fn for_empty_disk(
     if let Some(source) = &cluster.restore_from
         && !has_root(&store).await?
     {
-        return restore_cluster(context, objects, prefix, source, lost).await.map(Some);
+        let mut restored = restore_cluster(context, objects, prefix, source, lost).await?;
+        restored.records.set_epoch(fence(context, objects).await?);
+        return Ok(Some(restored));
     }
-    let new_block_id = Node::block_ids(Arc::clone(&context.clock));
-    let rebuilt = rebuild(&store, lost, options(context), &*new_block_id).await;
-    let rebuilt = rebuilt.map_err(|error| {
+    rebuild_cluster(context, objects, lost).await.map(Some)
+}
+
+/// [`prefix_owner::ensure_vacant`], which advises a rebuild only if the owner is not alive.
+async fn ensure_vacant(context: &NodeContext, objects: &Arc<dyn ObjectStore>, prefix: &Path) -> anyhow::Result<()> {
+    if let Some(owner) = prefix_owner::find(objects, prefix).await.context("object store")? {
+        let dead = prefix_owner::ensure_dead(&context.settings, &**objects).await;
+        dead.with_context(|| {
+            format!(
+                "this data directory is new, and its prefix belongs to cluster {}",
+                owner.owner_id()
+            )
+        })?;
+    }
+    prefix_owner::ensure_vacant(&**objects, prefix).await
+}
+
+/// Takes the prefix from the cluster's former nodes, and returns the new epoch once they have stopped writing.
+async fn fence(context: &NodeContext, objects: &Arc<dyn ObjectStore>) -> anyhow::Result<u64> {
+    let (settings, now) = (&context.settings, context.clock.unix_nanos());
+    let epoch = prefix_owner::take_over(
+        objects,
+        &object_store_client::prefix(settings),
+        &settings.node.cluster,
+        now,
+    )
+    .await?;
+    if settings.cluster.rebuild_force {
+        tokio::time::sleep(prefix_owner::notice_time(settings)).await;
+    }
+    Ok(epoch)
+}
+
+/// Reads a cluster from its object store, and fences its former nodes.
+pub(crate) async fn rebuild_cluster(
+    context: &NodeContext,
+    objects: &Arc<dyn ObjectStore>,
+    cluster: u128,
+) -> anyhow::Result<NewCluster> {
+    let store = Store::new(Arc::clone(objects), object_store_client::prefix(&context.settings));
+    let (mut rebuilt, mut records) = read_cluster(context, &store, cluster).await.map_err(|error| {
         let advice = match &error {
             shard::Error::Checkpoint { .. } => {
                 "; cluster.rebuild_without_root, or `vivace catalog rebuild --without-root`, rebuilds without the \
@@ -122,13 +175,26 @@ pub(crate) async fn for_empty_disk(
             }
             _ => "",
         };
-        anyhow::Error::new(error).context(format!("cluster.rebuild: nothing was written{advice}"))
+        anyhow::Error::new(error).context(format!("the rebuild failed, and nothing was written{advice}"))
     })?;
+    let epoch = fence(context, objects).await?;
+    if context.settings.cluster.rebuild_force {
+        // The former nodes may have flushed until they were fenced.
+        (rebuilt, records) = read_cluster(context, &store, cluster).await?;
+    }
+    records.set_epoch(epoch);
     tracing::info!(report = ?rebuilt.report, "the catalog was read from the object store");
-    Ok(Some(NewCluster {
-        cluster: lost,
+    Ok(NewCluster {
+        cluster,
         rebuilt: Some(rebuilt),
-    }))
+        records,
+    })
+}
+
+async fn read_cluster(context: &NodeContext, store: &Store, cluster: u128) -> shard::Result<(Rebuilt, Backup)> {
+    let (options, new_block_id) = (options(context), Node::block_ids(Arc::clone(&context.clock)));
+    let rebuilt = rebuild(store, cluster, options, &*new_block_id).await?;
+    Ok((rebuilt, Backup::read(store, options.without_root).await?))
 }
 
 fn options(context: &NodeContext) -> RebuildOptions {
@@ -152,9 +218,7 @@ async fn restore_cluster(
         bail!("cluster.restore_from and storage.prefix are both \"{prefix}\": a new cluster needs a prefix of its own");
     }
     let failure = || format!("cluster.restore_from: the blocks below \"{source}\" cannot be copied");
-    let owner = prefix_owner::of_any_name(&**objects, &from)
-        .await
-        .with_context(failure)?;
+    let owner = prefix_owner::of_any_name(objects, &from).await.with_context(failure)?;
     tracing::info!(
         source,
         owner = format!("{owner:032x}"),
@@ -165,9 +229,11 @@ async fn restore_cluster(
     let rebuilt = restore(&from, &to, owner, options(context), &*new_block_id).await;
     let rebuilt = rebuilt.with_context(failure)?;
     tracing::info!(report = ?rebuilt.report, "the blocks were copied");
+    let records = Backup::read(&from, options(context).without_root).await;
     Ok(NewCluster {
         cluster,
         rebuilt: Some(rebuilt),
+        records: records.with_context(failure)?,
     })
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use lifecycle::trial::Trial;
-use lifecycle::{Hiding, Host};
+use lifecycle::{Hiding, Host, List};
 use model::{Clock, TenantId};
 use query::budget::{Budget, Limits};
 use search::context::QueryContext;
@@ -18,6 +18,7 @@ use shard::catalog_client::CatalogClient;
 use super::reader::Reader;
 use backend::api_error::ApiError;
 use backend::querier::{Consistency, budget_limits};
+use context::redactors::Purpose;
 
 /// Few threads, so that queries keep most of their memory.
 const BACKGROUND_THREADS: usize = 2;
@@ -28,15 +29,15 @@ impl Reader {
     pub(super) async fn run_trial(&self, tenant: TenantId, rules: RetentionRules) -> Result<Trial, ApiError> {
         let limits = budget_limits(&self.node_context.limits.load().of(tenant.as_str()));
         let (context, _cancel) = self.context(std::slice::from_ref(&tenant), None, limits);
-        let rewrite = |queries: &[String]| -> Result<_, ApiError> {
+        let rewrite = |queries: &[String], purpose| -> Result<_, ApiError> {
             let stored = queries
                 .iter()
-                .map(|query| self.node_context.redaction.query(&tenant, query));
+                .map(|query| Ok(self.node_context.redaction.query(&tenant, query, purpose)?.text));
             stored.collect()
         };
         let rules = RetentionRules {
-            keep: rewrite(&rules.keep)?,
-            erase: rewrite(&rules.erase)?,
+            keep: rewrite(&rules.keep, Purpose::Keep)?,
+            erase: rewrite(&rules.erase, Purpose::Erase)?,
             ..rules
         };
         let (tenant, context) = (&tenant, &context);
@@ -52,11 +53,13 @@ impl Host for Reader {
         self.node_context.limits.load_full()
     }
 
-    fn with_hashes(&self, tenant: &TenantId, query: &str) -> anyhow::Result<String> {
-        self.node_context
-            .redaction
-            .query(tenant, query)
-            .map_err(anyhow::Error::msg)
+    fn with_hashes(&self, tenant: &TenantId, list: List, query: &str) -> anyhow::Result<(String, Option<String>)> {
+        let purpose = match list {
+            List::Keep => Purpose::Keep,
+            List::Erase => Purpose::Erase,
+        };
+        let rewritten = self.node_context.redaction.query(tenant, query, purpose)?;
+        Ok((rewritten.text, rewritten.undecided))
     }
 
     fn settings(&self) -> &RetentionSettings {

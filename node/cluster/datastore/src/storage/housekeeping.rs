@@ -7,6 +7,7 @@
 //! | retention, by age and by size | `retention.interval` | stop token |
 //! | eviction of deleted objects from the caches, on every node | `retention.interval` | stop token |
 //! | orphans, and the comparison of store and catalog | the first retention interval as leader, then [`COLLECT_EVERY`] | stop token |
+//! | a spot check of the catalog's objects, which starts that comparison early | [`SPOT_CHECK_EVERY`] | stop token |
 //! | the machine's clock against the ring's time, on every node ([`super::clock_watch`]) | 10 seconds | stop token |
 //! | catalog checkpoint | within seconds of the cluster's first block, then each interval of retention, before anything is deleted | stop token |
 //!
@@ -22,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use object_store::ObjectStoreExt as _;
 use settings::{Period, RetentionSettings};
 use shard::catalog_checkpoint::{CatalogCheckpointer, Outcome as CheckpointOutcome, has_root};
 use shard::catalog_client::CatalogClient;
@@ -38,6 +40,7 @@ use tokio_util::sync::CancellationToken;
 use super::Storage;
 use super::clock_watch::{ClockWatch, ObservedRingTime};
 use super::jobs::{ClusterWorkers, Dispatcher, LocalJobs, RewritePlanner, Rewrites};
+use super::prefix_owner::found;
 use super::stored_blocks::StoredBlocks;
 use crate::Background;
 use crate::membership::Membership;
@@ -50,12 +53,16 @@ use telemetry::notice::Notices;
 /// often than retention, which reads only the catalog.
 const COLLECT_EVERY: u32 = 6;
 
+const SPOT_CHECK_EVERY: Duration = Duration::from_secs(30);
+
 /// Polling interval for the cluster's first block, while the store has no catalog checkpoint.
 const FIRST_CHECKPOINT_POLL: Duration = Duration::from_secs(1);
 /// Retry delay after the store refused the first checkpoint.
 const FIRST_CHECKPOINT_RETRY: Duration = Duration::from_secs(10);
 
 const STORE_NOTICE: &str = "object store";
+/// The part of [`STORE_NOTICE`] about objects that are gone.
+const MISSING: u64 = 1;
 const CATALOG_NOTICE: &str = "catalog";
 pub(crate) const RETENTION_NOTICE: &str = "retention";
 const MINIMUM_NOTICE: &str = "minimum wait";
@@ -243,11 +250,14 @@ impl Deleters {
     async fn run(self, is_leader: IsLeader, stop: CancellationToken) {
         let interval = self.context.settings.retention.interval.duration();
         // Intervals until the next survey. Starts at 0, so that a survey precedes any deletion.
-        let mut until_survey = 0;
+        let (mut until_survey, mut has_missed) = (0, false);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.write_first_checkpoint(&is_leader) => {}
+                () = async {
+                    self.write_first_checkpoint(&is_leader).await;
+                    self.spot_check(&is_leader, &mut has_missed).await;
+                } => {}
                 () = tokio::time::sleep(interval) => {}
             }
             if !is_leader() {
@@ -255,6 +265,7 @@ impl Deleters {
                 self.retention.safeguards.on_leadership_lost();
                 self.checkpointer.copy.on_leadership_lost();
                 self.context.notices.set(STORE_NOTICE, None);
+                self.context.notices.set_of(STORE_NOTICE, MISSING, None);
                 self.context.notices.set(CATALOG_NOTICE, None);
                 self.context.notices.set(RETENTION_NOTICE, None);
                 self.budgets.on_leadership_lost();
@@ -273,7 +284,7 @@ impl Deleters {
         }
     }
 
-    /// Writes the first catalog checkpoint as soon as there is a block. Never returns.
+    /// Writes the first catalog checkpoint as soon as there is a block.
     /// Cancel: nothing is lost; the next call resumes.
     async fn write_first_checkpoint(&self, is_leader: &IsLeader) {
         let mut pause = FIRST_CHECKPOINT_POLL;
@@ -297,7 +308,32 @@ impl Deleters {
                 ),
             }
         }
-        std::future::pending().await
+    }
+
+    /// Surveys the store whenever a few of the catalog's objects have vanished or are back. Never returns.
+    async fn spot_check(&self, is_leader: &IsLeader, has_missed: &mut bool) {
+        loop {
+            tokio::time::sleep(SPOT_CHECK_EVERY).await;
+            if !is_leader() {
+                *has_missed = false;
+                self.context.notices.set_of(STORE_NOTICE, MISSING, None);
+            } else if self.misses_a_sample().await.is_ok_and(|misses| misses != *has_missed) && self.survey().await {
+                *has_missed = !*has_missed;
+            }
+        }
+    }
+
+    /// Asks for the oldest object, which a lifecycle rule takes first, for the newest, and for one between.
+    async fn misses_a_sample(&self) -> object_store::Result<bool> {
+        let (view, store) = (self.collector.catalog.view(), &self.collector.store);
+        let last = view.objects().count().saturating_sub(1);
+        let sample = [0, last / 2, last].map(|at| view.objects().nth(at).map(|object| store.path(&object.path)));
+        for path in sample.into_iter().flatten() {
+            if found(store.inner().head(&path).await)?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Surveys the store and collects orphans; returns whether the run completed.
@@ -311,6 +347,8 @@ impl Deleters {
                 if let Some(advice) = &advice {
                     tracing::error!("{advice}");
                 }
+                let missing = advice.clone().filter(|_| run.lost > 0);
+                self.context.notices.set_of(STORE_NOTICE, MISSING, missing);
                 self.context.notices.set(STORE_NOTICE, advice);
                 true
             }
@@ -394,6 +432,11 @@ impl Deleters {
             Err(error) => tracing::warn!(error = &error as &dyn std::error::Error, "retention failed"),
         }
     }
+}
+
+/// The leader's notice that objects of the catalog are not in the store.
+pub(crate) fn missing_objects(notices: &Notices) -> Option<String> {
+    notices.of(STORE_NOTICE, MISSING)
 }
 
 /// Sets or clears a notice at `/status`, and logs it when it first appears.

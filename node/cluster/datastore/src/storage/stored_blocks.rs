@@ -6,6 +6,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use block::{JoiningReader, RangeReader};
 use catalog::CatalogView;
@@ -20,14 +21,20 @@ use shard::disk_cache::DiskCache;
 use shard::range_cache::Objects;
 use shard::store::Store;
 
-use super::disk;
+use super::housekeeping::set_notice;
 use super::prefix_owner::{self, Owned, OwnedStore, PrefixClaim};
+use super::{disk, policies};
 use crate::membership::ring::RingClient;
 use context::NodeContext;
+
+const OWNER_NOTICE: &str = "owner";
+/// A lifecycle rule counts whole days.
+const OWNER_RENEWAL: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone)]
 pub(crate) struct StoredBlocks {
     pub(crate) store: Store,
+    pub(crate) ownership: Arc<OwnedStore>,
     pub(crate) reads: Arc<CircuitBreakerReader>,
     pub(crate) columns: Arc<ColumnCache>,
     /// `None` if the disk cache is disabled, as it is by default for a file system store.
@@ -45,7 +52,7 @@ impl StoredBlocks {
         spool_dir: &Path,
     ) -> anyhow::Result<Self> {
         let settings = &context.settings;
-        let store = open_store(context, ring, &objects).await?;
+        let (store, ownership) = open_store(context, ring, &objects).await?;
         let reads = Arc::new(CircuitBreakerReader::new(
             object_store_client::for_reads(settings, objects)?,
             Arc::clone(&context.clock),
@@ -68,12 +75,37 @@ impl StoredBlocks {
         ));
         Ok(Self {
             store,
+            ownership,
             reads,
             columns,
             on_disk,
             query_caches: Arc::new(QueryCaches::new(decoded_max, context.budgets.block_cache.bytes())),
             blocks,
         })
+    }
+
+    /// Checks the prefix's owner and answers pings. The ring's leader also renews the owner file.
+    pub(super) async fn keep_owning(self, context: NodeContext, ring: Arc<RingClient>) {
+        let (interval, mut renewal) = (
+            prefix_owner::check_interval(&context.settings),
+            tokio::time::Instant::now(),
+        );
+        loop {
+            set_notice(&context.notices, OWNER_NOTICE, self.ownership.loss());
+            tokio::time::sleep(interval).await;
+            // The store's probe and the flushes report failures.
+            let is_owner = matches!(
+                tokio::time::timeout(2 * interval, self.ownership.show_life()).await,
+                Ok(Ok(()))
+            );
+            let now = tokio::time::Instant::now();
+            if is_owner && now >= renewal && ring.group().is_leader() {
+                renewal = now + OWNER_RENEWAL;
+                if let Ok(Err(error)) = tokio::time::timeout(interval, self.ownership.renew()).await {
+                    tracing::warn!(error = &error as &dyn std::error::Error, "cannot renew the owner file");
+                }
+            }
+        }
     }
 
     /// Evicts from the caches the blocks and objects that have left the catalog, whichever node deleted them.
@@ -102,18 +134,21 @@ async fn open_store(
     context: &NodeContext,
     ring: &Arc<RingClient>,
     objects: &Arc<dyn ObjectStore>,
-) -> anyhow::Result<Store> {
+) -> anyhow::Result<(Store, Arc<OwnedStore>)> {
     let settings = &context.settings;
     let prefix = object_store_client::prefix(settings);
-    let catalog = Arc::clone(ring);
+    let (catalog, records) = (Arc::clone(ring), Arc::clone(ring));
     let claim = PrefixClaim {
         cluster: ring.ring_view().state.cluster,
         name: settings.node.cluster.clone(),
+        epoch: Box::new(move || policies::epoch(&records.ring_view().state)),
+        lease: 2 * prefix_owner::check_interval(settings),
         has_objects: Box::new(move || catalog.view().names_objects()),
         may_vanish: settings.storage.r#type == StorageType::Filesystem,
     };
     let owned = OwnedStore::new(Arc::clone(objects), &prefix, claim);
     prefix_owner::confirm_at_start(&owned).await?;
     let uploads = object_store_client::unfinished(settings)?;
-    Ok(Store::new(Arc::new(Owned(owned)), prefix).with_uploads(uploads))
+    let store = Store::new(Arc::new(Owned(Arc::clone(&owned))), prefix);
+    Ok((store.with_uploads(uploads), owned))
 }

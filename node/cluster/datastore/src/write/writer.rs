@@ -19,6 +19,7 @@ use super::importer::Importer;
 use super::pacing::{Pacing, RequestSize};
 use super::router::Router;
 use crate::membership::ring::RingClient;
+use crate::storage::prefix_owner::OwnedStore;
 use crate::storage::shards::Shards;
 use backend::api_error::{ApiError, Kind};
 use backend::ingest::{Ingest, IngestOutcome};
@@ -36,6 +37,7 @@ pub(crate) struct Writer {
     pub(crate) ring: Arc<RingClient>,
     pub(crate) shards: Arc<Shards>,
     pub(crate) router: Arc<Router>,
+    pub(crate) ownership: Arc<OwnedStore>,
     pub(crate) importer: Importer,
     pub(crate) heads_max: usize,
     pub(super) pacing: Pacing,
@@ -59,6 +61,13 @@ impl Ingest for Writer {
 
 impl Writer {
     async fn write(&self, tenant: TenantId, body: Bytes) -> Result<IngestOutcome, ApiError> {
+        // The spans could never leave the log.
+        if self.ownership.loss().is_some() {
+            return Err(ApiError::new(
+                Kind::Unavailable,
+                "this cluster is fenced: another one owns its prefix",
+            ));
+        }
         if self.shards.heap_bytes() >= self.heads_max {
             return Err(heads_are_full(self.heads_max));
         }

@@ -1,0 +1,362 @@
+//! The records that stay with the cluster's data: each tenant's last policy, what was hashed under which key, and the epoch.
+//!
+//! ```text
+//! leader's limits ─► policies ─┬► ring ─┬► every node's limits and redactors ([`context::policies`])
+//! each node's key ─► hashing ──┘        └► catalog/policies.json ─► the ring of a rebuild or a restore
+//! ```
+//! The records are JSON in the ring's map of tenants, which every release replicates and none has used.
+//!
+//! Invariants:
+//! - A node applies the records before it takes a span or deletes a block.
+//! - Each hashing has a record of its own, so nodes with different keys do not overwrite each other's.
+//! - A hashing is forgotten only when no block is old enough to hold its hashes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use catalog::CatalogView;
+use consensus::ring::{Body, RingState};
+use model::TenantId;
+use object_store::ObjectStoreExt as _;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use settings::policy::{Policy, Scope};
+use shard::catalog_client::CatalogClient as _;
+use shard::store::Store;
+use tokio::time::{Instant, sleep};
+use twox_hash::XxHash3_128;
+
+use super::housekeeping::set_notice;
+use super::prefix_owner::found;
+use crate::Background;
+use crate::membership::ring::RingClient;
+use context::NodeContext;
+use context::policies::{Stored, to_store};
+use context::redactors::Hashing;
+
+pub(super) const KEY: &str = "catalog/policies.json";
+const FORMAT: u32 = 1;
+/// Names of records. A tenant's policy has the tenant's id.
+const EPOCH: &str = "(epoch)";
+const DEFAULTS: &str = "(defaults)";
+const HASHING: &str = "(hashing)";
+
+const NOTICE: &str = "stored policies";
+const POLL: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(10);
+/// How often records and their copy in the bucket are renewed without a change.
+const RENEWAL: Duration = Duration::from_secs(3_600);
+/// How long a starting node waits for the ring's newest state.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+const DAY_NANOS: u64 = 24 * 3_600 * 1_000_000_000;
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Record {
+    Epoch(u64),
+    Policy {
+        tenant: Scope,
+        policy: Policy,
+    },
+    /// Spans that arrived before `until_unix_nanos` may have these hashes.
+    Hashing {
+        of: Hashing,
+        until_unix_nanos: u64,
+    },
+}
+
+impl Record {
+    fn name(&self) -> anyhow::Result<TenantId> {
+        let digest = |of: Value| XxHash3_128::oneshot(of.to_string().as_bytes());
+        let name = match self {
+            Self::Epoch(_) => EPOCH.to_owned(),
+            Self::Policy { tenant: None, .. } => DEFAULTS.to_owned(),
+            // Such an id could be the name of another record.
+            Self::Policy { tenant: Some(id), .. } if id.starts_with('(') => {
+                format!("({:x})", digest(id.as_str().into()))
+            }
+            Self::Policy { tenant: Some(id), .. } => id.clone(),
+            Self::Hashing { of, .. } => format!("{HASHING}{:x}", digest(serde_json::to_value(of)?)),
+        };
+        Ok(TenantId::new(&name)?)
+    }
+
+    fn put(&self) -> anyhow::Result<Body> {
+        Ok(Body::PutTenant {
+            tenant: self.name()?,
+            settings: serde_json::to_vec(self)?.into(),
+        })
+    }
+}
+
+type Records = BTreeMap<TenantId, Record>;
+
+/// Skips the kinds of records that a later version adds.
+fn records(state: &RingState) -> Records {
+    let all = state.tenants.iter();
+    all.filter_map(|(name, record)| Some((name.clone(), serde_json::from_slice(&record.settings).ok()?)))
+        .collect()
+}
+
+fn stored(records: &Records) -> Stored {
+    let mut stored = Stored::default();
+    for record in records.values().cloned() {
+        match record {
+            Record::Policy { tenant, policy } => drop(stored.policies.insert(tenant, policy)),
+            Record::Hashing { of, .. } => stored.hashing.push(of),
+            Record::Epoch(_) => {}
+        }
+    }
+    stored
+}
+
+/// The cluster's epoch ([`super::prefix_owner`]).
+pub(crate) fn epoch(state: &RingState) -> Option<u64> {
+    match serde_json::from_slice(&state.tenants.get(&TenantId::new(EPOCH).ok()?)?.settings) {
+        Ok(Record::Epoch(epoch)) => Some(epoch),
+        _ => None,
+    }
+}
+
+/// The records of a new ring, and the content of [`KEY`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Backup {
+    format: u32,
+    records: Vec<Record>,
+}
+
+impl Backup {
+    /// Errors: those of the store, and [`shard::Error::Checkpoint`] for a damaged file unless `may_be_damaged`.
+    pub(crate) async fn read(store: &Store, may_be_damaged: bool) -> shard::Result<Self> {
+        let bytes = match store.get(KEY).await {
+            Err(error) if error.missing_object().is_some() => return Ok(Self::default()),
+            bytes => bytes?,
+        };
+        let parse = || {
+            let backup: Self = serde_json::from_slice(&bytes)?;
+            ensure!(backup.format == FORMAT, "has the unknown format {}", backup.format);
+            Ok(backup)
+        };
+        parse().or_else(|error| {
+            let (path, why) = (store.path(KEY).to_string(), error.to_string());
+            tracing::error!(path, why, "the stored policies are damaged");
+            may_be_damaged
+                .then(Self::default)
+                .ok_or(shard::Error::Checkpoint { path, why })
+        })
+    }
+
+    pub(crate) fn set_epoch(&mut self, epoch: u64) {
+        self.records.push(Record::Epoch(epoch));
+    }
+
+    /// Idempotent.
+    pub(crate) async fn restore(&self, ring: &RingClient) -> anyhow::Result<()> {
+        for record in &self.records {
+            ring.propose(record.put()?).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Applies the ring's records to this node, now and whenever they change.
+pub(super) async fn follow(context: &NodeContext, ring: &Arc<RingClient>, background: &Background) {
+    // Without a majority the node starts on the records of its own disk.
+    let _ = ring.refresh(REFRESH_TIMEOUT).await;
+    let (context, ring) = (context.clone(), Arc::clone(ring));
+    let mut applied = apply(&context, &ring).await;
+    let following = async move {
+        while ring
+            .views()
+            .wait_for(|view| view.state.tenants_version != applied)
+            .await
+            .is_ok()
+        {
+            applied = apply(&context, &ring).await;
+            // Gathers the records of many tenants.
+            sleep(POLL).await;
+        }
+    };
+    background.spawn(|stop| stop.run_until_cancelled_owned(following));
+}
+
+/// Returns the version of the records.
+async fn apply(context: &NodeContext, ring: &RingClient) -> u64 {
+    let (context, view) = (context.clone(), ring.ring_view());
+    let version = view.state.tenants_version;
+    if version > 0 {
+        process::blocking::call(move || context.set_stored_policies(stored(&records(&view.state)))).await;
+    }
+    version
+}
+
+/// Keeps this node's hashing in the ring, and as its leader the policies too.
+pub(super) async fn record(context: NodeContext, ring: Arc<RingClient>) {
+    let (mut done, started) = (None, Instant::now());
+    loop {
+        let (view, written) = (ring.ring_view(), context.limit_sources.written());
+        let (hashing, is_leader) = (context.redaction.hashing(), ring.group().is_leader());
+        let renewals = started.elapsed().as_secs() / RENEWAL.as_secs();
+        let inputs = (
+            view.state.tenants_version,
+            Arc::clone(&written),
+            hashing.clone(),
+            is_leader,
+            renewals,
+        );
+        if done.as_ref() != Some(&inputs) {
+            let (known, now) = (records(&view.state), ring.now().unix_nanos);
+            // At least a day ahead, and the same on every node.
+            let until_unix_nanos = (now / DAY_NANOS + 2) * DAY_NANOS;
+            let mut wanted: Vec<_> = hashing
+                .into_iter()
+                .map(|of| Record::Hashing { of, until_unix_nanos })
+                .collect();
+            let mut obsolete = Vec::new();
+            if is_leader {
+                let policies = to_store(&written, &stored(&known).policies);
+                obsolete.extend(known.values().filter(|record| match record {
+                    Record::Policy { tenant, .. } => !policies.contains_key(tenant),
+                    // After a long stop, the logs may hold old spans that are in no block yet.
+                    Record::Hashing { of, until_unix_nanos } => {
+                        renewals > 0 && has_expired(&of.tenant, *until_unix_nanos, view.state.catalog.view(), now)
+                    }
+                    Record::Epoch(_) => false,
+                }));
+                wanted.extend(
+                    policies
+                        .into_iter()
+                        .map(|(tenant, policy)| Record::Policy { tenant, policy }),
+                );
+            }
+            match propose(&ring, &known, &obsolete, &wanted).await {
+                Ok(refusal) => {
+                    set_notice(&context.notices, NOTICE, refusal);
+                    done = Some(inputs);
+                }
+                Err(error) => tracing::debug!("the policies are not stored yet: {error:#}"),
+            }
+        }
+        drop(view);
+        sleep(POLL).await;
+    }
+}
+
+/// Returns the ring's refusal of a record, which holds up no other.
+async fn propose(
+    ring: &RingClient,
+    known: &Records,
+    obsolete: &[&Record],
+    wanted: &[Record],
+) -> anyhow::Result<Option<String>> {
+    for record in obsolete {
+        ring.propose(Body::RemoveTenant(record.name()?)).await?;
+    }
+    let mut refusal = None;
+    for record in wanted {
+        let is_known = match (known.get(&record.name()?), record) {
+            (
+                Some(Record::Hashing {
+                    until_unix_nanos: known,
+                    ..
+                }),
+                Record::Hashing { until_unix_nanos, .. },
+            ) => known >= until_unix_nanos,
+            (known, _) => known == Some(record),
+        };
+        if !is_known && let Err(error) = ring.command(record.put()?).await? {
+            refusal = Some(format!(
+                "rules are in effect, but would not outlive a slip in the settings: {error}"
+            ));
+        }
+    }
+    Ok(refusal)
+}
+
+/// Whether every span of `tenant` from before `until_unix_nanos` is gone.
+fn has_expired(tenant: &Scope, until_unix_nanos: u64, view: &CatalogView, now_unix_nanos: u64) -> bool {
+    let of_scope = view
+        .tenants()
+        .filter(|(id, _)| tenant.as_ref().is_none_or(|tenant| tenant == id.as_str()));
+    let mut blocks = of_scope.flat_map(|(_, blocks)| blocks.iter());
+    until_unix_nanos < now_unix_nanos && blocks.all(|block| block.min_unix_nanos > until_unix_nanos)
+}
+
+/// On the ring's leader, keeps the copy of the records in the bucket current, young and present.
+pub(super) async fn back_up(ring: Arc<RingClient>, store: Store) {
+    let mut uploaded: Option<(u64, Instant)> = None;
+    for round in 0_u64.. {
+        sleep(POLL).await;
+        let version = ring.ring_view().state.tenants_version;
+        if version == 0 || !ring.group().is_leader() {
+            uploaded = None;
+            continue;
+        }
+        let is_gone = round % 60 == 0 && matches!(found(store.inner().head(&store.path(KEY)).await), Ok(None));
+        if is_gone || uploaded.is_none_or(|(known, at)| known != version || at.elapsed() > RENEWAL) {
+            match upload(&ring, &store).await {
+                Ok(()) => uploaded = Some((version, Instant::now())),
+                Err(error) => {
+                    tracing::warn!("cannot copy the policies to the object store: {error:#}");
+                    sleep(RETRY).await;
+                }
+            }
+        }
+    }
+}
+
+async fn upload(ring: &RingClient, store: &Store) -> anyhow::Result<()> {
+    // A deposed leader must not overwrite a newer copy.
+    ring.refresh(RETRY).await.context("the ring has no leader")?;
+    let mut records: Vec<_> = records(&ring.ring_view().state).into_values().collect();
+    records.retain(|record| !matches!(record, Record::Epoch(_)));
+    store
+        .upload(
+            KEY,
+            serde_json::to_vec(&Backup {
+                format: FORMAT,
+                records,
+            })?
+            .into(),
+        )
+        .await?;
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+
+    use super::*;
+
+    /// Format 1, which must stay readable.
+    const FILE: &str = r#"{"format":1,"records":[
+        {"policy":{"tenant":"(epoch)","policy":{"retention":"90d","retention_bytes_max":"1GiB","thin_after":null,
+            "has_keep":true,"keep_percent":1.0,"redact":[{"attribute":"password","with":"drop"}]}}},
+        {"hashing":{"of":{"tenant":null,"rules":[{"attribute":"a","with":"hash"}],"key":"00"},"until_unix_nanos":1}}]}"#;
+
+    #[tokio::test]
+    async fn the_file_is_read_whole_or_refused() {
+        let store = Store::new(Arc::new(InMemory::new()), "p".into());
+        assert_eq!(Backup::read(&store, false).await.unwrap().records, []);
+        store.upload(KEY, FILE.into()).await.unwrap();
+        let mut backup = Backup::read(&store, false).await.unwrap();
+        backup.set_epoch(1);
+        let named = backup
+            .records
+            .into_iter()
+            .map(|record| (record.name().unwrap(), record));
+        let Stored { policies, hashing } = stored(&named.collect());
+        let policy = &policies[&Some(EPOCH.to_owned())];
+        assert_eq!(
+            (policy.retention, policy.redact.len(), hashing.len()),
+            (Some(settings::Period::days(90)), 1, 1)
+        );
+        for damaged in [FILE[..99].to_owned(), FILE.replace(r#""format":1"#, r#""format":2"#)] {
+            store.upload(KEY, damaged.into()).await.unwrap();
+            assert!(Backup::read(&store, false).await.is_err() && Backup::read(&store, true).await.is_ok());
+        }
+    }
+}

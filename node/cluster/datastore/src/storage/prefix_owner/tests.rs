@@ -1,0 +1,288 @@
+//! Tests who may write below a prefix.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use object_store::PutPayload;
+use object_store::memory::InMemory;
+use shard::catalog_checkpoint::{Root, build_checkpoint};
+
+use super::*;
+
+const LEASE: Duration = Duration::from_secs(20);
+const BLOCK: &str = "t/l0/0-1/a.parquet";
+
+fn prefix() -> Path {
+    Path::from("t")
+}
+
+/// A store for the cluster `id` named `name`, with an empty catalog and a volume that cannot be unmounted.
+fn owned(objects: &Arc<dyn ObjectStore>, prefix: &Path, id: u128, name: &str) -> Arc<OwnedStore> {
+    let claim = PrefixClaim {
+        cluster: id,
+        name: name.to_owned(),
+        epoch: Box::new(|| None),
+        lease: LEASE,
+        has_objects: Box::new(|| false),
+        may_vanish: false,
+    };
+    OwnedStore::new(Arc::clone(objects), prefix, claim)
+}
+
+async fn put(store: &dyn ObjectStore, key: &str) -> Result<()> {
+    store.put(&Path::from(key), "x".into()).await.map(drop)
+}
+
+#[tokio::test]
+async fn the_first_cluster_owns_the_prefix_permanently() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let first = Owned(owned(&objects, &prefix(), 7, "c"));
+    put(&first, BLOCK).await.unwrap();
+    // Another node of the same cluster, or the same node after a restart.
+    Owned(owned(&objects, &prefix(), 7, "c")).0.confirm().await.unwrap();
+    let second = Owned(owned(&objects, &prefix(), 8, "c"));
+    let refused = put(&second, "t/l0/0-1/b.parquet").await.unwrap_err();
+    assert!(second.0.is_foreign() && !first.0.is_foreign());
+    assert!(
+        format!("{refused:?}").contains("belongs to cluster 0000000000000000000000000000000"),
+        "{refused:?}"
+    );
+    assert!(second.delete(&Path::from(BLOCK)).await.is_err());
+    assert!(second.copy(&Path::from(BLOCK), &Path::from("t/c")).await.is_err());
+    assert!(second.put_multipart(&Path::from("t/c")).await.is_err());
+    // Reads are allowed, and the refused writes changed nothing.
+    assert!(second.get(&Path::from(BLOCK)).await.is_ok());
+    assert_eq!(objects.list(None).count().await, 2);
+    first.delete(&Path::from(BLOCK)).await.unwrap();
+    // The second cluster can own a different prefix.
+    let elsewhere = Owned(owned(&objects, &Path::from("u"), 8, "c"));
+    put(&elsewhere, "u/l0/0-1/b.parquet").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cluster_with_objects_does_not_claim_an_unowned_prefix() {
+    let (has_objects, objects) = (Arc::new(AtomicBool::new(false)), Arc::new(InMemory::new()));
+    let start = |may_vanish| {
+        let has_objects = Arc::clone(&has_objects);
+        let claim = PrefixClaim {
+            cluster: 7,
+            name: "c".to_owned(),
+            epoch: Box::new(|| None),
+            lease: LEASE,
+            has_objects: Box::new(move || has_objects.load(Ordering::Relaxed)),
+            may_vanish,
+        };
+        Owned(OwnedStore::new(
+            Arc::clone(&objects) as Arc<dyn ObjectStore>,
+            &prefix(),
+            claim,
+        ))
+    };
+    let (folder, bucket) = (start(true), start(false));
+    for store in [&folder, &bucket] {
+        put(store, BLOCK).await.unwrap();
+    }
+    let text = objects.get(&key(&prefix())).await.unwrap().bytes().await.unwrap();
+    for location in [key(&prefix()), Path::from(BLOCK)] {
+        objects.delete(&location).await.unwrap();
+    }
+    // The owner of a directory is checked on each write; a bucket cannot be unmounted.
+    let refused = put(&folder, BLOCK).await.unwrap_err();
+    let expected = format!(
+        "t/owner.json is gone, and with it the objects that the catalog names: is the volume not mounted, or was the \
+             bucket emptied? Nothing is written or deleted there until it is back. If it is lost for good, write {} there",
+        std::str::from_utf8(&text).unwrap()
+    );
+    assert!(refused.to_string().contains(&expected), "{refused}");
+    assert!(folder.delete(&Path::from(BLOCK)).await.is_err());
+    assert!(folder.copy(&Path::from(BLOCK), &Path::from("t/c")).await.is_err());
+    assert_eq!(objects.list(None).count().await, 0, "the prefix is not claimed again");
+    // After a restart, only the catalog shows that the prefix was in use.
+    has_objects.store(true, Ordering::Relaxed);
+    for store in [start(true), start(false)] {
+        let refused = put(&store, BLOCK).await.unwrap_err().to_string();
+        assert!(refused.contains(&expected), "{refused}");
+        assert!(
+            confirm_at_start(&store.0).await.is_ok(),
+            "the node starts, and its log keeps new spans"
+        );
+    }
+    // Apply the remedy from the error message.
+    objects.put(&key(&prefix()), text.into()).await.unwrap();
+    for store in [start(true), start(false), folder] {
+        put(&store, BLOCK).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_write_fails_if_its_volume_is_unmounted_meanwhile() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let claim = PrefixClaim {
+        cluster: 7,
+        name: "c".to_owned(),
+        epoch: Box::new(|| None),
+        lease: LEASE,
+        has_objects: Box::new(|| false),
+        may_vanish: true,
+    };
+    let store = OwnedStore::new(Arc::clone(&objects), &prefix(), claim);
+    let write = async { objects.delete(&key(&prefix())).await };
+    let refused = store.while_owned(write).await.unwrap_err().to_string();
+    assert!(refused.contains("owner.json is gone"), "{refused}");
+    let text = serde_json::to_string(&store.as_owner()).unwrap();
+    objects.put(&key(&prefix()), text.into()).await.unwrap();
+    let mut parts = Owned(store).put_multipart(&Path::from(BLOCK)).await.unwrap();
+    parts.put_part("x".into()).await.unwrap();
+    objects.delete(&key(&prefix())).await.unwrap();
+    let refused = parts.complete().await.unwrap_err().to_string();
+    assert!(refused.contains("owner.json is gone"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_founder_claims_a_vacant_prefix_or_joins_its_owner() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
+    // A retry of the same claim, then the same node with an empty disk and so a new cluster id.
+    assert!(take(&objects, &prefix(), 7, "c").await.unwrap());
+    assert!(!take(&objects, &prefix(), 8, "c").await.unwrap());
+    assert!(take(&objects, &prefix(), 8, "d").await.is_err());
+    // A prefix with blocks is in use even without an owner file.
+    put(&*objects, "u/l0/0-1/b.parquet").await.unwrap();
+    assert!(take(&objects, &Path::from("u"), 9, "c").await.is_err());
+}
+
+#[tokio::test]
+async fn one_of_two_concurrent_claims_wins() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let (prefix, all) = (prefix(), [1, 2, 3, 4].map(|n| Owner::new(n, None, None)));
+    let outcomes = futures::future::join_all(all.iter().map(|owner| claim(&*objects, &prefix, owner))).await;
+    let owners: std::collections::BTreeSet<String> = outcomes.into_iter().map(|owner| owner.unwrap().cluster).collect();
+    assert_eq!(owners.len(), 1);
+}
+
+#[tokio::test]
+async fn a_cluster_is_founded_on_a_prefix_without_owner_and_blocks() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    for foreign in ["t/readme", "t/cluster.json", "t/l0x/a", "u/l0/a", "u/owner.json"] {
+        put(&*objects, foreign).await.unwrap();
+    }
+    ensure_vacant(&*objects, &prefix()).await.unwrap();
+    for block in [BLOCK, "t/blocks/a.parquet", "t/traces/a.index"] {
+        put(&*objects, block).await.unwrap();
+        let refused = ensure_vacant(&*objects, &prefix()).await.unwrap_err().to_string();
+        assert!(
+            refused.contains(block) && refused.contains("storage.prefix"),
+            "{refused}"
+        );
+        objects.delete(&Path::from(block)).await.unwrap();
+    }
+    owned(&objects, &prefix(), 7, "c").confirm().await.unwrap();
+    let refused = ensure_vacant(&*objects, &prefix()).await.unwrap_err().to_string();
+    assert!(refused.contains("belongs to cluster 0000"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_cluster_keeps_its_name() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let named = |name: &str| owned(&objects, &prefix(), 7, name);
+    check_name(&*objects, &prefix(), "b").await.unwrap();
+    named("a").confirm().await.unwrap();
+    named("a").confirm().await.unwrap();
+    check_name(&*objects, &prefix(), "a").await.unwrap();
+    let other = named("b");
+    let refused = confirm_at_start(&other).await.unwrap_err();
+    let joining = check_name(&*objects, &prefix(), "b").await.unwrap_err();
+    for message in [format!("{refused:#}"), format!("{joining:#}")] {
+        let expected = "belongs to the cluster named a, and node.cluster is b: set it to a";
+        assert!(message.contains(expected), "{message}");
+    }
+    assert!(put(&Owned(other), BLOCK).await.is_err());
+    // An owner file from before names were recorded accepts any name.
+    let text = format!("{{\"cluster\":\"{:032x}\"}}", 7);
+    objects.put(&key(&prefix()), text.into()).await.unwrap();
+    named("b").confirm().await.unwrap();
+    check_name(&*objects, &prefix(), "b").await.unwrap();
+}
+
+#[tokio::test]
+async fn an_unreadable_owner_file_is_an_error() {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let long = "9".repeat(OWNER_BYTES_MAX as usize + 1);
+    for text in ["", "{}", "nonsense", &long] {
+        let payload = PutPayload::from(text.to_owned());
+        objects.put(&key(&prefix()), payload).await.unwrap();
+        let store = Owned(owned(&objects, &prefix(), 7, "c"));
+        assert!(put(&store, BLOCK).await.is_err(), "{text}");
+        assert!(ensure_vacant(&*objects, &prefix()).await.is_err(), "{text}");
+    }
+}
+
+/// A node of cluster 7, whose catalog lists objects.
+fn node(objects: &Arc<dyn ObjectStore>, epoch: Option<u64>) -> Owned {
+    let claim = PrefixClaim {
+        cluster: 7,
+        name: "c".to_owned(),
+        epoch: Box::new(move || epoch),
+        lease: LEASE,
+        has_objects: Box::new(|| true),
+        may_vanish: false,
+    };
+    Owned(OwnedStore::new(Arc::clone(objects), &prefix(), claim))
+}
+
+async fn with_root_of(cluster: u128) -> Arc<dyn ObjectStore> {
+    let objects: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let root = build_checkpoint(cluster, catalog::Catalog::default().view(), 0).root;
+    Store::new(Arc::clone(&objects), prefix())
+        .upload(&Root::key(0), root.encode())
+        .await
+        .unwrap();
+    objects
+}
+
+#[tokio::test]
+async fn without_the_file_the_catalogs_root_names_the_owner() {
+    for (cluster, is_ours) in [(7, true), (8, false)] {
+        let objects = with_root_of(cluster).await;
+        assert_eq!(of(&objects, &prefix(), "c").await.unwrap(), cluster);
+        assert!(!take(&objects, &prefix(), 9, "c").await.unwrap());
+        assert_eq!(put(&node(&objects, None), BLOCK).await.is_ok(), is_ours);
+        assert_eq!(objects.head(&key(&prefix())).await.is_ok(), is_ours);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_fences_the_former_epoch_even_if_its_file_comes_back() {
+    let objects = with_root_of(7).await;
+    let old = node(&objects, None);
+    put(&old, BLOCK).await.unwrap();
+    let epoch = take_over(&objects, &prefix(), "c", 0).await.unwrap();
+    // A renewal that was under way.
+    objects
+        .put(&key(&prefix()), old.0.as_owner().to_json().into())
+        .await
+        .unwrap();
+    let new = node(&objects, Some(epoch));
+    put(&new, BLOCK).await.unwrap();
+    tokio::time::sleep(LEASE).await;
+    assert!(old.delete(&Path::from(BLOCK)).await.is_err() && old.0.renew().await.is_err());
+    assert!(old.0.loss().is_some() && new.0.loss().is_none());
+    objects.delete(&key(&prefix())).await.unwrap();
+    assert!(put(&old, BLOCK).await.is_err());
+    put(&new, BLOCK).await.unwrap();
+    assert!(take_over(&objects, &prefix(), "c", 0).await.unwrap() > epoch);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_owner_answers_a_ping() {
+    let (objects, prefix) = (with_root_of(7).await, prefix());
+    let epoch = take_over(&objects, &prefix, "c", 0).await.unwrap();
+    for epoch in [None, Some(epoch)] {
+        let checking = async {
+            tokio::time::sleep(LEASE / 2).await;
+            node(&objects, epoch).0.show_life().await
+        };
+        let (is_alive, _) = tokio::join!(is_alive(&*objects, &prefix, LEASE), checking);
+        assert_eq!(is_alive.unwrap(), epoch.is_some());
+        assert!(objects.head(&prefix.clone().join(PING)).await.is_err());
+    }
+}

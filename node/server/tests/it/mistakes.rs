@@ -1,0 +1,110 @@
+//! Tests of mistakes on real nodes: a lost entry in the limits, a second site, a new key, and a bucket that loses objects.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::cluster::until;
+use crate::migration::assert_contains;
+use crate::parts_and_links::{attribute, found, merged, now_unix_nanos, post, root, search, send, traces};
+use crate::single_node::{Running, start_with};
+
+const SECRET: &str = "ann@shop.example";
+
+/// Starts a node on the data directory `site` and the folder's one store.
+async fn start(folder: &Path, site: &str, settings: &str) -> Running {
+    let store = folder.join("store");
+    let common = format!("storage: {{filesystem: {{path: {store:?}}}}}\nflush: {{tail_age: 1s}}\n");
+    start_with(&folder.join(site), &(common + settings)).await
+}
+
+fn export(node: &Running, trace: u64) -> reqwest::RequestBuilder {
+    let secret = json!({"attributes": [attribute("user.email", SECRET)]});
+    let span = merged(root(trace, 2, now_unix_nanos() - 5_000_000_000), &secret);
+    post(node.otlp_http, "/v1/traces", &traces("shop", &[span]))
+}
+
+/// Stores a trace, and waits until the store has it and the policies.
+async fn store_trace(folder: &Path, node: &Running) {
+    send(export(node, 1)).await;
+    node.wait_until_flushed().await;
+    until("the policies are stored", async || {
+        folder.join("store/catalog/policies.json").is_file()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_rebuild_fences_the_first_site_and_keeps_a_lost_tenants_policy() {
+    let folder = tempfile::tempdir().unwrap();
+    let limits = "limits: {tenants: {single-tenant: {retention: 90d, redact: [{attribute: user.email}]}}}";
+    let east = start(folder.path(), "east", limits).await;
+    store_trace(folder.path(), &east).await;
+    let west = start(folder.path(), "west", "cluster: {rebuild: true, rebuild_force: true}").await;
+    send(export(&west, 2)).await;
+    for trace in ["/api/traces/1", "/api/traces/2"] {
+        assert_contains(&west.page(trace).await, "[redacted]");
+    }
+    assert_contains(&west.page("/status/overrides/single-tenant").await, "retention: 90d");
+    assert_contains(&west.page("/status").await, "limits.tenants.single-tenant is missing");
+    east.wait_for_text("/status", "fenced").await;
+    east.stop().await;
+    let east = start(folder.path(), "east", limits).await;
+    assert_eq!(export(&east, 3).send().await.unwrap().status(), 503);
+    east.stop().await;
+    west.stop().await;
+
+    let west = start(folder.path(), "west", "limits: {tenants: {single-tenant: {}}}").await;
+    send(export(&west, 4)).await;
+    assert_contains(&west.page("/api/traces/4").await, SECRET);
+    west.stop().await;
+    let west = start(folder.path(), "west", "limits: {suspended_tenants: [single-tenant]}").await;
+    assert_eq!(export(&west, 5).send().await.unwrap().status(), 503);
+    west.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hashes_are_found_after_their_rule_and_no_erasure_ends_without_their_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let (key, by_email) = (
+        folder.path().join("key"),
+        format!(r#"{{ span.user.email = "{SECRET}" }}"#),
+    );
+    let start = async |letter: &str, defaults: &str| {
+        std::fs::write(&key, letter.repeat(32)).unwrap();
+        start(
+            folder.path(),
+            "data",
+            &format!("limits: {{redact_key_file: {key:?}, defaults: {{{defaults}}}}}"),
+        )
+        .await
+    };
+    let node = start("a", "redact: [{attribute: user.email, with: hash}]").await;
+    store_trace(folder.path(), &node).await;
+    node.stop().await;
+    let node = start("b", &format!("erase: ['{by_email}']")).await;
+    node.wait_for_text("/status/erasure", "under a key that limits.redact_key_file lacks")
+        .await;
+    node.stop().await;
+    let node = start("a", "").await;
+    assert_eq!(found(&send(search(&node, &by_email)).await), 1);
+    assert_eq!(
+        found(&node.json(&format!("/api/search?tags=user.email%3D{SECRET}")).await),
+        1
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn vanished_objects_are_reported_long_before_the_next_survey() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path(), "data", "retention: {interval: 1h}").await;
+    send(export(&node, 1)).await;
+    until("the first survey is over", async || {
+        folder.path().join("store/catalog/roots").is_dir()
+    })
+    .await;
+    std::fs::remove_dir_all(folder.path().join("store/l0")).unwrap();
+    node.wait_for_text(admin_protocol::STATUS_PATH, "ObjectsMissing").await;
+    node.stop().await;
+}
