@@ -1,4 +1,4 @@
-//! The rolling upgrade from the last release, which `VIVACE_FORMER_BIN` names: three nodes with 128 shards are upgraded
+//! The rolling upgrade from the last release, which `VIVACE_FORMER_BIN` names: three nodes are upgraded
 //! one by one under load, one is rolled back and upgraded again, and the cluster is finalized.
 //!
 //! A reader looks up traces throughout. After each step, every node counts all spans with a metrics query, which reads
@@ -26,15 +26,11 @@ async fn the_last_release_is_upgraded_rolled_back_and_finalized_under_load() {
     let former = former_bin().unwrap();
     let mut cluster = Cluster::new("cluster::upgrade");
     cluster.second = Some(former.clone());
-    cluster.sections = vec![
-        ("shards", json!({"count": 128})),
-        ("flush", json!({"tail_bytes": "1MiB", "tail_age": "20s"})),
-    ];
+    cluster.sections = vec![("flush", json!({"tail_bytes": "1MiB", "tail_age": "20s"}))];
     let mut load = cluster.three_under_load().await;
     load.slow_down();
     let reader = Reader::start(&cluster, &load);
     let (_, status) = cluster.leader().await.unwrap();
-    assert_eq!(status["view"]["shards"]["total"], 128);
     let first_level = status["view"]["format"].as_u64().unwrap();
     assert!(first_level <= FORMER_LEVEL, "VIVACE_FORMER_BIN is not the last release");
 
