@@ -1,7 +1,8 @@
 //! Decides from the API's fields whether a volume is lost with its machine.
 //!
 //! **Always holds:** a machine that is cordoned, not ready or cut off still counts. Only its Node's deletion, or the taint by
-//! which an administrator declares it out of service, takes it away. Whatever cannot be read is not lost.
+//! which an administrator declares it out of service, takes it away. Whatever cannot be read is not lost. A volume of a
+//! zone is never lost: autoscalers leave a zone without machines until a pod needs one.
 
 use k8s_openapi::api::core::v1::{Node, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume};
 use kube::Client;
@@ -20,6 +21,9 @@ pub(super) async fn has_none_for(client: &Client, name: &str) -> Result<bool, ku
     let Some(affinity) = volume.and_then(|volume| volume.spec?.node_affinity?.required) else {
         return Ok(false);
     };
+    if !affinity.node_selector_terms.iter().all(names_machines) {
+        return Ok(false);
+    }
     for term in &affinity.node_selector_terms {
         let machines = Api::<Node>::all(client.clone()).list(&selection(term)).await;
         let Some(machines) = tolerate(&[403], machines)? else {
@@ -31,6 +35,19 @@ pub(super) async fn has_none_for(client: &Client, name: &str) -> Result<bool, ku
         }
     }
     Ok(true)
+}
+
+/// Whether a term lists single machines: by name, by host name, or by a storage driver's label such as
+/// `topology.topolvm.io/node`.
+fn names_machines(term: &NodeSelectorTerm) -> bool {
+    let is_of_machine = |key: &str| {
+        let key = key.to_ascii_lowercase().replace(['-', '_'], "");
+        ["metadata.name", "hostname", "host", "node", "nodename", "nodeid"]
+            .iter()
+            .any(|end| key.ends_with(end))
+    };
+    let mut required = term.match_expressions.iter().chain(&term.match_fields).flatten();
+    required.any(|wanted| wanted.operator == "In" && is_of_machine(&wanted.key))
 }
 
 fn is_in_service(machine: &Node) -> bool {

@@ -119,3 +119,39 @@ async fn bucket_cleanup_does_not_block_namespace_deletion() {
         (1, &json!("default"))
     );
 }
+
+#[tokio::test]
+async fn only_a_volume_of_one_machine_is_lost_with_the_last_node() {
+    for (key, is_lost) in [
+        ("kubernetes.io/hostname", true),
+        ("topology.topolvm.io/node", true),
+        ("topology.kubernetes.io/zone", false),
+        ("topology.ebs.csi.aws.com/zone", false),
+        ("example.com/rack", false),
+    ] {
+        let kubernetes = Kubernetes::new().await;
+        kubernetes.put(CLUSTER, demo(json!({})));
+        kubernetes.runs("a", "main", 3).await;
+        let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": ["x"]}]});
+        let volume = json!({"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+        kubernetes.put("v1//persistentvolumes/pv-1", volume);
+        add_node(&kubernetes, json!({}));
+        kubernetes.runs("a", "main", 2).await;
+        let member = kubernetes.get(CLUSTER).unwrap()["status"]["members"][0].take();
+        assert_eq!(member["lostSince"].is_string(), is_lost, "{key}");
+    }
+}
+
+const POD: &str = "v1/a/pods/main-node-0";
+
+/// Creates the first pod with this status, and its bound claim.
+fn add_node(kubernetes: &Kubernetes, status: Value) {
+    let mut bound = claim("10Gi", "gp3");
+    bound["spec"]["volumeName"] = json!("pv-1");
+    bound["metadata"]["labels"]["app.kubernetes.io/component"] = json!("storage");
+    kubernetes.put(POD, json!({"metadata": bound["metadata"], "status": status}));
+    if let Some(set) = kubernetes.get("apps/v1/a/statefulsets/main-node") {
+        kubernetes.put(POD, json!({"metadata": set["spec"]["template"]["metadata"]}));
+    }
+    kubernetes.put(CLAIM, bound);
+}
