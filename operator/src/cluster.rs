@@ -16,8 +16,8 @@ pub mod tenants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use crds::cluster::storage::ConfigMapKey;
-use crds::{Period, QuantityError, TracingClusterSpec};
+use crds::cluster::storage::{ConfigMapKey, StorageType};
+use crds::{Period, QuantityError, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -243,6 +243,13 @@ impl Cluster {
             .map(|index| total / groups + u32::from(index < total % groups))
             .collect()
     }
+}
+
+/// Whether the spec names a bucket that the blocks on the node's volume have not been copied into.
+pub(crate) fn awaits_copy(resource: &TracingCluster) -> bool {
+    let storage = resource.status.as_ref().and_then(|status| status.storage.as_ref());
+    resource.spec.storage.r#type != StorageType::Filesystem
+        && storage.is_some_and(|storage| storage.folder.is_some() && storage.copied_at.is_none())
 }
 
 /// Parses a duration. Only a resource that bypassed the schema can add a problem here.

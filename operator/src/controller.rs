@@ -32,7 +32,7 @@ use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply};
 use crate::cluster::sizes::NodeCounts;
-use crate::cluster::{Cluster, Problem};
+use crate::cluster::{Cluster, Problem, awaits_copy};
 use crate::context::Context;
 use crate::deletion;
 use crate::name_conflicts;
@@ -173,7 +173,7 @@ async fn reconcile_cluster(
             return Err(name_conflict(&taken));
         }
     }
-    if storage_move::is_due(resource) {
+    if awaits_copy(resource) {
         let status = Box::pin(storage_move::step(&context.client, resource, &cluster, &observed)).await?;
         write_status(context, api, resource, status).await?;
         return Ok(Action::requeue(REQUEUE_SETTINGS));

@@ -2,8 +2,8 @@
 //!
 //! **Always holds:** with Retain only objects that can be recreated are deleted. Volumes are deleted after their pods,
 //! and Secrets that clients have copies of together with the volumes ([`kept_secrets`]). The prefix is purged only
-//! after the last pod has ended, and only if this cluster has formed its ring, because otherwise the prefix may belong
-//! to another cluster. A change of `spec.deletionPolicy` meanwhile is honoured. A terminating namespace admits no Job
+//! after the last pod has ended, and only if its owner in the bucket has the id that this cluster's nodes
+//! reported. A change of `spec.deletionPolicy` meanwhile is honoured. A terminating namespace admits no Job
 //! and is not blocked: the data left in the bucket is reported.
 
 use std::time::Duration;
@@ -26,7 +26,7 @@ use serde_json::json;
 use crate::api::publish_event;
 use crate::apply::kept_secrets;
 use crate::cluster::locator::Locator;
-use crate::cluster::{Environment, Lookups};
+use crate::cluster::{Environment, Lookups, awaits_copy};
 use crate::names;
 use crate::objects::kinds::resource_type;
 use crate::objects::purge;
@@ -34,6 +34,7 @@ use crate::ownership::{self, NameConflict, Owner};
 use crate::refusal::{self, tolerate};
 use crate::status::Conditions;
 use crate::validate::validate;
+use crate::version::has_safeguards;
 
 /// Poll interval while pods or the purge Job are ending.
 const REQUEUE_BUSY: Duration = Duration::from_secs(2);
@@ -41,6 +42,11 @@ const REQUEUE_BUSY: Duration = Duration::from_secs(2);
 const REQUEUE_STALLED: Duration = Duration::from_secs(30);
 /// A purge Job that is older and has no running pod needs manual intervention.
 const PURGE_START_MAX: SignedDuration = SignedDuration::from_mins(5);
+
+const NAMESPACE_ENDS: &str = "the namespace is being deleted too and admits no Job that would delete them. Delete that prefix with \
+    the store's own tools";
+const NO_PROOF: &str = "no node has reported that this cluster owns that prefix. If no other cluster uses it, delete it with the \
+    store's own tools";
 
 /// Adds the finalizer if it is missing; returns whether it wrote.
 pub async fn ensure_finalizer(api: &Api<TracingCluster>, resource: &TracingCluster) -> Result<bool, Error> {
@@ -175,7 +181,9 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     let policy = resource.spec.deletion_policy;
     let owner = Owner::from(Locator::of(resource));
     delete_sidecar_objects(client, resource, &owner).await?;
-    if policy == DeletionPolicy::Retain {
+    // A resource that was refused from the start has not adopted the volumes that carry its name.
+    let status = resource.status.clone().unwrap_or_default();
+    if policy == DeletionPolicy::Retain || status.groups.is_empty() {
         kept_secrets::keep_all(client, &owner).await?;
         return Ok(Blocker::Nothing);
     }
@@ -196,17 +204,16 @@ async fn clean_up(client: &Client, resource: &TracingCluster, environment: &Envi
     for claim in claimed.iter().filter(|claim| owner.owns(&claim.metadata)) {
         tolerate(&[404], claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
     }
-    let is_bootstrapped = resource.status.as_ref().is_some_and(|status| status.bootstrapped);
     kept_secrets::delete(client, &owner).await?;
-    if policy != DeletionPolicy::DeleteAll
-        || resource.spec.storage.r#type == StorageType::Filesystem
-        || !is_bootstrapped
-    {
+    if policy != DeletionPolicy::DeleteAll || resource.spec.storage.r#type == StorageType::Filesystem {
         return Ok(Blocker::Nothing);
     }
-    let emptied = Box::pin(purge_bucket(client, resource, environment)).await?;
-    if emptied != Blocker::Nothing && is_terminating(client, &namespace).await {
-        return Ok(Blocker::Abandoned(leftover_data_message(resource)));
+    let Some(owner_id) = status.owner_id.filter(|_| !awaits_copy(resource)) else {
+        return Ok(left_behind(resource, NO_PROOF));
+    };
+    let emptied = Box::pin(purge_bucket(client, resource, &owner_id, environment)).await?;
+    if matches!(emptied, Blocker::InProgress(_) | Blocker::Stuck(_)) && is_terminating(client, &namespace).await {
+        return Ok(left_behind(resource, NAMESPACE_ENDS));
     }
     Ok(emptied)
 }
@@ -312,28 +319,45 @@ async fn is_terminating(client: &Client, namespace: &str) -> bool {
     matches!(found, Ok(Some(found)) if found.metadata.deletion_timestamp.is_some())
 }
 
-/// Describes the data left in the bucket and how to delete it.
-fn leftover_data_message(resource: &TracingCluster) -> String {
+/// Ends the deletion with a message that names the data left in the bucket, and the cause.
+fn left_behind(resource: &TracingCluster, cause: &str) -> Blocker {
     let (namespace, name) = (resource.namespace().unwrap_or_default(), resource.name_any());
     let storage = &resource.spec.storage;
     let bucket = (storage.s3.as_ref().map(|s3| &s3.bucket))
         .or(storage.gcs.as_ref().map(|gcs| &gcs.bucket))
         .or(storage.azure.as_ref().map(|azure| &azure.container));
     let prefix = storage.prefix.clone().unwrap_or_else(|| format!("{namespace}/{name}"));
-    format!(
-        "TracingCluster {namespace}/{name} is deleted, and its blocks are left in bucket {} under {prefix}/: the namespace is being \
-         deleted too and admits no Job that would delete them. Delete that prefix with the store's own tools",
+    Blocker::Abandoned(format!(
+        "TracingCluster {namespace}/{name} is deleted, and the objects in bucket {} under {prefix}/ are left: {cause}",
         bucket.map_or("", String::as_str)
-    )
+    ))
+}
+
+/// The resource from which the Job is built. Nodes whose `purge` checks no owner are replaced by the operator's version.
+fn for_purge(resource: &TracingCluster) -> TracingCluster {
+    let mut resource = resource.clone();
+    let (spec, running) = (
+        &mut resource.spec,
+        resource.status.iter().flat_map(|status| &status.version),
+    );
+    if !running.chain(&spec.version).all(|version| has_safeguards(version)) {
+        (spec.version, spec.image.tag, spec.image.digest) = (None, None, None);
+    }
+    resource
 }
 
 /// Purges the prefix with a Job, because only the nodes' pods have access to the bucket.
-async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &Environment) -> Result<Blocker, Error> {
+async fn purge_bucket(
+    client: &Client,
+    resource: &TracingCluster,
+    owner_id: &str,
+    environment: &Environment,
+) -> Result<Blocker, Error> {
     let alternative = format!(
         "to leave the bucket as it is: kubectl patch trc {} --type merge -p '{{\"spec\":{{\"deletionPolicy\":\"DeletePVCs\"}}}}'",
         resource.name_any()
     );
-    let cluster = match validate(resource, &Lookups::default(), environment) {
+    let cluster = match validate(&for_purge(resource), &Lookups::default(), environment) {
         Ok(cluster) => cluster,
         Err(problems) => {
             let first = problems.first().map(ToString::to_string).unwrap_or_default();
@@ -343,13 +367,13 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
     };
     let jobs = Api::<Job>::namespaced(client.clone(), &cluster.namespace);
     let maps = Api::<ConfigMap>::namespaced(client.clone(), &cluster.namespace);
-    let wanted = purge::build(&cluster);
+    let wanted = purge::build(&cluster, owner_id);
     let name = wanted.name_any();
     // Deletion with --cascade=foreground removes the settings and the ServiceAccount first.
     let settings = purge::settings(&cluster);
     let refused = |error: &Error| {
         if refusal::is_namespace_terminating(error) {
-            return Blocker::Abandoned(leftover_data_message(resource));
+            return left_behind(resource, NAMESPACE_ENDS);
         }
         let cause = refusal::message(error);
         Blocker::Stuck(format!(
@@ -370,6 +394,28 @@ async fn purge_bucket(client: &Client, resource: &TracingCluster, environment: &
             "{}; {alternative}",
             ownership::advice(&[taken])
         )));
+    }
+    if let Some(job) = &found.1 {
+        let arguments = |job: &Job| {
+            job.spec
+                .as_ref()?
+                .template
+                .spec
+                .as_ref()?
+                .containers
+                .first()?
+                .args
+                .clone()
+        };
+        if !arguments(job).is_some_and(|arguments| arguments.iter().any(|argument| argument == owner_id)) {
+            tolerate(&[404], jobs.delete(&name, &DeleteParams::background()).await)?;
+            return Ok(Blocker::InProgress(format!(
+                "Job {name} is replaced by one that checks the owner"
+            )));
+        }
+        if purge::is_refused(job) {
+            return Ok(left_behind(resource, "that prefix does not belong to this cluster"));
+        }
     }
     if found.0.is_none() {
         match maps.create(&PostParams::default(), &settings).await {

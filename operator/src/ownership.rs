@@ -58,9 +58,9 @@ impl Owner {
 
     fn is_labelled(&self, object: &ObjectMeta) -> bool {
         let label = |key: &str| object.labels.as_ref().and_then(|labels| labels.get(key));
-        // In another namespace, clusters of the same name are told apart by the namespace label.
-        let is_here = object.namespace.as_ref() == Some(&self.namespace);
-        label(names::CLUSTER) == Some(&self.name) && (is_here || label(names::NAMESPACE) == Some(&self.namespace))
+        // Clusters of the same name are told apart by the namespace label, which an object in another namespace has.
+        let namespace = label(names::NAMESPACE).or(object.namespace.as_ref());
+        label(names::CLUSTER) == Some(&self.name) && namespace == Some(&self.namespace)
     }
 }
 
@@ -203,9 +203,9 @@ mod tests {
             namespace: "a".to_owned(),
             uid: "1".to_owned(),
         };
-        for (of, wanted) in [("a", true), ("b", false)] {
+        for (at, of, wanted) in [("grafana", "a", true), ("grafana", "b", false), ("a", "b", false)] {
             let text = format!(
-                "{{name: x, namespace: grafana, labels: {{tracing.vivace.dev/cluster: shop, tracing.vivace.dev/namespace: {of}}}}}"
+                "{{name: x, namespace: {at}, labels: {{tracing.vivace.dev/cluster: shop, tracing.vivace.dev/namespace: {of}}}}}"
             );
             assert_eq!(owner.owns(&object(&text)), wanted, "{of}");
         }

@@ -94,6 +94,7 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
         raft: before.raft.clone(),
         ring: before.ring.clone(),
         format_version: before.format_version,
+        owner_id: owner_id(&view).or(before.owner_id.clone()),
         observed_generation: Some(cluster.generation),
         replicas: number(observed.pods.len()),
         ready_replicas: ready,
@@ -130,6 +131,17 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status.phase = Some(phase.to_owned());
     readings::update(&mut status, &before, &view);
     status
+}
+
+/// The id under which the leader's cluster owns its prefix.
+fn owner_id(view: &ClusterView<'_>) -> Option<String> {
+    let leader = view.node(view.leader()?)?;
+    // Since version 0.3, a rebuilt cluster shares `cluster_id` with its predecessor.
+    let former = leader
+        .cluster_id
+        .clone()
+        .filter(|_| !version::has_safeguards(&leader.version));
+    leader.owner_id.clone().or(former)
 }
 
 /// Whether a status differs from the stored one when serialized, which drops fractions of a second.

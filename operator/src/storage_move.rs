@@ -6,7 +6,6 @@
 //! **Always holds:** until the Job has succeeded nothing of the new spec reaches the node, so a wrong bucket leaves the cluster as
 //! it was, and the API server admits another bucket or the former spec.
 
-use crds::cluster::storage::StorageType;
 use crds::{TracingCluster, TracingClusterStatus};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
@@ -29,13 +28,6 @@ enum Progress {
     Copied,
     Copying(String),
     Failed(String),
-}
-
-/// Whether the spec names a bucket that the blocks have not been copied into.
-pub(crate) fn is_due(resource: &TracingCluster) -> bool {
-    let storage = resource.status.as_ref().and_then(|status| status.storage.as_ref());
-    resource.spec.storage.r#type != StorageType::Filesystem
-        && storage.is_some_and(|storage| storage.folder.is_some() && storage.copied_at.is_none())
 }
 
 /// Runs the Job, and returns the status to be written.

@@ -25,6 +25,12 @@ pub fn supports_access_control(text: &str) -> bool {
     parse(text).is_none_or(|version| version >= PROTECTED_SINCE)
 }
 
+/// Whether nodes of this version store tenants' policies, suspend tenants, and check the prefix's owner before a purge or a
+/// rebuild. True for text that does not parse as a version.
+pub fn has_safeguards(text: &str) -> bool {
+    parse(text).is_none_or(|version| version >= (0, 3, 0))
+}
+
 /// Why the change from `running` to `wanted` is forbidden, if it is. `finalized` is the version whose formats are
 /// enabled.
 pub fn refused(running: &str, wanted: &str, finalized: Option<&str>) -> Option<String> {

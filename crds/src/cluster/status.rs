@@ -78,6 +78,9 @@ part! {
         /// Identity of the cluster, minted once, before its first node is initialised.
         #[serde(rename = "clusterID")]
         cluster_id: Option<String>,
+        /// Id under which the nodes own the bucket's prefix. DeleteAll empties only a prefix that has this owner.
+        #[serde(rename = "ownerID")]
+        owner_id: Option<String>,
         /// Whether the ring has been bootstrapped; it is bootstrapped again only on request.
         bootstrapped: bool,
         /// Conditions of the cluster.

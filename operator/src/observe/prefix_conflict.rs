@@ -8,6 +8,8 @@ use crds::cluster::storage::StorageType;
 use jiff::Timestamp;
 use kube::ResourceExt as _;
 
+use crate::cluster::awaits_copy;
+
 /// A cluster's bucket (with type and host) and prefix; `None` for filesystem storage.
 fn location(cluster: &TracingCluster) -> Option<(String, String)> {
     let storage = &cluster.spec.storage;
@@ -37,9 +39,9 @@ fn location(cluster: &TracingCluster) -> Option<(String, String)> {
     Some((bucket, format!("{}/", prefix.trim_matches('/'))))
 }
 
-/// The lower rank wins a conflict: a bootstrapped cluster first, then the older one.
+/// The lower rank wins a conflict: a cluster that was bootstrapped on its prefix first, then the older one.
 pub(crate) fn rank(cluster: &TracingCluster) -> (bool, Timestamp, String, String) {
-    let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.bootstrapped);
+    let is_bootstrapped = cluster.status.as_ref().is_some_and(|status| status.bootstrapped) && !awaits_copy(cluster);
     let created = cluster.creation_timestamp().map_or(Timestamp::MAX, |time| time.0);
     (
         !is_bootstrapped,
@@ -109,6 +111,21 @@ mod tests {
             );
             assert_eq!(conflicting_cluster(&old, &both), None, "{storage}");
         }
+    }
+
+    #[test]
+    fn an_older_cluster_that_leaves_its_volume_displaces_nobody() {
+        let both = [("trial", "01", "storage: {folder: bucket}"), ("main", "02", "")].map(|(name, day, storage)| {
+            let mut cluster = cluster(
+                name,
+                &format!("2026-01-{day}T00:00:00Z"),
+                "type: S3, s3: {bucket: b}, prefix: x",
+            );
+            cluster.status = serde_saphyr::from_str(&format!("bootstrapped: true\n{storage}")).unwrap();
+            cluster
+        });
+        assert_eq!(conflicting_cluster(&both[0], &both).as_deref(), Some("a/main"));
+        assert_eq!(conflicting_cluster(&both[1], &both), None);
     }
 
     #[test]

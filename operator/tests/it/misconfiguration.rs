@@ -93,7 +93,7 @@ async fn bucket_cleanup_does_not_block_namespace_deletion() {
         demo(json!({"deletionPolicy": "DeleteAll", "storage": storage})),
     );
     kubernetes.runs("a", "main", 5).await;
-    kubernetes.put(CLUSTER, json!({"status": {"bootstrapped": true}}));
+    kubernetes.put(CLUSTER, json!({"status": {"bootstrapped": true, "ownerID": "0f"}}));
     kubernetes.put(
         "v1//namespaces/a",
         json!({"metadata": {"deletionTimestamp": "2026-11-23T00:00:00Z"}}),
@@ -154,4 +154,52 @@ fn add_node(kubernetes: &Kubernetes, status: Value) {
         kubernetes.put(POD, json!({"metadata": set["spec"]["template"]["metadata"]}));
     }
     kubernetes.put(CLAIM, bound);
+}
+
+fn bucket() -> Value {
+    json!({"type": "S3", "s3": {"bucket": "traces"}, "credentials": {"mode": "NodeIdentity"}})
+}
+
+#[tokio::test]
+async fn a_prefix_is_purged_only_for_its_owner() {
+    const JOB: &str = "batch/v1/a/jobs/main-purge";
+    for (status, has_proof) in [
+        (json!({"bootstrapped": true}), false),
+        (json!({"ownerID": "0f", "storage": {"folder": "bucket"}}), false),
+        (json!({"ownerID": "0f"}), true),
+    ] {
+        let kubernetes = Kubernetes::new().await;
+        let spec = json!({"deletionPolicy": "DeleteAll", "storage": bucket(), "version": "0.2.0"});
+        kubernetes.put(CLUSTER, demo(spec));
+        kubernetes.runs("a", "main", 4).await;
+        kubernetes.put(CLUSTER, json!({"status": status}));
+        kubernetes.delete(CLUSTER);
+        kubernetes.runs("a", "main", 2).await;
+        assert_eq!(kubernetes.get(JOB).is_some(), has_proof, "{status}");
+        if let Some(job) = kubernetes.get(JOB) {
+            let container = &job["spec"]["template"]["spec"]["containers"][0];
+            assert_eq!(container["args"].as_array().unwrap()[..3], ["purge", "--owner", "0f"]);
+            assert_eq!(container["image"], kubernetes.context().environment.node_image);
+            let refused = json!({"type": "Failed", "status": "True", "reason": "PodFailurePolicy"});
+            kubernetes.put(JOB, json!({"status": {"conditions": [refused]}}));
+        }
+        kubernetes.runs("a", "main", 3).await;
+        assert_eq!(kubernetes.get(CLUSTER), None, "{status}");
+        assert_eq!(kubernetes.events().last().unwrap()["reason"], "BucketNotEmptied");
+    }
+}
+
+#[tokio::test]
+async fn a_resource_that_was_never_valid_deletes_no_retained_volume() {
+    let kubernetes = Kubernetes::new().await;
+    add_node(&kubernetes, json!({}));
+    kubernetes.delete(POD);
+    kubernetes.put(
+        CLUSTER,
+        demo(json!({"deletionPolicy": "DeletePVCs", "config": {"unknown": 1}})),
+    );
+    kubernetes.runs("a", "main", 3).await;
+    kubernetes.delete(CLUSTER);
+    kubernetes.runs("a", "main", 3).await;
+    assert!(kubernetes.get(CLUSTER).is_none() && kubernetes.get(CLAIM).is_some());
 }

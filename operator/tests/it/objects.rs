@@ -234,13 +234,13 @@ fn the_purge_job_has_the_nodes_bucket_access() {
         let cluster = validated(&input);
         let set = build(&cluster, &input.given).stateful_sets.remove(0);
         let node = set.spec.unwrap().template.spec.unwrap();
-        let job = vivace_operator::objects::purge::build(&cluster);
+        let job = vivace_operator::objects::purge::build(&cluster, "0f");
         assert!(
             job.metadata.owner_references.is_none(),
             "{name}: the Job would be garbage-collected with its owner"
         );
         let pod = job.spec.unwrap().template.spec.unwrap();
-        assert_eq!(pod.restart_policy.as_deref(), Some("OnFailure"), "{name}");
+        assert_eq!(pod.restart_policy.as_deref(), Some("Never"), "{name}");
         assert_eq!(pod.security_context, node.security_context, "{name}");
         assert_eq!(pod.service_account_name, node.service_account_name, "{name}");
         let [ours] = &pod.containers[..] else {

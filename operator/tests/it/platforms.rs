@@ -306,7 +306,7 @@ fn the_purge_job_has_the_nodes_identity_and_machines_and_no_sidecar() {
         &environment(),
     )
     .unwrap();
-    let pod = json!(purge::build(&cluster))["spec"]["template"].take();
+    let pod = json!(purge::build(&cluster, "0f"))["spec"]["template"].take();
     let labels = [
         "azure.workload.identity/use",
         "sidecar.istio.io/inject",
