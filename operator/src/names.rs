@@ -70,6 +70,8 @@ pub const FINALIZE: &str = "tracing.vivace.dev/finalize";
 pub const REBUILD: &str = "tracing.vivace.dev/rebuild-from-bucket";
 /// Suffix of the uid in the value of [`REBUILD`] that makes the rebuild ignore the catalog checkpoint in the bucket.
 pub const REBUILD_WITHOUT_ROOT: &str = ",without-root";
+/// The last suffix in the value of [`REBUILD`], with which the rebuild takes the prefix from a running cluster.
+pub const REBUILD_FORCE: &str = ",force";
 pub const RENEW_CA: &str = "tracing.vivace.dev/renew-ca";
 /// A new value rotates the tokens; the previous ones stay valid for a week.
 pub const RENEW_TOKEN: &str = "tracing.vivace.dev/renew-token";

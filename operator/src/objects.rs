@@ -91,6 +91,8 @@ impl DiscoveredKinds {
 pub struct Rebuild {
     /// Ignore the catalog checkpoint in the bucket.
     pub without_root: bool,
+    /// Take the prefix even from a running cluster.
+    pub force: bool,
 }
 
 /// Inputs of the objects besides the resource.

@@ -134,6 +134,9 @@ enum Command {
         /// Ignore the catalog checkpoint in the bucket; for condition Stalled with reason CatalogDamaged
         #[arg(long, conflicts_with = "beside")]
         without_root: bool,
+        /// Take the prefix even from a running cluster, which then refuses spans; for reason PrefixInUse
+        #[arg(long, conflicts_with = "beside")]
+        force: bool,
     },
     /// Show the logs of all nodes, merged by time
     Logs {
@@ -277,8 +280,9 @@ impl Session {
                 cluster,
                 beside: None,
                 without_root,
+                force,
                 ..
-            } => self.restore(&cluster, without_root).await?,
+            } => self.restore(&cluster, without_root, force).await?,
             Command::Logs {
                 cluster,
                 pod,
@@ -507,12 +511,15 @@ impl Session {
     }
 
     /// Approves a rebuild from the bucket, if the cluster is waiting for that.
-    async fn restore(&self, name: &str, without_root: bool) -> anyhow::Result<String> {
+    async fn restore(&self, name: &str, without_root: bool, force: bool) -> anyhow::Result<String> {
         let cluster = self.get(name).await?;
         let status = cluster.status.clone().unwrap_or_default();
         let stalled = status.conditions.iter().find(|condition| condition.type_ == "Stalled");
         let reason = stalled.map_or("", |stalled| stalled.reason.as_str());
-        if !["VolumesLost", "CatalogDamaged"].contains(&reason) {
+        if let Some(stalled) = stalled.filter(|_| reason == "PrefixInUse" && !force) {
+            bail!("{}", stalled.message);
+        }
+        if !["VolumesLost", "CatalogDamaged", "PrefixInUse"].contains(&reason) {
             bail!(
                 "{name} does not wait to be restored: that is for a cluster whose volumes are all lost, and then condition Stalled says \
                  VolumesLost. To restore its blocks into another cluster beside it: kubectl tracing restore {name} --as NAME"
@@ -522,7 +529,8 @@ impl Session {
         let claims = Api::<PersistentVolumeClaim>::namespaced(self.client.clone(), &self.namespace);
         let claim = claims.get(&names::claim(&founder)).await?;
         let rest = if without_root { names::REBUILD_WITHOUT_ROOT } else { "" };
-        let value = format!("{}{rest}", claim.uid().unwrap_or_default());
+        let force = if force { names::REBUILD_FORCE } else { "" };
+        let value = format!("{}{rest}{force}", claim.uid().unwrap_or_default());
         self.annotate(name, names::REBUILD, Some(value)).await?;
         Ok(format!(
             "{name} is being rebuilt from its bucket: kubectl wait trc/{name} --for=condition=Ready --timeout=10m\n"

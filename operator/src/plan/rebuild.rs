@@ -2,15 +2,18 @@
 //!
 //! The founder does the rebuild (`cluster.rebuild` in its settings). Without approval it starts empty, finds that the
 //! bucket belongs to a cluster whose nodes do not respond, logs that and exits. A user approves with the uid of the
-//! founder's new volume claim, so that the approval covers this loss and no later one.
+//! founder's new volume claim, so that the approval covers this loss and no later one. If the bucket's cluster is alive, only a
+//! forced rebuild goes ahead, and fences it.
 
 use crds::cluster::status::OperationKind;
 
 use super::{ClusterView, Due, Next, PlannedAction, Stall, founder};
+use crate::admin::PREFIX_IN_USE;
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::Rebuild;
 use crate::observe::state::Observed;
+use crate::version::has_safeguards;
 
 /// The advice in a node's error when the bucket belongs to a cluster that it cannot find
 /// (`datastore::membership::bootstrap_mode`).
@@ -23,17 +26,30 @@ const WITHOUT_ROOT: &str = "vivace catalog rebuild --without-root";
 pub fn approved(cluster: &Cluster, observed: &Observed) -> Option<Rebuild> {
     let claim = observed.claims.get(&names::claim(&founder(cluster)))?;
     let written = super::annotation(cluster, names::REBUILD)?;
+    let (written, force) = match written.strip_suffix(names::REBUILD_FORCE) {
+        Some(rest) => (rest, has_safeguards(&cluster.version)),
+        None => (written, false),
+    };
     let (uid, without_root) = match written.strip_suffix(names::REBUILD_WITHOUT_ROOT) {
         Some(uid) => (uid, true),
         None => (written, false),
     };
     let has_no_cluster = observed.nodes.values().all(|node| node.cluster_id.is_none());
-    (has_no_cluster && uid == claim.uid).then_some(Rebuild { without_root })
+    (has_no_cluster && uid == claim.uid).then_some(Rebuild { without_root, force })
 }
 
 /// Whether the founder exited because it could not reach the bucket's cluster.
 fn is_lost(view: &ClusterView<'_>, founder: &str) -> bool {
-    view.node(founder).is_none() && has_logged(view, founder, REBUILD_ADVICE)
+    view.node(founder).is_none() && (has_logged(view, founder, REBUILD_ADVICE) || is_in_use(view))
+}
+
+fn is_in_use(view: &ClusterView<'_>) -> bool {
+    has_logged(view, &founder(view.cluster), PREFIX_IN_USE)
+}
+
+/// The approved rebuild, unless it would have to be forced.
+fn permitted(view: &ClusterView<'_>) -> Option<Rebuild> {
+    approved(view.cluster, view.observed).filter(|rebuild| rebuild.force || !is_in_use(view))
 }
 
 /// Whether the founder's termination message contains this text.
@@ -47,7 +63,7 @@ pub(super) fn due(view: &ClusterView<'_>) -> Due {
     if view.ring().is_some() || !is_lost(view, &founder(view.cluster)) {
         return Due::No;
     }
-    match approved(view.cluster, view.observed) {
+    match permitted(view) {
         Some(_) => Due::begin(OperationKind::Bootstrap, "the cluster is rebuilt from its bucket"),
         None => Due::Blocked(stall(view)),
     }
@@ -59,9 +75,11 @@ pub(super) fn step(view: &ClusterView<'_>) -> Option<Next> {
     if !is_lost(view, &founder) {
         return None;
     }
-    match approved(view.cluster, view.observed) {
+    match permitted(view) {
         None => return Some(Next::Stall(stall(view))),
-        Some(Rebuild { without_root: false }) if has_logged(view, &founder, WITHOUT_ROOT) => {
+        Some(Rebuild {
+            without_root: false, ..
+        }) if has_logged(view, &founder, WITHOUT_ROOT) => {
             return Some(Next::Stall(catalog_damaged(view)));
         }
         Some(_) => {}
@@ -94,6 +112,16 @@ fn catalog_damaged(view: &ClusterView<'_>) -> Stall {
 }
 
 fn stall(view: &ClusterView<'_>) -> Stall {
+    if is_in_use(view) {
+        return Stall {
+            reason: "PrefixInUse",
+            message: format!(
+                "{} in the bucket {PREFIX_IN_USE}: give this one another spec.storage.prefix. To take the prefix over, after which \
+                 the other cluster refuses spans: kubectl tracing restore {} --force",
+                view.cluster.prefix, view.cluster.name
+            ),
+        };
+    }
     let uid = uid(view);
     Stall {
         reason: "VolumesLost",

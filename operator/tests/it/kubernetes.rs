@@ -318,6 +318,15 @@ impl Kubernetes {
         self.store.lock().unwrap().objects.get(&Self::key(path)).cloned()
     }
 
+    /// The settings that a cluster's nodes would read.
+    pub(crate) fn settings(&self, namespace: &str, name: &str) -> settings::NodeSettings {
+        let map = self.get(&format!(
+            "v1/{namespace}/configmaps/{}",
+            vivace_operator::names::config(name)
+        ));
+        serde_saphyr::from_str(map.unwrap()["data"]["node.yaml"].as_str().unwrap()).unwrap()
+    }
+
     pub(crate) fn context(&self) -> &Context {
         &self.context
     }

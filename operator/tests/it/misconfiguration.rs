@@ -1,5 +1,6 @@
 //! Common user mistakes: the status names each, and the operator continues once it is corrected.
 
+use admin_protocol::{StorageProblem, StorageView};
 use serde_json::{Value, json};
 
 use crate::kubernetes::Kubernetes;
@@ -202,4 +203,41 @@ async fn a_resource_that_was_never_valid_deletes_no_retained_volume() {
     kubernetes.delete(CLUSTER);
     kubernetes.runs("a", "main", 3).await;
     assert!(kubernetes.get(CLUSTER).is_none() && kubernetes.get(CLAIM).is_some());
+}
+
+#[tokio::test]
+async fn only_a_forced_rebuild_takes_the_prefix_of_a_running_cluster() {
+    let kubernetes = Kubernetes::new().await;
+    kubernetes.put(CLUSTER, demo(json!({"storage": bucket()})));
+    kubernetes.runs("a", "main", 3).await;
+    let ended = json!({"terminated": {"exitCode": 1, "message": admin_protocol::PREFIX_IN_USE}});
+    add_node(
+        &kubernetes,
+        json!({"containerStatuses": [{"name": "node", "state": ended}]}),
+    );
+    let claim = kubernetes.get(CLAIM).unwrap();
+    let uid = claim["metadata"]["uid"].as_str().unwrap();
+    for (approval, is_forced) in [("", false), (uid, false), (&format!("{uid},force"), true)] {
+        let annotations = json!({"tracing.vivace.dev/rebuild-from-bucket": approval});
+        kubernetes.put(CLUSTER, json!({"metadata": {"annotations": annotations}}));
+        kubernetes.runs("a", "main", 2).await;
+        assert_eq!(
+            kubernetes.condition("a", "main", "Stalled").1 != "PrefixInUse",
+            is_forced
+        );
+        assert_eq!(kubernetes.settings("a", "main").cluster.rebuild_force, is_forced);
+        assert_eq!(kubernetes.get(POD).is_none(), is_forced);
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_that_has_lost_its_prefix_or_its_objects_is_not_ready() {
+    let mut operator = crate::status::Operator::new().await;
+    for problem in [StorageProblem::Fenced, StorageProblem::ObjectsMissing] {
+        let (node, message) = (operator.observed.nodes.values_mut().last().unwrap(), "why".to_owned());
+        node.storage = StorageView::Unusable { problem, message };
+        operator.reconcile().await;
+        let ready = operator.condition("Ready");
+        assert_eq!((&*ready.status, ready.reason), ("False", format!("{problem:?}")));
+    }
 }
