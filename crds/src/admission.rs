@@ -29,6 +29,8 @@ impl fmt::Display for Refusal {
 #[derive(Debug)]
 pub struct Admission {
     schema: Value,
+    /// The schema without the rules against nulls, which `kube-cel` cannot run. The check of types refuses those nulls.
+    for_rules: Value,
 }
 
 /// The former name of [`Admission`].
@@ -44,9 +46,10 @@ impl Admission {
             .first()
             .and_then(|version| version.schema.as_ref())
             .and_then(|schema| schema.open_api_v3_schema.as_ref());
-        Self {
-            schema: serde_json::to_value(schema).expect("a schema is plain data"),
-        }
+        let schema = serde_json::to_value(schema).expect("a schema is plain data");
+        let mut for_rules = schema.clone();
+        remove_null_rules(&mut for_rules);
+        Self { schema, for_rules }
     }
 
     /// The schema.
@@ -63,7 +66,7 @@ impl Admission {
             return Err(refusals);
         }
         apply_defaults(&self.schema, &mut object);
-        match Validator::new().validate(&self.schema, &object, old) {
+        match Validator::new().validate(&self.for_rules, &object, old) {
             Ok(()) => Ok(object),
             Err(errors) => Err(errors
                 .into_vec()
@@ -85,15 +88,28 @@ fn keeps_unknown(schema: &Value) -> bool {
     schema["x-kubernetes-preserve-unknown-fields"] == true
 }
 
-/// No field of these resources is nullable, so a null means that the field is not set.
+fn remove_null_rules(schema: &mut Value) {
+    let is_null_rule = |rule: &Value| {
+        rule["message"]
+            .as_str()
+            .is_some_and(|text| text.ends_with(crate::protective::NO_VALUE))
+    };
+    match schema {
+        Value::Object(map) => map.values_mut().for_each(remove_null_rules),
+        Value::Array(list) => list.retain(|rule| !is_null_rule(rule)),
+        _ => {}
+    }
+}
+
+/// A null means that the field is not set, unless the field is nullable.
 fn prune_nulls(schema: &Value, value: &mut Value) {
     match value {
         Value::Object(map) if !keeps_unknown(schema) => {
-            map.retain(|_, value| !value.is_null());
-            for (key, value) in map {
+            map.retain(|key, value| {
                 let below = schema["properties"].get(key).unwrap_or(&schema["additionalProperties"]);
                 prune_nulls(below, value);
-            }
+                !value.is_null() || below["nullable"] == true
+            });
         }
         Value::Array(list) => list.iter_mut().for_each(|value| prune_nulls(&schema["items"], value)),
         _ => {}

@@ -1,7 +1,7 @@
 //! Generates the CustomResourceDefinitions from the types.
 //!
 //! Owns [`definitions`] and [`crd_yaml`]. The derived schema is corrected here, in one walk over the schema: a null
-//! means "not set" (so nothing is `nullable`), only plain values are defaults (so that a minimal manifest is stored
+//! means "not set" (but for [`crate::protective`]), only plain values are defaults (so that a minimal manifest is stored
 //! as such), a field with a default says so in its description (so that it is never copied by hand), and everything has
 //! a bound (so that the API server can estimate the cost of the rules).
 
@@ -68,6 +68,7 @@ fn finished(mut definition: CustomResourceDefinition, at_root: Vec<Rule>) -> Cus
     for version in value["spec"]["versions"].as_array_mut().into_iter().flatten() {
         let schema = &mut version["schema"]["openAPIV3Schema"];
         correct(schema);
+        crate::protective::refuse_nulls(&mut schema["properties"]["spec"], "spec");
         without_defaults(&mut schema["properties"]["status"]);
         // Without this default, kstatus considers a resource ready before the operator has seen it.
         schema["properties"]["status"]["default"] = json!({"observedGeneration": -1});

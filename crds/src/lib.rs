@@ -14,6 +14,7 @@
 pub mod admission;
 pub mod cluster;
 mod definition;
+pub mod protective;
 mod quantity;
 pub mod reference;
 mod rule;

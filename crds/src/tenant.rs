@@ -118,23 +118,28 @@ section! {
     #[schemars(extend("x-kubernetes-validations" = rules(["default", "thinAfter"].map(at_least_an_hour))))]
     pub struct TenantRetention {
         /// How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
         default: Option<Period> = None,
         /// Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour.
         /// Default: none. Change: live.
         max_bytes: Option<Size> = None,
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: the cluster's. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
         thin_after: Option<Period> = None,
         /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Replaces the cluster's list, but
         /// lines that name one trace always add to the other list. Default: the cluster's. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         keep: Option<Vec<String>> = None,
         /// Percent of all other traces that stay after thinAfter. Default: the cluster's. Change: live.
         #[schemars(range(min = 0, max = 100))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         keep_percent: Option<f64> = None,
         /// TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased
         /// reports. Name the attribute, not the secret. The cluster's queries apply too. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         erase: Option<Vec<String>> = None,
     }
 }
@@ -166,6 +171,7 @@ section! {
 
 section! {
     /// Identities that have access besides the tokens in the tenant's Secrets, if the cluster has auth.access.
+    #[schemars(extend("x-kubernetes-validations" = rules([crate::protective::views_stay()])))]
     pub struct TenantAccess {
         /// ServiceAccounts of its own namespace whose pods may send spans, * for all. They present a projected token
         /// with the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Default: none. Change: live.

@@ -220,6 +220,7 @@ impl Restriction {
         "!has(self.issuers) || self.issuers.all(issuer, !has(issuer.tokenHeader) || \
          !(issuer.tokenHeader.lowerAscii() in ['authorization', 'x-scope-orgid', 'content-type']))",
     ),
+    crate::protective::views_stay(),
 ])))]
 pub struct Access {
     /// The treatment of requests without a valid token. Exporters drop refused spans, so set Observe first, and Required when

@@ -49,16 +49,20 @@ section! {
         delete_grace: Period = Period::new("6h"),
         /// Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is
         /// not below the retention switches it off. Default: all traces stay. Change: live.
+        #[serde(skip_serializing_if = "Option::is_none")]
         thin_after: Option<Period> = None,
         /// TraceQL searches; a trace that one of them finds stays whole after thinAfter. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         keep: Option<Vec<String>> = None,
         /// Percent of all other traces that stay after thinAfter. Default: 0. Change: live.
         #[schemars(range(min = 0, max = 100))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         keep_percent: Option<f64> = None,
         /// TraceQL searches; a trace that one of them finds is hidden, then removed from bucket and logs, which condition Erased
         /// reports. Name the attribute, not the secret. Default: none. Change: live.
         #[schemars(length(max = 32), inner(length(min = 1, max = 4096)), extend("x-kubernetes-list-type" = "atomic"))]
+        #[serde(skip_serializing_if = "Option::is_none")]
         erase: Option<Vec<String>> = None,
     }
 }

@@ -40,6 +40,12 @@ const fn changed(rule: &'static str, old: &'static str, good: &'static str, bad:
 
 /// Each spec here is combined with [`S3`] unless it has a storage of its own.
 const CLUSTER: &[Case] = &[
+    changed(
+        "spec.auth.access.grants: a grant would lose",
+        "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], hide: [x]}]}}}",
+        "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read], hide: []}]}}}",
+        "{auth: {access: {mode: Required, grants: [{name: a, roles: [Read]}]}}}",
+    ),
     created(
         "spec.replicas: leave replicas out",
         "{autoscaling: {mode: Operator}}",
@@ -449,6 +455,12 @@ const CLUSTER: &[Case] = &[
 
 const TENANT: &[Case] = &[
     changed(
+        "spec.access.grants: a grant would lose",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read], spans: x}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: b, roles: [Read]}]}}",
+        "{clusterRef: {name: main}, access: {grants: [{name: a, roles: [Read]}]}}",
+    ),
+    changed(
         "spec.clusterRef: is fixed",
         "{clusterRef: {name: main}}",
         "{clusterRef: {name: main}, displayName: Payments}",
@@ -621,6 +633,10 @@ fn types_and_bounds_are_validated() {
 fn every_rule_has_a_case() {
     fn collect(schema: &Value, path: &str, found: &mut BTreeSet<String>) {
         for rule in schema["x-kubernetes-validations"].as_array().into_iter().flatten() {
+            // Only a real API server runs these: `e2e/tests/it/operator/chart.rs`.
+            if rule.to_string().contains(vivace_crds::protective::NO_VALUE) {
+                continue;
+            }
             for part in ["rule", "message", "reason", "fieldPath"] {
                 assert!(rule[part].is_string(), "{path}: a rule lacks its {part}: {rule}");
             }

@@ -95,7 +95,7 @@ fn every_field_documents_its_default_and_change_effect() {
 }
 
 #[test]
-fn everything_has_a_bound_and_nothing_is_nullable() {
+fn everything_has_a_bound_and_no_null_is_stored() {
     fn walk(schema: &Value, path: &str, wrong: &mut Vec<String>) {
         let bounded = match schema["type"].as_str() {
             Some("string") => {
@@ -108,7 +108,17 @@ fn everything_has_a_bound_and_nothing_is_nullable() {
         // The status has a default for tools that wait on it (see below).
         let nested = (schema["default"].is_object() && !path.ends_with(".status"))
             || schema["default"].is_null() && schema.get("default").is_some();
-        if !bounded || schema["nullable"] == true || nested {
+        let fields = schema["properties"]
+            .as_object()
+            .into_iter()
+            .flat_map(|fields| fields.values());
+        let takes_null = fields
+            .chain([&schema["additionalProperties"], &schema["items"]])
+            .any(|field| field["nullable"] == true)
+            && !schema["x-kubernetes-validations"]
+                .to_string()
+                .contains(vivace_crds::protective::NO_VALUE);
+        if !bounded || takes_null || nested {
             wrong.push(path.to_owned());
         }
         for (name, below) in schema["properties"].as_object().into_iter().flatten() {

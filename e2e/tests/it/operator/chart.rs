@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use vivace_e2e::kube::{charts, documents, path_of};
 use vivace_e2e::tools::Tool;
 
@@ -149,4 +149,30 @@ fn null_values_get_their_defaults() {
         template(&helm, RELEASE, &empty).unwrap(),
         template(&helm, RELEASE, &[]).unwrap()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Kubernetes' control plane"]
+async fn the_api_server_refuses_slips_that_would_lift_a_protection() {
+    const TENANTS: &str = "/apis/tracing.vivace.dev/v1alpha1/namespaces/default/tracingtenants";
+    let harness = Harness::start("operator::slips").await;
+    install(&harness).await;
+    let grant = json!({"name": "web", "roles": ["Read"], "spans": "x", "jwt": {"issuer": "sso", "claims": {"a": "b"}}});
+    let tenant = json!({
+        "apiVersion": "tracing.vivace.dev/v1alpha1", "kind": "TracingTenant", "metadata": {"name": "shop"},
+        "spec": {"clusterRef": {"name": "main"}, "retention": {"default": "90d"}, "access": {"grants": [grant]}},
+    });
+    for field in [
+        "retention",
+        "retention/default",
+        "access/grants/0/spans",
+        "access/grants/0/jwt/claims/a",
+    ] {
+        let mut emptied = tenant.clone();
+        emptied.pointer_mut(&format!("/spec/{field}")).unwrap().take();
+        let refusal = harness.kube.create(TENANTS, emptied).await.expect_err(field);
+        assert!(format!("{refusal:#}").contains("has no value"), "{refusal:#}");
+    }
+    harness.kube.create(TENANTS, tenant).await.unwrap();
+    harness.close().await;
 }
