@@ -24,7 +24,7 @@ use crate::section::section;
 /// Whether a tenant's spans are deleted together with the resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 pub enum TenantDeletionPolicy {
-    /// The spans expire by the cluster's default retention.
+    /// The spans stay, with the tenant's last retention and rules of redaction.
     #[default]
     Retain,
     /// The spans are deleted; the resource remains until none are left in the bucket.

@@ -11,6 +11,7 @@ pub mod privacy;
 pub mod retention_rules;
 pub(crate) mod sizes;
 pub mod span_metrics;
+pub(crate) mod tenant_policy;
 pub mod tenants;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ use crds::{Period, QuantityError, TracingCluster, TracingClusterSpec};
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use settings::{AccessSettings, NodeSettings};
+use settings::{AccessSettings, LimitSettings, NodeSettings};
 
 use crate::cluster::adoption::StoredTenants;
 use crate::cluster::span_metrics::{SecretFiles, SpanMetricsPlan};
@@ -77,6 +78,12 @@ pub struct Lookups {
     pub needs_shard_count: bool,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
+    /// The limits in the nodes' current settings.
+    pub former_limits: Box<LimitSettings>,
+    /// Whether every node has reported `former_limits`.
+    pub has_synced_limits: bool,
+    /// The oldest version that a node runs, or ran when one last answered.
+    pub oldest_version: Option<String>,
     /// Whether client TLS must be deferred because nodes could not start with it yet.
     pub client_tls_waits: bool,
     /// Referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.
@@ -177,6 +184,8 @@ pub struct Cluster {
     pub missing_authorities: Vec<ConfigMapKey>,
     /// A standalone node, without peers or an admin port.
     pub is_single: bool,
+    /// Whether [`crate::version::has_safeguards`] holds for the running nodes and for the desired ones.
+    pub has_safeguards: bool,
     /// Whether raw node settings were merged in.
     pub is_overridden: bool,
     /// Hash of the Secret with the store's credentials.

@@ -25,6 +25,7 @@ mod machines;
 use crds::TracingCluster;
 use jiff::Timestamp;
 
+use crate::admin::limits_hash;
 use crate::cluster::Cluster;
 use crate::cluster::locator::Locator;
 use crate::context::Context;
@@ -33,6 +34,7 @@ use crate::observe::nodes::Nodes;
 use crate::observe::service_accounts::are_keys_needed;
 use crate::observe::state::{Observed, SavedState, must_defer_client_tls};
 use crate::ownership::{self, NameConflict};
+use crate::version;
 
 /// Why the observation failed.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +54,13 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let lookups = lookup::read(client, resource).await?;
     let certificate_secrets = certificates::read(client, cluster).await?;
     let client_tls_secrets = Box::new(client_tls::read(client, cluster).await?);
-    let token_secrets = tokens::read(client, cluster).await?;
+    let mut token_secrets = tokens::read(client, cluster).await?;
+    if let Some(tokens) = &mut token_secrets {
+        // A lost ConfigMap must not come back without access control because a node does not answer.
+        let mut conditions = resource.status.iter().flat_map(|status| &status.conditions);
+        tokens.is_in_settings |= conditions
+            .any(|known| known.type_ == "AccessProtected" && ["Required", "Pushing"].contains(&known.reason.as_str()));
+    }
     let workload = workload::read(client, cluster, now).await?;
     let mut observed = Observed {
         now,
@@ -76,6 +84,12 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     observed.lookups.smallest_volume = observed.smallest_volume();
     observed.lookups.needs_shard_count = observed.needs_shard_count();
     observed.lookups.stored_tenants = observed.stored_tenants();
+    let former = Some(limits_hash(&observed.lookups.former_limits));
+    let synced = observed.nodes.values().filter(|node| node.limits == former).count();
+    observed.lookups.has_synced_limits = synced >= observed.pods.len().max(1);
+    let saved = resource.status.as_ref().and_then(|status| status.version.as_deref());
+    let oldest = observed.versions().min_by_key(|text| version::order(text));
+    observed.lookups.oldest_version = oldest.or(saved).map(str::to_owned);
     observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
     Ok(observed)

@@ -22,10 +22,12 @@ use settings::NodeSettings;
 
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
-use crate::cluster::{Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics};
+use crate::cluster::{
+    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics, tenant_policy,
+};
 use crate::names;
 use crate::quantity::{millis, units};
-use crate::version::supports_access_control;
+use crate::version::{has_safeguards, supports_access_control};
 
 const MEMORY_BYTES_MIN: u64 = 256 << 20;
 /// The only label by which Kubernetes keeps the traffic of a Service in a zone.
@@ -49,7 +51,10 @@ pub fn validate(
     let version = version(spec, environment, &mut problems);
     let prefix = prefix(&name, &namespace, spec, &mut problems);
     let (candidates, stored) = (&lookups.candidates, &lookups.stored_tenants);
-    let tenants = resolve(&name, &namespace, spec, candidates, stored, &mut problems);
+    let former = &lookups.former_limits.tenants;
+    let mut tenants = resolve(&name, &namespace, spec, candidates, stored, former, &mut problems);
+    let has_safeguards = has_safeguards(&version) && lookups.oldest_version.as_deref().is_none_or(has_safeguards);
+    tenant_policy::carry_over(&mut tenants, spec, lookups, has_safeguards);
     let span_metrics = span_metrics::plan(spec, &tenants, candidates, &mut problems);
     if !problems.is_empty() {
         return Err(problems);
@@ -93,6 +98,7 @@ pub fn validate(
         span_metrics_files: lookups.span_metrics_files.clone(),
         span_metrics_missing: lookups.span_metrics_missing.clone(),
         missing_authorities: lookups.missing_authorities.clone(),
+        has_safeguards,
         is_overridden: !spec.config.is_empty(),
         credentials_hash: lookups.credentials_hash.clone(),
         has_session_token: credential_keys.is_some_and(|keys| keys.contains("session_token")),

@@ -7,6 +7,7 @@
 use crds::TracingClusterSpec;
 use crds::cluster::access::{AccessRole, Restriction};
 use crds::cluster::redaction::{NamedRule, RedactRule};
+use crds::protective::{Slip, slips};
 use crds::tenant::{TenantGrant, TracingTenant};
 use settings::redaction::{self as written, HASH};
 use settings::{AccessSettings, Grant, JwtProof, NodeSettings, Role};
@@ -42,13 +43,18 @@ pub(crate) fn in_settings(rules: &[RedactRule]) -> Vec<settings::RedactRule> {
 }
 
 /// The first problem that nodes would find in the settings, with its field after `section`.
-fn first_problem(settings: &NodeSettings, section: &str) -> Option<(String, String)> {
+pub(super) fn first_problem(settings: &NodeSettings, section: &str) -> Option<(String, String)> {
     let general = settings.validate().err().map(|error| error.problems().to_vec());
-    let mut problems = general.into_iter().flatten().chain(redaction::problems(settings));
+    let queries = settings.limits.query_problems(query::TraceSelector::parse);
+    let mut problems = general
+        .into_iter()
+        .flatten()
+        .chain(redaction::problems(settings))
+        .chain(queries);
     problems.find_map(|problem| Some((problem.field.strip_prefix(section)?.to_owned(), problem.message)))
 }
 
-fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
+pub(super) fn rule_problem(rules: &[RedactRule]) -> Option<Problem> {
     let mut settings = NodeSettings::default();
     (settings.limits.defaults.redact, settings.limits.redact_key_file) = (in_settings(rules), Some("key".into()));
     let (field, message) = (!rules.is_empty()).then(|| first_problem(&settings, "limits.defaults."))??;
@@ -64,23 +70,51 @@ fn key_problem(rules: &[RedactRule], spec: &TracingClusterSpec) -> Option<Proble
         .then(|| Problem::new(format!("spec.limits.redact[{at}].with"), message))
 }
 
-/// A tenant's rules in effect: those of its spec, or else the last valid ones.
-pub fn valid_rules(tenant: &TracingTenant) -> &[RedactRule] {
-    let former = tenant.status.as_ref().and_then(|status| status.redact.as_deref());
-    let mut lists = [&tenant.spec.limits.redact[..]].into_iter().chain(former);
-    lists.find(|rules| rule_problem(rules).is_none()).unwrap_or_default()
+impl From<Slip> for Problem {
+    fn from(slip: Slip) -> Self {
+        Self::new(slip.field, slip.message)
+    }
 }
 
-/// [`valid_rules`] for the nodes. Without a key, a value that should be hashed is replaced.
-pub(super) fn tenant_rules(tenant: &TracingTenant, spec: &TracingClusterSpec) -> Option<Vec<settings::RedactRule>> {
-    let mut rules = in_settings(valid_rules(tenant));
-    for rule in rules
-        .iter_mut()
-        .filter(|rule| rule.with == HASH && spec.limits.redact_key_secret_name.is_none())
-    {
+/// Whether a slip lies at or below `place`.
+pub(crate) fn has_slip(slips: &[Slip], place: &str) -> bool {
+    slips.iter().any(|slip| slip.field.starts_with(place))
+}
+
+/// The first slip that may have cost a tenant its retention or a rule.
+pub(super) fn policy_slip(tenant: &TracingTenant) -> Option<Problem> {
+    let mut slips = slips(tenant).into_iter();
+    slips
+        .find(|slip| !slip.field.starts_with("spec.access."))
+        .map(Problem::from)
+}
+
+/// A tenant's rules in effect: those of its spec, or else the last valid ones and the valid ones of its spec. Empty if it
+/// has never had a valid list.
+pub fn valid_rules(tenant: &TracingTenant) -> Vec<RedactRule> {
+    let written = &tenant.spec.limits.redact;
+    let is_valid = |rules: &[RedactRule]| rule_problem(rules).is_none();
+    let former = tenant.status.as_ref().and_then(|status| status.redact.as_ref());
+    if is_valid(written) && (former.is_none() || policy_slip(tenant).is_none()) {
+        return written.clone();
+    }
+    let Some(former) = former else { return Vec::new() };
+    let added = written
+        .iter()
+        .filter(|rule| !former.contains(rule) && is_valid(std::slice::from_ref(rule)));
+    let lists = [former.iter().chain(added).cloned().collect(), former.clone()];
+    lists.into_iter().find(|rules| is_valid(rules)).unwrap_or_default()
+}
+
+/// Makes the rules replace the values that they would hash, for nodes without a key.
+pub(crate) fn without_hashes(limits: &mut settings::LimitSettings) {
+    let own = limits
+        .tenants
+        .values_mut()
+        .flat_map(|patch| patch.redact.iter_mut().flatten());
+    for rule in own.chain(&mut limits.defaults.redact).filter(|rule| rule.with == HASH) {
         rule.with = settings::RedactRule::default().with;
     }
-    (!rules.is_empty()).then_some(rules)
 }
 
 /// The grant with a restriction.
@@ -141,8 +175,10 @@ fn grant_problem(at: usize, grant: &TenantGrant) -> Option<Problem> {
 
 /// The grants of a tenant that nodes accept.
 pub(crate) fn valid_grants(tenant: &TracingTenant) -> Vec<TenantGrant> {
+    let slips = slips(tenant);
     let grants = tenant.spec.access.grants.iter().enumerate();
     grants
+        .filter(|(at, _)| !has_slip(&slips, &format!("spec.access.grants[{at}]")))
         .filter(|(at, grant)| grant_problem(*at, grant).is_none())
         .map(|(_, grant)| grant.clone())
         .collect()
@@ -152,7 +188,9 @@ pub(crate) fn valid_grants(tenant: &TracingTenant) -> Vec<TenantGrant> {
 pub fn tenant_problem(tenant: &TracingTenant, spec: &TracingClusterSpec) -> Option<Problem> {
     let (rules, grants) = (&tenant.spec.limits.redact, tenant.spec.access.grants.iter());
     let of_rules = rule_problem(rules).or_else(|| key_problem(rules, spec));
-    of_rules.or_else(|| grants.enumerate().find_map(|(at, grant)| grant_problem(at, grant)))
+    let slip = slips(tenant).into_iter().next().map(Problem::from);
+    slip.or(of_rules)
+        .or_else(|| grants.enumerate().find_map(|(at, grant)| grant_problem(at, grant)))
 }
 
 /// The invalid rules and grants of a cluster.

@@ -121,6 +121,7 @@ pub fn sources(
         spec,
         candidates,
         &StoredTenants::Unknown,
+        &BTreeMap::new(),
         &mut Vec::new(),
     );
     let accepted = tenants.verdicts.iter().filter(|verdict| verdict.outcome.is_ok());

@@ -18,7 +18,7 @@ use settings::{ByteSize, Limits, LimitsPatch};
 
 use crate::cluster::adoption::{self, StoredTenants};
 use crate::cluster::privacy;
-use crate::cluster::{Cluster, Problem, retention_rules};
+use crate::cluster::{Cluster, Problem, retention_rules, tenant_policy};
 
 /// The tenant id of a single-tenant cluster.
 const SINGLE: &str = settings::listen::SINGLE_TENANT;
@@ -43,8 +43,6 @@ pub enum Rejection {
     ReservedId,
     /// The cluster is single-tenant.
     SingleTenant,
-    /// A requested value is not a valid quantity.
-    Invalid,
     /// The resource is from another namespace, and its id has spans already.
     Claimed,
     /// The resource is from another namespace, and no node has reported yet whether its id has spans.
@@ -83,6 +81,10 @@ pub struct Tenants {
     pub defaults: Limits,
     /// The TracingTenants' overrides, by tenant id.
     pub patches: BTreeMap<String, LimitsPatch>,
+    /// Ids of the tenants whose spans are refused, because their rules are not known.
+    pub suspended: Vec<String>,
+    /// Why the limits of an accepted TracingTenant are not in effect, by tenant id.
+    pub problems: BTreeMap<String, String>,
     /// Sorted by namespace and name.
     pub verdicts: Vec<Verdict>,
 }
@@ -99,17 +101,17 @@ pub fn names(tenant: &TracingTenant, cluster: &str, namespace: &str) -> bool {
     reference.name == cluster && reference.namespace.as_deref().unwrap_or(&own) == namespace
 }
 
-/// Resolves the tenants of a cluster. `stored` lists the tenants that have spans; `problems` collects errors in the
-/// cluster's own limits.
+/// Resolves the tenants of a cluster. `stored` lists the tenants that have spans; `former` has the entries of the
+/// nodes' settings; `problems` collects errors in the cluster's own limits.
 pub(crate) fn resolve(
     cluster: &str,
     namespace: &str,
     spec: &TracingClusterSpec,
     candidates: &[Candidate],
     stored: &StoredTenants,
+    former: &BTreeMap<String, LimitsPatch>,
     problems: &mut Vec<Problem>,
 ) -> Tenants {
-    let maximum = spec.retention.maximum.as_ref().and_then(|maximum| read(maximum).ok());
     let written = spec.limits.clone();
     let written = TenantLimits {
         ingest_bytes_per_second: written.ingest_bytes_per_second,
@@ -172,7 +174,9 @@ pub(crate) fn resolve(
         let tenant = &candidate.tenant;
         let is_deleted = tenant.metadata.deletion_timestamp.is_some();
         let is_leaving = is_deleted && tenant.spec.deletion_policy == TenantDeletionPolicy::Delete;
-        if is_deleted && !is_leaving {
+        // Only a resource that was accepted before its deletion has the finalizer. If its policy has become Retain
+        // since, its own retention has to replace the shortest one.
+        if is_deleted && !tenant.finalizers().iter().any(|name| name == crate::names::FINALIZER) {
             continue;
         }
         let id = tenant_id(tenant);
@@ -180,13 +184,24 @@ pub(crate) fn resolve(
         // Check before reserving the id, so that a rejected TracingTenant blocks no other.
         let admitted = admit(candidate, &own, namespace, &id, spec, selector.as_ref(), &taken)
             .and_then(|()| adoption::check(tenant, namespace, (&id, accepted.contains(&id)), spec, stored));
-        let (outcome, note) = match admitted.and_then(|()| wanted(tenant, &tenants.defaults, maximum, is_leaving)) {
-            Ok((mut patch, note)) => {
-                patch.redact = privacy::tenant_rules(tenant, spec);
-                let effective = effective(&tenants.defaults.patched(&patch), spec.auth.mode == AuthMode::Header);
+        let (outcome, note) = match admitted {
+            Ok(()) => {
+                let mut entry = tenant_policy::entry(tenant, spec, &tenants.defaults, former.get(&id));
+                let mut limits = tenants.defaults.patched(&entry.patch.clone().unwrap_or_default());
+                if is_leaving {
+                    limits.retention = SHORTEST;
+                    // The last entry outlives the resource, and must not delete the spans of a later tenant.
+                    if !matches!(stored, StoredTenants::Known(stored) if !stored.contains(&id)) {
+                        entry.patch.get_or_insert_default().retention = Some(SHORTEST);
+                    }
+                }
                 taken.insert(id.clone(), format!("{own}/{}", tenant.name_any()));
-                tenants.patches.insert(id.clone(), patch);
-                (Ok(effective), note)
+                tenants.patches.extend(entry.patch.map(|patch| (id.clone(), patch)));
+                tenants
+                    .problems
+                    .extend(entry.problem.map(|problem| (id.clone(), problem)));
+                tenants.suspended.extend(entry.is_suspended.then(|| id.clone()));
+                (Ok(effective(&limits, spec.auth.mode == AuthMode::Header)), entry.note)
             }
             Err(rejection) => (Err(rejection), None),
         };
@@ -256,34 +271,33 @@ fn admit(
     Ok(())
 }
 
+pub(super) fn longest_retention(spec: &TracingClusterSpec) -> Option<settings::Period> {
+    read(spec.retention.maximum.as_ref()?).ok()
+}
+
 /// A TracingTenant's overrides, and a note on clamped values.
-fn wanted(
+pub(super) fn wanted(
     tenant: &TracingTenant,
     defaults: &Limits,
-    maximum: Option<settings::Period>,
-    is_leaving: bool,
-) -> Result<(LimitsPatch, Option<String>), (Rejection, String)> {
+    spec: &TracingClusterSpec,
+) -> Result<(LimitsPatch, Option<String>), String> {
     let written = &tenant.spec.limits;
-    let mut patch =
-        limits(written).map_err(|(field, message)| (Rejection::Invalid, format!("spec.limits.{field}: {message}")))?;
+    let mut patch = limits(written).map_err(|(field, message)| format!("spec.limits.{field}: {message}"))?;
     // A burst below the rate would refuse requests that the rate allows.
     if let (Some(Some(rate)), None) = (patch.ingest_rate, &written.ingest_burst_bytes) {
         patch.ingest_burst = Some(defaults.ingest_burst.max(rate));
     }
     let requested = tenant.spec.retention.default.as_ref().map(read).transpose();
-    let requested = requested.map_err(|message| (Rejection::Invalid, format!("spec.retention.default: {message}")))?;
+    let requested = requested.map_err(|message| format!("spec.retention.default: {message}"))?;
     let mut note = None;
     patch.retention = requested;
     patch.retention_bytes_max = budget(tenant.spec.retention.max_bytes.as_ref()).map(Some);
     let in_effect = requested.unwrap_or(defaults.retention);
-    if let Some(maximum) = maximum.filter(|maximum| in_effect > *maximum) {
+    if let Some(maximum) = longest_retention(spec).filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
         note = Some(format!(
             "retention is cut from {in_effect} to {maximum}, the TracingCluster's spec.retention.maximum"
         ));
-    }
-    if is_leaving {
-        patch.retention = Some(SHORTEST);
     }
     retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);
     retention_rules::inherit(defaults, &mut patch);
@@ -316,7 +330,7 @@ pub(crate) fn budget(size: Option<&Size>) -> Option<ByteSize> {
     size?.bytes().ok().map(ByteSize)
 }
 
-fn read(period: &Period) -> Result<settings::Period, String> {
+pub(super) fn read(period: &Period) -> Result<settings::Period, String> {
     period
         .duration()
         .map(settings::Period)

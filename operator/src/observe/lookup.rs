@@ -16,13 +16,14 @@ use kube::{Client, ResourceExt as _};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use settings::LimitSettings;
 
 use crate::api::{config_map_value, list_visible, secret_value};
 use crate::cluster::span_metrics::{self, SecretFiles, Source};
 use crate::cluster::tenants::{self, Candidate};
 use crate::cluster::{Cluster, Lookups};
 use crate::names;
-use crate::objects::DiscoveredKinds;
+use crate::objects::{DiscoveredKinds, SETTINGS_FILE};
 use crate::observe::state::ExternalState;
 use crate::observe::{prefix_conflict, store_pods};
 use crate::refusal::tolerate;
@@ -48,6 +49,7 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     let mut lookups = Lookups {
         candidates,
         conflicting_cluster: prefix_conflict::conflicting_cluster(resource, &clusters),
+        former_limits: former_limits(client, resource).await?,
         ..Lookups::default()
     };
     let storage = &resource.spec.storage;
@@ -91,6 +93,21 @@ pub(super) async fn read(client: &Client, resource: &TracingCluster) -> Result<L
     (lookups.span_metrics_files, lookups.span_metrics_missing) = copies(client, wanted).await?;
     lookups.missing_authorities = missing_authorities(client, &namespace, &resource.spec).await?;
     Ok(lookups)
+}
+
+/// The limits in the nodes' ConfigMap; the defaults if it is missing or damaged.
+async fn former_limits(client: &Client, resource: &TracingCluster) -> Result<Box<LimitSettings>, kube::Error> {
+    #[derive(serde::Deserialize)]
+    struct File {
+        limits: Box<LimitSettings>,
+    }
+    let (namespace, name) = (
+        resource.namespace().unwrap_or_default(),
+        names::config(&resource.name_any()),
+    );
+    let text = config_map_value(client, &namespace, &name, SETTINGS_FILE).await?;
+    let file = text.and_then(|text| serde_saphyr::from_str::<File>(&text).ok());
+    Ok(file.map(|file| file.limits).unwrap_or_default())
 }
 
 /// The referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.

@@ -9,13 +9,14 @@
 
 use std::collections::BTreeMap;
 
+use crds::TracingTenant;
 use crds::cluster::access;
 use crds::cluster::security::AuthMode;
-use crds::tenant::TenantAccess;
+use crds::protective::slips;
 use settings::{AccessSettings, CertificateProof, Grant, IssuerSettings, JwtProof, Role, SignInSettings};
 
 use crate::cluster::Cluster;
-use crate::cluster::privacy::{restricted, role};
+use crate::cluster::privacy::{has_slip, restricted, role};
 use crate::cluster::tenants::{Candidate, Verdict, namespaced_name, oldest_first};
 use crate::ledger::settings_name;
 use crate::names;
@@ -149,7 +150,7 @@ pub(super) fn add(
     let mut bytes_left = TENANTS_BYTES_MAX;
     for (verdict, tenant) in oldest_first(cluster, candidates) {
         let mut tenant_bytes_left = bytes_left.min(TENANT_BYTES_MAX);
-        for (name, jwt, rights) in tenant_identities(verdict, &tenant.spec.access) {
+        for (name, jwt, rights) in tenant_identities(verdict, tenant) {
             let checked = check(&jwt);
             // Object names cannot contain `@`, so this name collides with no other grant.
             let grant = Grant {
@@ -226,7 +227,8 @@ fn kubernetes(
 
 /// The identities in a tenant's `spec.access`, each with a name for its grant: ServiceAccounts of the tenant's
 /// namespace get the write role, `readers` the read role, and `grants` their own rights.
-fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, JwtProof, Grant)> {
+fn tenant_identities(verdict: &Verdict, tenant: &TracingTenant) -> Vec<(String, JwtProof, Grant)> {
+    let (access, slips) = (&tenant.spec.access, slips(tenant));
     let with_roles = |roles| Grant {
         roles,
         ..Grant::default()
@@ -245,6 +247,7 @@ fn tenant_identities(verdict: &Verdict, access: &TenantAccess) -> Vec<(String, J
         )
     });
     let readers = access.readers.iter().enumerate();
+    let readers = readers.filter(|(at, _)| !has_slip(&slips, &format!("spec.access.readers[{at}]")));
     let readers =
         readers.map(|(index, reader)| (format!("reader:{index}"), proof(reader), with_roles(vec![Role::Read])));
     let teams = verdict.grants.iter().filter_map(|grant| {

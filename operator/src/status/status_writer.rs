@@ -122,6 +122,10 @@ pub(crate) async fn write_tenant_statuses(
     // Includes tenants without a verdict, which are being deleted with their spans retained.
     for candidate in candidates {
         let tenant = &candidate.tenant;
+        // The nodes' settings may still have the shortest retention, which would outlive the resource.
+        if plan.is_idle && tenant.metadata.deletion_timestamp.is_some() {
+            continue;
+        }
         let mut verdicts = cluster.tenants.verdicts.iter();
         let verdict = verdicts.find(|verdict| verdict.is_about(tenant));
         let step = tenant_finalizer::decide(tenant, verdict, Some(observed), observed.now);

@@ -89,6 +89,7 @@ pub fn without_cluster(tenant: &TracingTenant, absence: ClusterAbsence, now: Tim
     TracingTenantStatus {
         observed_generation: generation,
         accepted_at: accepted_at(&before),
+        redact: before.redact.clone(),
         conditions: conditions.finish(),
         ..TracingTenantStatus::default()
     }
@@ -148,10 +149,13 @@ pub fn of_tenant(
             if let Some((are_ready, reason, text)) = &tokens {
                 conditions.set("TokensReady", *are_ready, reason, text.clone());
             }
-            let invalid_rule = retention_rules::problem(&tenant.spec.retention).or_else(|| {
-                privacy::tenant_problem(tenant, &cluster.spec)
-                    .map(|problem| format!("{}: {}", problem.field, problem.message))
-            });
+            let of_limits = cluster.tenants.problems.get(&verdict.tenant_id).cloned();
+            let invalid_rule = of_limits
+                .or_else(|| retention_rules::problem(&tenant.spec.retention))
+                .or_else(|| {
+                    privacy::tenant_problem(tenant, &cluster.spec)
+                        .map(|problem| format!("{}: {}", problem.field, problem.message))
+                });
             match &invalid_rule {
                 Some(problem) => conditions.set("Stalled", true, "InvalidRule", problem),
                 None => erasure::condition(&mut conditions, cluster, observed, Some(&verdict.tenant_id)),
@@ -181,7 +185,7 @@ pub fn of_tenant(
         tenant_id: Some(verdict.tenant_id.clone()),
         accepted_at: accepted_at(&before).or_else(|| verdict.outcome.is_ok().then_some(Time(observed.now))),
         conditions: conditions.finish(),
-        redact: Some(privacy::valid_rules(tenant).to_vec()).filter(|rules| !rules.is_empty()),
+        redact: Some(privacy::valid_rules(tenant)).filter(|rules| !rules.is_empty()),
         effective: verdict.outcome.clone().ok(),
         applied_on: verdict.outcome.is_ok().then(|| format!("{have}/{of}")),
         usage,

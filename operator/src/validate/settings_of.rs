@@ -16,7 +16,7 @@ use settings::storage::{AzureSettings, FilesystemSettings, GcsSettings, S3Settin
 use settings::{ByteSize, NodeSettings};
 
 use super::protocols;
-use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, REDACT_KEY, TLS, period};
+use crate::cluster::{CREDENTIALS, Cluster, DATA, Problem, REDACT_KEY, TLS, period, privacy};
 use crate::names;
 use crate::objects::client_tls;
 
@@ -53,6 +53,10 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
     ("tenancy", "write spec.auth"),
     ("access", "write spec.auth.access"),
     ("limits.tenants", "make a TracingTenant"),
+    (
+        "limits.suspended_tenants",
+        "the operator suspends invalid TracingTenants",
+    ),
     ("span_metrics.tenants", "make a TracingTenant"),
 ];
 
@@ -90,13 +94,20 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     settings.limits.defaults = cluster.tenants.defaults.clone();
     settings.limits.tenants = cluster.tenants.patches.clone();
     settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
-    // Nodes of earlier releases reject this key, so it is written only while a rule needs it.
+    settings.limits.suspended_tenants.clone_from(&cluster.tenants.suspended);
+    let has_key = spec.limits.redact_key_secret_name.is_some();
+    if !has_key {
+        privacy::without_hashes(&mut settings.limits);
+    }
+    // Nodes of earlier releases may reject this key, so they get it only while a rule needs it. Later ones also need it
+    // for the policies in the bucket.
     let hashes = settings
         .limits
         .redact_lists()
         .flat_map(|(_, rules)| rules)
         .any(|rule| rule.with == settings::redaction::HASH);
-    settings.limits.redact_key_file = hashes.then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
+    settings.limits.redact_key_file =
+        (hashes || (has_key && cluster.has_safeguards)).then(|| PathBuf::from(format!("{REDACT_KEY}/key")));
     settings.span_metrics = cluster.span_metrics.settings.clone();
     settings.shards.count = cluster.shards.unwrap_or(settings.shards.count);
     settings.retention.delete_grace = settings::Period(period(
@@ -303,12 +314,16 @@ fn overlaid(
     }
 }
 
-/// Maps are merged, everything else is replaced.
+/// Maps are merged, everything else is replaced. An emptied section, list or retention changes nothing.
 fn merge(into: &mut Value, from: Value) {
     match (into, from) {
         (Value::Object(into), Value::Object(from)) => {
             for (key, value) in from {
-                merge(into.entry(key).or_insert(Value::Null), value);
+                let is_retention = ["retention", "keep_percent"].contains(&key.as_str());
+                let into = into.entry(key).or_insert(Value::Null);
+                if !(value.is_null() && (is_retention || into.is_object() || into.is_array())) {
+                    merge(into, value);
+                }
             }
         }
         (into, from) => *into = from,

@@ -25,7 +25,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("context", "cluster objects"),
     ("metrics", "context"),
     // The steps, in the order in which they run.
-    ("observe", "admin api cluster context ledger names objects ownership quantity refusal token x509"),
+    ("observe", "admin api cluster context ledger names objects ownership quantity refusal token version x509"),
     ("validate", "cluster names objects quantity version"),
     ("name_conflicts", "cluster names objects observe ownership refusal validate"),
     ("plan", "admin cluster ledger names objects observe quantity token version x509"),

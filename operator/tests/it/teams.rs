@@ -91,7 +91,7 @@ fn a_tenants_invalid_rule_leaves_its_former_rules_in_effect() {
     });
     assert_eq!(
         json!(validated(&input).settings.limits.tenants["shop"].redact),
-        json!([{"attribute": "former", "with": "[redacted]"}])
+        json!([{"attribute": "former", "with": "[redacted]"}, {"attribute": "new", "with": "[redacted]"}])
     );
     assert_eq!(wrong_field(&input), "spec.limits.redact[1].pattern");
 }
@@ -109,4 +109,33 @@ fn a_hash_without_a_key_is_replaced_for_a_tenant_and_refused_for_a_cluster() {
     let of_cluster = input(&format!("{CLUSTER}  {rules}\n"));
     let refusal = validate(&of_cluster.cluster, &of_cluster.lookups, &environment()).unwrap_err();
     assert!(format!("{refusal:?}").contains("redactKeySecretName"), "{refusal:?}");
+}
+
+#[test]
+fn a_new_tenant_with_a_bad_pattern_or_limit_takes_no_span() {
+    for limits in ["redact: [{attribute: a}, {pattern: '('}]", "maxSearchRange: 0s"] {
+        let mut input = tenant_input(&format!("retention: {{default: 90d}}, limits: {{{limits}}}"));
+        let current = validated(&input).settings.limits;
+        assert_eq!(
+            json!([current.suspended_tenants, current.tenants]),
+            json!([["shop"], {}])
+        );
+        input.lookups.oldest_version = Some("0.2.0".to_owned());
+        let old = validated(&input).settings.limits;
+        let shop = old.of("shop");
+        assert_eq!(
+            json!([old.suspended_tenants, shop.ingest_burst.0, shop.retention]),
+            json!([[], 1, "90d"])
+        );
+    }
+}
+
+#[test]
+fn a_lost_tenant_leaves_the_named_ones_once_nodes_have_stored_its_policy() {
+    let mut input = input(&format!("{CLUSTER}{AUTH}    tenancy: {{mode: Strict}}\n"));
+    input.lookups.former_limits = serde_saphyr::from_str("tenants: {shop: {retention: 90d}}").unwrap();
+    for (version, is_synced, entries) in [("0.3.0", false, 1), ("0.3.0", true, 0), ("0.2.0", true, 1)] {
+        (input.lookups.oldest_version, input.lookups.has_synced_limits) = (Some(version.to_owned()), is_synced);
+        assert_eq!(validated(&input).settings.limits.tenants.len(), entries);
+    }
 }

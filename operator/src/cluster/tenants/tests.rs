@@ -33,7 +33,15 @@ fn resolved(cluster: &str, candidates: &[Candidate]) -> Tenants {
 
 fn resolved_where(stored: &StoredTenants, cluster: &str, candidates: &[Candidate]) -> Tenants {
     let mut problems = Vec::new();
-    let tenants = resolve("main", "tracing", &spec(cluster), candidates, stored, &mut problems);
+    let tenants = resolve(
+        "main",
+        "tracing",
+        &spec(cluster),
+        candidates,
+        stored,
+        &BTreeMap::new(),
+        &mut problems,
+    );
     assert_eq!(problems, Vec::new());
     tenants
 }
@@ -139,6 +147,23 @@ fn a_tenant_deleted_with_its_spans_gets_the_shortest_retention() {
     for candidate in [&mut leaving, &mut left] {
         candidate.tenant.metadata.deletion_timestamp = candidate.tenant.metadata.creation_timestamp.clone();
     }
+    let retention = |stored, candidate: &Candidate| {
+        resolved_where(&stored, HEADER, std::slice::from_ref(candidate))
+            .patches
+            .get("a")?
+            .retention
+    };
+    assert_eq!(
+        retention(StoredTenants::Unknown, &leaving),
+        None,
+        "it was never accepted"
+    );
+    leaving.tenant.finalizers_mut().push(crate::names::FINALIZER.to_owned());
+    let mut retained = leaving.clone();
+    retained.tenant.spec.deletion_policy = TenantDeletionPolicy::Retain;
+    let own = Some(settings::Period::days(30));
+    assert_eq!(retention(StoredTenants::Unknown, &retained), own);
+    assert_eq!(retention(StoredTenants::Known(BTreeSet::new()), &leaving), own);
     let tenants = resolved(HEADER, &[leaving, left]);
     assert_eq!(tenants.patches["a"].retention, Some(settings::Period::hours(1)));
     assert!(!tenants.patches.contains_key("b"));
