@@ -5,6 +5,7 @@
 //! [`crate::validate`] constructs a `Cluster`.
 
 pub mod adoption;
+pub mod last_valid;
 pub mod locator;
 pub(crate) mod ports;
 pub mod privacy;
@@ -147,6 +148,8 @@ pub struct Cluster {
     pub annotations: BTreeMap<String, String>,
     /// The original spec, for fields that are used unchanged.
     pub spec: TracingClusterSpec,
+    /// Set if `spec` is the last valid one instead of the written one.
+    pub hold: Option<last_valid::Hold>,
     /// Never empty.
     pub groups: Vec<Group>,
     /// Desired node count over all groups.

@@ -13,7 +13,8 @@
 //!
 //! Last comes the planned action, if any ([`action`]). **Always holds:** a decision is saved, conditional on the version that
 //! was read, before its action runs; non-disruptive objects are applied before that; a paused cluster gets no writes but
-//! its status and the renewal of expiring certificates.
+//! its status and the renewal of expiring certificates. While the spec is invalid or waits for a Job, the steps run under the
+//! last valid one ([`last_valid`]), so that revocation and repair go on.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,7 +22,9 @@ use std::time::Duration;
 
 use crds::TracingCluster;
 use crds::cluster::autoscaling::AutoscalingMode;
+use crds::protective::slips;
 use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::ResourceExt as _;
 use kube::api::{Api, Patch};
 use kube::runtime::controller::Action;
@@ -31,11 +34,13 @@ use crate::api::patch_params;
 use crate::apply::action::{self, Outcome};
 use crate::apply::ca::CaError;
 use crate::apply::{Applied, ApplyError, apply};
+use crate::cluster::last_valid::{self, Hold};
 use crate::cluster::sizes::NodeCounts;
 use crate::cluster::{Cluster, Problem, awaits_copy};
 use crate::context::Context;
 use crate::deletion;
 use crate::name_conflicts;
+use crate::observe::state::Observed;
 use crate::observe::{self, ObserveError, observe};
 use crate::orphans;
 use crate::ownership::{self, NameConflict};
@@ -43,7 +48,7 @@ use crate::plan::{Plan, PlannedAction, plan};
 use crate::refusal;
 use crate::status::status_writer::{record_outcome, write_refusal, write_status, write_tenant_statuses};
 use crate::status::tenant_status::ClusterAbsence;
-use crate::status::{self, refused, synced};
+use crate::status::{self, held_status, synced};
 use crate::storage_move;
 use crate::token::Token;
 use crate::validate::validate;
@@ -143,9 +148,7 @@ async fn reconcile_resource(resource: Arc<TracingCluster>, context: Arc<Context>
     }
     match Box::pin(reconcile_cluster(&context, &api, &resource)).await {
         Err(ReconcileError::Invalid(problems)) => {
-            let status = refused(&resource, &problems, Timestamp::now());
-            write_status(&context, &api, &resource, status).await?;
-            Ok(Action::requeue(REQUEUE_INVALID))
+            Box::pin(reconcile_held(&context, &api, &resource, &Hold::invalid(&problems))).await
         }
         other => other,
     }
@@ -161,6 +164,10 @@ async fn reconcile_cluster(
     // The groups are saved in the status before the first object is created.
     let is_new = resource.status.as_ref().is_none_or(|status| status.groups.is_empty());
 
+    let slips = slips(resource);
+    if !slips.is_empty() {
+        return Err(ReconcileError::Invalid(slips.into_iter().map(Problem::from).collect()));
+    }
     let mut observed = match Box::pin(observe(context, resource, Timestamp::now())).await {
         Err(ObserveError::Taken(secret)) if is_new => return Err(name_conflict(&[secret])),
         observed => observed?,
@@ -174,23 +181,69 @@ async fn reconcile_cluster(
         }
     }
     if awaits_copy(resource) {
-        let status = Box::pin(storage_move::step(&context.client, resource, &cluster, &observed)).await?;
-        write_status(context, api, resource, status).await?;
+        let (hold, is_copied) = Box::pin(storage_move::step(&context.client, &cluster, &observed)).await?;
+        if is_copied {
+            let mut status = held_status(resource, &hold, observed.now);
+            status.storage.get_or_insert_default().copied_at = Some(Time(observed.now));
+            write_status(context, api, resource, status).await?;
+        } else {
+            Box::pin(reconcile_held(context, api, resource, &hold)).await?;
+        }
         return Ok(Action::requeue(REQUEUE_SETTINGS));
     }
-    Box::pin(observe::complete(context, resource, &cluster, &mut observed)).await?;
-    let plan = plan(&cluster, &observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
+    Box::pin(converge(context, api, resource, &cluster, &mut observed)).await
+}
+
+/// The five steps under the last valid spec. Without one, only the status is written.
+async fn reconcile_held(
+    context: &Context,
+    api: &Api<TracingCluster>,
+    written: &TracingCluster,
+    hold: &Hold,
+) -> Result<Action, ReconcileError> {
+    for takes_changes in [true, false] {
+        let Some(resource) = last_valid::resource(written, takes_changes) else {
+            break;
+        };
+        let mut observed = Box::pin(observe(context, &resource, Timestamp::now())).await?;
+        // A cluster that runs on its prefix is not displaced by another one's spec.
+        observed
+            .lookups
+            .conflicting_cluster
+            .take_if(|_| observed.saved.bootstrapped);
+        let Ok(mut cluster) = validate(&resource, &observed.lookups, &context.environment) else {
+            continue;
+        };
+        cluster.hold = Some(hold.clone());
+        match Box::pin(converge(context, api, &resource, &cluster, &mut observed)).await {
+            Err(ReconcileError::Invalid(_)) => {}
+            ended => return ended,
+        }
+    }
+    write_status(context, api, written, held_status(written, hold, Timestamp::now())).await?;
+    Ok(Action::requeue(REQUEUE_INVALID))
+}
+
+/// The steps after validation.
+async fn converge(
+    context: &Context,
+    api: &Api<TracingCluster>,
+    resource: &TracingCluster,
+    cluster: &Cluster,
+    observed: &mut Observed,
+) -> Result<Action, ReconcileError> {
+    Box::pin(observe::complete(context, resource, cluster, observed)).await?;
+    let plan = plan(cluster, observed, &mut Token::random).map_err(ReconcileError::Invalid)?;
     let applied = apply(context, &plan).await?;
     let status = status::after_apply(resource, &plan, &applied);
     if !write_status(context, api, resource, status).await? {
         return Ok(Action::requeue(REQUEUE_CONFLICT));
     }
     let tenants = write_tenant_statuses(context, &plan, &applied).await;
-    tenants.map_err(ReconcileError::Tenant)?;
-
     if let Some(action) = &plan.decision.action {
         perform(context, api, &plan, action).await?;
     }
+    tenants.map_err(ReconcileError::Tenant)?;
     Ok(Action::requeue(requeue_after(&plan, &applied)))
 }
 

@@ -56,6 +56,8 @@ pub const PODS: &str = "tracing.vivace.dev/pods";
 pub const APPLIED: &str = "tracing.vivace.dev/applied";
 pub const CREDENTIALS: &str = "tracing.vivace.dev/credentials";
 pub const RESTARTED_AT: &str = "tracing.vivace.dev/restarted-at";
+/// The value of [`REVOKE_TOKEN`] when a token's Secret was written.
+pub const REVOKED_FOR: &str = "tracing.vivace.dev/revoked-for";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";

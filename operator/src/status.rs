@@ -2,7 +2,7 @@
 //! writes them.
 //!
 //! Owns [`after_apply`], which derives the status from the plan and the result of [`crate::apply::apply`], and
-//! [`refused`]. **Always holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused
+//! [`refused_by_api`]. **Always holds:** a condition's time changes only when its status does; Reconciling, Stalled and Paused
 //! are present only while true, as kstatus expects; messages end with the remedy; load-dependent numbers are rounded,
 //! so that a quiet cluster's status does not change; unobservable values keep their last value and are marked as stale.
 //! Not here: the saved state ([`crate::observe::state::SavedState`]), which is written into the same status.
@@ -29,7 +29,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Serialize;
 
 use crate::apply::Applied;
-use crate::cluster::Problem;
+use crate::cluster::last_valid::{self, Hold};
 use crate::plan::{ClusterView, Plan};
 use crate::version;
 pub use conditions::Conditions;
@@ -37,39 +37,38 @@ use conditions::conditions_of;
 pub use numbers::synced;
 use numbers::{certificates, datasources, effective, endpoints, members, number, ring, selector, storage, tenants};
 
-/// The status of an invalid resource, listing its problems.
-pub fn refused(resource: &TracingCluster, problems: &[Problem], now: Timestamp) -> TracingClusterStatus {
-    let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
-    let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
-    held_status(resource, ("Invalid", "Stalled"), reason, &text.join("; "), now)
-}
-
 /// The status after the API server refused a request or a Secret was unusable; `cause` is the error message.
 pub fn refused_by_api(resource: &TracingCluster, cause: &str, now: Timestamp) -> TracingClusterStatus {
     let text = format!(
-        "{cause}. Nothing else is changed until that is corrected, in this resource or in the named object; the operator retries every minute"
+        "{cause}. The pods are not changed until that is corrected, in this resource or in the named object; the operator retries every minute"
     );
-    held_status(resource, ("Stalled", "Stalled"), "ObjectRefused", &text, now)
+    held_status(resource, &Hold::new("Stalled", "Stalled", "ObjectRefused", text), now)
 }
 
-/// The previous status with `Ready` false and the condition `kind` true, for a spec that is not applied.
-pub(crate) fn held_status(
+/// The previous status with `Ready` false, for a spec that is not applied.
+pub(crate) fn held_status(resource: &TracingCluster, hold: &Hold, now: Timestamp) -> TracingClusterStatus {
+    with_hold(resource, resource.status.clone().unwrap_or_default(), hold, now)
+}
+
+fn with_hold(
     resource: &TracingCluster,
-    (phase, kind): (&str, &str),
-    reason: &str,
-    text: &str,
+    mut status: TracingClusterStatus,
+    hold: &Hold,
     now: Timestamp,
 ) -> TracingClusterStatus {
-    let mut status = resource.status.clone().unwrap_or_default();
     let generation = resource.metadata.generation;
-    let mut conditions = Conditions::new(&status.conditions, generation, now);
-    conditions.set("Ready", false, reason, text);
-    conditions.set(kind, true, reason, text);
+    let before = resource.status.as_ref().map_or(&[][..], |before| &before.conditions);
+    let mut conditions = Conditions::new(before, generation, now);
+    conditions.set("Ready", false, hold.reason, &hold.message);
+    conditions.set(hold.condition, true, hold.reason, &hold.message);
     // Running nodes are unaffected, so their conditions stay. A previous `Erased` may refer to other queries than the
     // spec's.
-    conditions.keep_others(&["Reconciling", "Stalled", "Paused", erasure::ERASED]);
+    conditions.keep_others(
+        &status.conditions,
+        &["Reconciling", "Stalled", "Paused", erasure::ERASED],
+    );
     status.conditions = conditions.finish();
-    status.phase = Some(phase.to_owned());
+    status.phase = Some(hold.phase.to_owned());
     status.observed_generation = generation;
     status
 }
@@ -129,6 +128,12 @@ pub fn after_apply(resource: &TracingCluster, plan: &Plan<'_>, applied: &Applied
     status.rollouts.extend(rollouts::of_tenants(&observed.rollouts));
     status.conditions = conditions.finish();
     status.phase = Some(phase.to_owned());
+    status.applied_spec.clone_from(&before.applied_spec);
+    match &cluster.hold {
+        Some(hold) => status = with_hold(resource, status, hold, observed.now),
+        None if !plan.is_idle => status.applied_spec = Some(last_valid::record(&cluster.spec)),
+        None => {}
+    }
     readings::update(&mut status, &before, &view);
     status
 }

@@ -4,23 +4,23 @@
 //! a Job copies and verifies the blocks ─► status.storage.copiedAt ─► the new spec is applied ─► the node restarts, and moves the rest
 //! ```
 //! **Always holds:** until the Job has succeeded nothing of the new spec reaches the node, so a wrong bucket leaves the cluster as
-//! it was, and the API server admits another bucket or the former spec.
+//! it was, and the API server admits another bucket or the former spec. Meanwhile the cluster is reconciled under its last
+//! valid spec.
 
-use crds::{TracingCluster, TracingClusterStatus};
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::Pod;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::{Api, ListParams, PostParams};
 use kube::{Client, ResourceExt as _};
 
 use crate::apply::objects::apply_single;
 use crate::cluster::Cluster;
+use crate::cluster::last_valid::Hold;
 use crate::objects::{account, copy};
 use crate::observe::state::Observed;
 use crate::observe::workload::observed_pod;
 use crate::ownership::advice;
 use crate::plan::deadline;
-use crate::status::held_status;
+use crate::refusal;
 
 const PHASE: &str = "CopyingBlocks";
 
@@ -30,47 +30,33 @@ enum Progress {
     Failed(String),
 }
 
-/// Runs the Job, and returns the status to be written.
-pub(crate) async fn step(
-    client: &Client,
-    resource: &TracingCluster,
-    cluster: &Cluster,
-    observed: &Observed,
-) -> Result<TracingClusterStatus, kube::Error> {
-    let held = |phase, kind, reason, text: &str| held_status(resource, (phase, kind), reason, text, observed.now);
+/// Runs the Job. Returns the state to report, and whether the blocks are copied.
+pub(crate) async fn step(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<(Hold, bool), kube::Error> {
     if cluster.is_paused() {
-        return Ok(held(
-            "Paused",
-            "Paused",
-            "Asked",
-            "the blocks are copied into the bucket after the pause",
-        ));
+        let text = "the blocks are copied into the bucket after the pause";
+        return Ok((Hold::new("Paused", "Paused", "Asked", text), false));
     }
-    Ok(match progress(client, cluster, observed).await? {
-        Progress::Copied => {
-            let mut status = held(
-                PHASE,
-                "Reconciling",
-                PHASE,
-                "the blocks are copied; the node restarts on the bucket",
-            );
-            status.storage.get_or_insert_default().copied_at = Some(Time(observed.now));
-            status
-        }
-        Progress::Copying(job) => held(
-            PHASE,
-            "Reconciling",
-            PHASE,
-            &format!("Job {job} copies the blocks into the bucket"),
-        ),
+    let progress = match progress(client, cluster, observed).await {
+        Err(error) if refusal::is_permanent(&error) => Progress::Failed(refusal::message(&error)),
+        progress => progress?,
+    };
+    let busy = |text: &str| Hold::new(PHASE, "Reconciling", PHASE, text);
+    let mut hold = match &progress {
+        Progress::Copied => busy("the blocks are copied; the node restarts on the bucket"),
+        Progress::Copying(job) => busy(&format!("Job {job} copies the blocks into the bucket")),
         Progress::Failed(cause) => {
             let text = format!(
                 "the blocks cannot be copied into the bucket: {cause}. The node runs on its volume as before: correct that, or revert \
                  spec.storage"
             );
-            held("Stalled", "Stalled", "CopyFailed", &text)
+            Hold::new("Stalled", "Stalled", "CopyFailed", text)
         }
-    })
+    };
+    hold.spared = vec![
+        ("v1/ConfigMap", copy::name(cluster)),
+        ("v1/ServiceAccount", account::name(cluster)),
+    ];
+    Ok((hold, matches!(progress, Progress::Copied)))
 }
 
 async fn progress(client: &Client, cluster: &Cluster, observed: &Observed) -> Result<Progress, kube::Error> {

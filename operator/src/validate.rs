@@ -67,6 +67,7 @@ pub fn validate(
         generation: resource.metadata.generation.unwrap_or_default(),
         annotations: resource.annotations().clone(),
         spec: spec.clone(),
+        hold: None,
         groups: groups(resource),
         name,
         namespace,

@@ -130,6 +130,9 @@ part! {
         rollouts: Vec<RolloutStatus>,
         /// Value of the annotation tracing.vivace.dev/restart that the running pods carry.
         restarted_at: Option<String>,
+        /// The last valid spec, as JSON. It stays in effect while the spec is invalid or waits for a Job.
+        #[schemars(length(max = 1048576))]
+        applied_spec: Option<String>,
     }
 }
 

@@ -22,7 +22,7 @@ use crate::objects::kinds::{INGRESS, all, is_optional, kind_of, resource_type, t
 use crate::objects::{DiscoveredKinds, Objects};
 use crate::ownership::{CLAIM, NameConflict, Owner, advice};
 use crate::quantity;
-use crate::refusal::{causes, message, tolerate};
+use crate::refusal::{causes, is_permanent, message, tolerate};
 
 /// Built-in kinds that are pruned when they are no longer desired.
 const PRUNED_KINDS: [&str; 7] = [
@@ -87,8 +87,17 @@ pub(super) async fn apply(
             Err(error) => return Err(error),
         }
     }
+    let is_spared = |kind: &str, name: &str| {
+        let mut spared = cluster.hold.iter().flat_map(|hold| &hold.spared);
+        spared.any(|spared| spared.0 == kind && spared.1 == name)
+    };
+    // One refused object must not keep a revocation or a repair from the others. Only the pods wait for it.
+    let mut refusal = None;
     for object in wanted {
         let kind = kind_of(&object);
+        if is_spared(&kind, &object.name_any()) || (kind == SET && refusal.is_some()) {
+            continue;
+        }
         let namespace = object.namespace().unwrap_or_else(|| cluster.namespace.clone());
         if unlisted.contains(&(kind.clone(), namespace.clone())) {
             continue;
@@ -126,12 +135,16 @@ pub(super) async fn apply(
             Err(error) if is_optional(&kind, &namespace, cluster) => {
                 applied.failed.push(format!("{kind} {}: {}", key.2, message(&error)));
             }
+            Err(error) if is_permanent(&error) => refusal = refusal.or(Some(error)),
             Err(error) => return Err(error),
         }
     }
+    if let Some(error) = refusal {
+        return Err(error);
+    }
     for ((kind, namespace, name), object) in live {
         let was_applied = object.annotations().contains_key(names::APPLIED);
-        if kind == SET || !was_applied || !owner.owns(&object.metadata) {
+        if kind == SET || !was_applied || is_spared(&kind, &name) || !owner.owns(&object.metadata) {
             continue;
         }
         let api = Api::<DynamicObject>::namespaced_with(client.clone(), &namespace, &resource_type(&kind));

@@ -85,6 +85,9 @@ async fn put(api: &Api<Secret>, wanted: Secret, old: Option<Secret>) -> Result<(
             new.metadata.owner_references = wanted.metadata.owner_references;
             let labels = wanted.metadata.labels.unwrap_or_default();
             new.metadata.labels.get_or_insert_default().extend(labels);
+            let annotations = wanted.metadata.annotations.into_iter().flatten();
+            new.annotations_mut()
+                .extend(annotations.filter(|(key, _)| key.starts_with(crds::GROUP)));
             if new.metadata.owner_references.is_none() {
                 let missing = names::missing_unpruned(new.metadata.annotations.as_ref());
                 new.annotations_mut().extend(missing);

@@ -9,7 +9,7 @@ use super::metadata;
 use crate::cluster::Cluster;
 
 /// Name of the account: from the spec, or the cluster's.
-pub(super) fn name(cluster: &Cluster) -> String {
+pub(crate) fn name(cluster: &Cluster) -> String {
     let written = cluster.spec.service_account.name.clone();
     written.unwrap_or_else(|| cluster.name.clone())
 }

@@ -16,7 +16,7 @@ use super::{config_map, config_map_of, job, metadata};
 use crate::cluster::Cluster;
 use crate::names;
 
-fn name(cluster: &Cluster) -> String {
+pub(crate) fn name(cluster: &Cluster) -> String {
     format!("{}-{}", cluster.name, names::COPY)
 }
 

@@ -45,11 +45,13 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
     if let Some(tenant) = grant.tenant() {
         labels.insert(names::TENANT.to_owned(), names::label(tenant));
     }
+    let mut annotations = BTreeMap::from([(names::REVOKED_FOR.to_owned(), grant.revoke.clone().unwrap_or_default())]);
+    annotations.extend(names::unpruned().into_iter().filter(|_| grant.is_kept));
     let metadata = ObjectMeta {
         name: Some(grant.secret.clone()),
         namespace: Some(grant.namespace.clone()),
         labels: Some(labels),
-        annotations: grant.is_kept.then(names::unpruned),
+        annotations: Some(annotations),
         owner_references: (!grant.is_kept).then(|| vec![grant.owner.clone()]),
         ..ObjectMeta::default()
     };

@@ -147,7 +147,18 @@ impl TokenSecrets {
         let found = grants.iter().filter_map(|grant| {
             let secret_id = grant.secret_id();
             let secret = self.secrets.get(&secret_id)?;
-            Some((secret_id, found(cluster, grant, secret)))
+            // The ledger forgets a grant that is refused or invalid, and would adopt a token that was revoked meanwhile.
+            let is_revoked = grant.renew.is_some()
+                && !self.ledger.was_published(&secret_id)
+                && secret
+                    .annotations()
+                    .get(names::REVOKED_FOR)
+                    .zip(grant.revoke.as_ref())
+                    .is_some_and(|(then, now)| then != now);
+            match found(cluster, grant, secret) {
+                ExistingSecret::Own(_) if is_revoked => Some((secret_id, ExistingSecret::Own(None))),
+                found => Some((secret_id, found)),
+            }
         });
         found.collect()
     }

@@ -85,6 +85,9 @@ pub fn report(cluster: &TracingCluster, pods: &[Pod], events: &[Event]) -> Value
         "pods": pods,
         "events": events,
     });
+    if let Some(status) = report["cluster"]["status"].as_object_mut() {
+        status.remove("appliedSpec");
+    }
     hidden.remove_from(&mut report);
     report["cluster"]["spec"] = spec;
     report

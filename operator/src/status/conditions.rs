@@ -78,25 +78,24 @@ impl<'a> Conditions<'a> {
     /// Carries a previous condition over, if there is one.
     pub fn keep(&mut self, kind: &str) {
         let former = self.before.iter().find(|old| old.type_ == kind);
-        let former = former.map(|former| self.in_full(former));
+        let former = former.map(|former| Self::in_full(self.before, former));
         self.list.extend(former);
     }
 
-    /// Carries over the conditions that were not set in this run, except `left_out`.
-    pub(super) fn keep_others(&mut self, left_out: &[&str]) {
+    /// Carries over the conditions of `from` that were not set in this run, except `left_out`.
+    pub(super) fn keep_others(&mut self, from: &[Condition], left_out: &[&str]) {
         let is_set = |old: &Condition| self.list.iter().any(|new| new.type_ == old.type_);
-        let others = self
-            .before
+        let others = from
             .iter()
             .filter(|old| !is_set(old) && !left_out.contains(&old.type_.as_str()));
-        let others: Vec<Condition> = others.map(|old| self.in_full(old)).collect();
+        let others: Vec<Condition> = others.map(|old| Self::in_full(from, old)).collect();
         self.list.extend(others);
     }
 
     /// A previous condition with its message resolved, because the condition that it refers to may be gone now.
-    fn in_full(&self, former: &Condition) -> Condition {
+    fn in_full(all: &[Condition], former: &Condition) -> Condition {
         Condition {
-            message: text_of(self.before, former).to_owned(),
+            message: text_of(all, former).to_owned(),
             ..former.clone()
         }
     }

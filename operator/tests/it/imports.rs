@@ -34,7 +34,7 @@ const IMPORTS: &[(&str, &str)] = &[
     // Callers of the steps.
     ("deletion", "api apply cluster names objects ownership refusal status validate version"),
     ("orphans", "api apply context observe status"),
-    ("storage_move", "apply cluster objects observe ownership plan status"),
+    ("storage_move", "apply cluster objects observe ownership plan refusal"),
     ("controller", "api apply cluster context deletion name_conflicts observe orphans ownership plan refusal status storage_move token validate"),
     ("watching", "context controller names objects observe orphans refusal"),
     ("plugin", "ledger names objects"),

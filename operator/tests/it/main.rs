@@ -25,6 +25,7 @@ mod refusals;
 mod reverts;
 mod rollouts;
 mod sim;
+mod slips;
 mod span_metrics;
 mod status;
 mod teams;

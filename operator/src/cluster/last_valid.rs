@@ -1,0 +1,105 @@
+//! The last valid spec, under which reconciliation goes on while the written one cannot be applied. Pure.
+//!
+//! **Always holds:** a grant or an issuer that the written spec no longer has is revoked, and an invalid grant grants nothing.
+//! The nodes never return to a storage location that they may have left.
+
+use crds::cluster::storage::Storage;
+use crds::protective::slips;
+use crds::{TracingCluster, TracingClusterSpec};
+use serde_json::json;
+
+use super::{Problem, awaits_copy, privacy};
+
+/// Why the written spec is not applied.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Hold {
+    pub(crate) phase: &'static str,
+    /// The condition that is true instead of `Ready`.
+    pub(crate) condition: &'static str,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+    /// Kind and name of the objects that a Job has from the written spec. They are neither written nor pruned.
+    pub(crate) spared: Vec<(&'static str, String)>,
+}
+
+impl Hold {
+    pub(crate) fn new(
+        phase: &'static str,
+        condition: &'static str,
+        reason: &'static str,
+        message: impl Into<String>,
+    ) -> Self {
+        Self {
+            phase,
+            condition,
+            reason,
+            message: message.into(),
+            spared: Vec::new(),
+        }
+    }
+
+    pub(crate) fn invalid(problems: &[Problem]) -> Self {
+        let text: Vec<String> = problems.iter().map(Problem::to_string).collect();
+        let reason = problems.first().map_or("ConfigInvalid", Problem::reason);
+        Self::new("Invalid", "Stalled", reason, text.join("; "))
+    }
+}
+
+/// A spec for `status.appliedSpec`, without the sections that have their defaults.
+pub(crate) fn record(spec: &TracingClusterSpec) -> String {
+    let defaults = json!(serde_json::from_value::<TracingClusterSpec>(json!({"storage": spec.storage})).ok());
+    let mut recorded = json!(spec);
+    if let Some(sections) = recorded.as_object_mut() {
+        sections.retain(|name, section| name == "storage" || *section != defaults[name]);
+    }
+    recorded.to_string()
+}
+
+/// The fields that say where the blocks are.
+fn location(storage: &Storage) -> impl PartialEq {
+    let storage = json!(storage);
+    let fields = [
+        "/type",
+        "/prefix",
+        "/s3/bucket",
+        "/gcs/bucket",
+        "/azure/account",
+        "/azure/container",
+    ];
+    fields.map(|field| storage.pointer(field).cloned())
+}
+
+/// The resource with its last valid spec, less the access that the written spec takes away. With `takes_changes`, changed
+/// grants and the namespace selector are the written ones, which may make the result invalid; otherwise such grants are left out.
+pub(crate) fn resource(written: &TracingCluster, takes_changes: bool) -> Option<Box<TracingCluster>> {
+    let mut spec: TracingClusterSpec = serde_json::from_str(written.status.as_ref()?.applied_spec.as_ref()?).ok()?;
+    if location(&spec.storage) != location(&written.spec.storage) && !awaits_copy(written) {
+        return None;
+    }
+    let (auth, slips) = (&written.spec.auth, slips(written));
+    spec.paused = written.spec.paused;
+    if takes_changes && !privacy::has_slip(&slips, "spec.auth.tenancy") {
+        spec.auth
+            .tenancy
+            .namespace_selector
+            .clone_from(&auth.tenancy.namespace_selector);
+    }
+    if let (Some(access), Some(new)) = (&mut spec.auth.access, &auth.access) {
+        let problems =
+            Vec::from_iter(privacy::cluster_problems(&written.spec).chain(slips.into_iter().map(Problem::from)));
+        let kept = new.grants.iter().enumerate().filter(|(at, grant)| {
+            let place = format!("spec.auth.access.grants[{at}]");
+            let former = access.grants.iter().find(|former| former.name == grant.name);
+            former.is_some_and(|former| takes_changes || former == *grant)
+                && !problems.iter().any(|problem| problem.field.starts_with(&place))
+        });
+        access.grants = kept.map(|(_, grant)| grant.clone()).collect();
+        access
+            .issuers
+            .retain(|issuer| new.issuers.iter().any(|new| new.issuer == issuer.issuer));
+    }
+    Some(Box::new(TracingCluster {
+        spec,
+        ..written.clone()
+    }))
+}
