@@ -12,7 +12,7 @@
 //! - no token is published before every node accepts it: exporters drop spans that are refused;
 //! - a digest belongs to the first grant that had it: a tenant cannot reach a neighbour's spans by copying the
 //!   neighbour's token into its own Secret;
-//! - a user-supplied Secret is read but never written.
+//! - a user-supplied token is never overwritten.
 //!
 //! Not here: the writes of one reconciliation ([`crate::plan::access`]), reading and writing Secrets
 //! ([`crate::observe::tokens`], [`crate::apply::tokens`]).

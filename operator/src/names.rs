@@ -58,6 +58,8 @@ pub const CREDENTIALS: &str = "tracing.vivace.dev/credentials";
 pub const RESTARTED_AT: &str = "tracing.vivace.dev/restarted-at";
 /// The value of [`REVOKE_TOKEN`] when a token's Secret was written.
 pub const REVOKED_FOR: &str = "tracing.vivace.dev/revoked-for";
+/// A fingerprint of the token that the operator wrote into a Secret. Any other token there is the user's.
+pub const GENERATED: &str = "tracing.vivace.dev/generated";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
 use kube::core::ObjectMeta;
 use settings::Role;
 
@@ -15,6 +16,30 @@ use crate::token::Token;
 
 /// Key of the token.
 pub const KEY: &str = "token";
+const HEADERS: &str = "OTEL_EXPORTER_OTLP_HEADERS";
+
+/// Some SDKs reject a space in this variable; nodes accept both a space and `%20`.
+fn headers(token: &Token) -> String {
+    format!("Authorization=Bearer%20{}", token.as_str())
+}
+
+fn fingerprint(token: &Token) -> String {
+    names::hash(token.digest().to_string())
+}
+
+/// Whether the operator created the Secret, and the user has written another value over its token.
+pub(crate) fn is_replaced(secret: &Secret, token: Option<&Token>) -> bool {
+    let has_value = secret.data.as_ref().is_some_and(|data| data.contains_key(KEY));
+    let generated = secret.annotations().get(names::GENERATED);
+    has_value && generated.is_some() && generated != token.map(fingerprint).as_ref()
+}
+
+/// A Secret whose token [`is_replaced`], with that token in the header for SDKs too; `None` if it has no such header.
+pub(crate) fn with_headers_of(secret: &Secret, token: &Token) -> Option<Secret> {
+    let mut secret = is_replaced(secret, Some(token)).then(|| secret.clone())?;
+    secret.data.as_mut()?.get_mut(HEADERS)?.0 = headers(token).into();
+    Some(secret)
+}
 
 /// The Secret of a grant. With a write token, an SDK needs only `envFrom` while nodes accept plaintext; once they
 /// require TLS, the Secret must also be mounted for its CA file.
@@ -32,11 +57,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         data.extend([
             ("OTEL_EXPORTER_OTLP_ENDPOINT", url),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", protocol.to_owned()),
-            // Some SDKs reject a space in this variable; nodes accept both a space and `%20`.
-            (
-                "OTEL_EXPORTER_OTLP_HEADERS",
-                format!("Authorization=Bearer%20{}", token.as_str()),
-            ),
+            (HEADERS, headers(token)),
         ]);
     }
     let mut labels = names::kept_labels(&cluster.name);
@@ -46,6 +67,7 @@ pub(crate) fn secret(cluster: &Cluster, grant: &Grant, token: &Token, ca: Option
         labels.insert(names::TENANT.to_owned(), names::label(tenant));
     }
     let mut annotations = BTreeMap::from([(names::REVOKED_FOR.to_owned(), grant.revoke.clone().unwrap_or_default())]);
+    annotations.insert(names::GENERATED.to_owned(), fingerprint(token));
     annotations.extend(names::unpruned().into_iter().filter(|_| grant.is_kept));
     let metadata = ObjectMeta {
         name: Some(grant.secret.clone()),

@@ -124,6 +124,7 @@ fn found(cluster: &Cluster, grant: &Grant, secret: &Secret) -> ExistingSecret {
     match controller {
         _ if !is_made_by_operator => ExistingSecret::Foreign(read()),
         _ if !is_of_cluster => ExistingSecret::Taken,
+        _ if token::is_replaced(secret, read().as_ref()) => ExistingSecret::Foreign(read()),
         // The Secret outlived a cluster that was lost and has been recreated.
         Some(owner) if owner.kind == "TracingCluster" && grant.tenant().is_none() => ExistingSecret::Own(read()),
         Some(owner) if owner.uid != grant.owner.uid => ExistingSecret::Left,

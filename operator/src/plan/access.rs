@@ -125,12 +125,15 @@ pub fn plan(cluster: &Cluster, observed: &Observed, fresh: &mut dyn FnMut() -> T
     let ca = observed.client_ca();
     let secrets = grants.iter().filter_map(|grant| {
         let secret_id = grant.secret_id();
-        let is_ours = !matches!(
-            found.get(&secret_id),
-            Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken)
-        );
-        let token = ledger.token_for_secret(&secret_id, is_in_force).filter(|_| is_ours)?;
-        Some((secret_id, token::secret(cluster, grant, token, ca.as_ref())))
+        let token = ledger.token_for_secret(&secret_id, is_in_force)?;
+        let secret = match found.get(&secret_id) {
+            Some(ExistingSecret::Foreign(Some(own))) if own == token => {
+                token::with_headers_of(read.secrets.get(&secret_id)?, own)?
+            }
+            Some(ExistingSecret::Foreign(_) | ExistingSecret::Taken) => return None,
+            _ => token::secret(cluster, grant, token, ca.as_ref()),
+        };
+        Some((secret_id, secret))
     });
     AccessPlan {
         tokens: published.collect(),

@@ -324,3 +324,45 @@ async fn a_token_returns_with_its_tenant_unless_it_was_revoked_meanwhile() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_late_token_from_git_is_never_overwritten() {
+    let ((kubernetes, generated), own) = (with_published_token().await, Token::random());
+    kubernetes.put(SECRET, with_token(&own));
+    kubernetes.runs("a", "main", 2).await;
+    assert_eq!(
+        digests(&kubernetes, "team/trt-shop-write"),
+        [own.digest(), generated.digest()]
+    );
+    revoke(&kubernetes, TENANT);
+    kubernetes.runs("a", "main", 2).await;
+    assert_eq!(digests(&kubernetes, "team/trt-shop-write"), [own.digest()]);
+    for key in ["token", "OTEL_EXPORTER_OTLP_HEADERS"] {
+        let value: ByteString = serde_json::from_value(kubernetes.get(SECRET).unwrap()["data"][key].take()).unwrap();
+        assert!(value.0.ends_with(own.as_str().as_bytes()), "{key}");
+    }
+}
+
+#[tokio::test]
+async fn the_objects_of_one_commit_may_arrive_in_any_order() {
+    let ((_, wanted), own) = (settled().await, Token::random());
+    for order in 0..24 {
+        let (kubernetes, mut rest, mut digits) =
+            (Kubernetes::new().await, vec![CLUSTER, TENANT, NAMESPACE, SECRET], order);
+        for left in (1..=rest.len()).rev() {
+            match rest.remove(digits % left) {
+                NAMESPACE => label(&kubernetes, Some("allowed")),
+                SECRET => kubernetes.put(SECRET, with_token(&own)),
+                path => kubernetes.put(path, manifest(path)),
+            }
+            digits /= left;
+            kubernetes.runs("a", "main", 3).await;
+        }
+        assert_eq!(
+            kubernetes.settings("a", "main").limits.of("shop"),
+            wanted.limits.of("shop"),
+            "{order}"
+        );
+        assert_eq!(digests(&kubernetes, "team/trt-shop-write"), [own.digest()], "{order}");
+    }
+}
