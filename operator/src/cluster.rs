@@ -85,6 +85,8 @@ pub struct Lookups {
     pub has_synced_limits: bool,
     /// The oldest version that a node runs, or ran when one last answered.
     pub oldest_version: Option<String>,
+    /// Whether a pod does not mount the key of redaction.
+    pub redact_key_waits: bool,
     /// Whether client TLS must be deferred because nodes could not start with it yet.
     pub client_tls_waits: bool,
     /// Referenced CA ConfigMaps (for clients and issuers) that are missing or hold no certificate.

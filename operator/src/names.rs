@@ -90,6 +90,8 @@ pub const STORAGE: &str = "storage";
 pub const PURGE: &str = "purge";
 /// Component of the Job that copies the blocks from a volume into a bucket.
 pub const COPY: &str = "copy";
+/// The volume with the key of redaction.
+pub(crate) const REDACT_KEY_VOLUME: &str = "redact-key";
 /// The container the node runs in.
 pub const CONTAINER: &str = "node";
 /// The only group of a cluster without zones.

@@ -90,6 +90,7 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let saved = resource.status.as_ref().and_then(|status| status.version.as_deref());
     let oldest = observed.versions().min_by_key(|text| version::order(text));
     observed.lookups.oldest_version = oldest.or(saved).map(str::to_owned);
+    observed.lookups.redact_key_waits = observed.pods.values().any(|pod| !pod.has_redact_key);
     observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
     Ok(observed)

@@ -107,7 +107,7 @@ pub fn validate(
         operator_version: environment.version.clone(),
         operator_namespace: environment.namespace.clone(),
     };
-    cluster.settings = settings_of::settings_of(&cluster)?;
+    cluster.settings = settings_of::settings_of(&cluster, lookups.redact_key_waits)?;
     // The setting has no effect once the node has moved the blocks, and no restart depends on it.
     let folder = resource
         .status

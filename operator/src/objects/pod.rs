@@ -373,7 +373,7 @@ fn mounts(cluster: &Cluster) -> Vec<VolumeMount> {
             ISSUER_CA => ISSUER_CA_FOLDER,
             "storage-ca" => STORAGE_CA,
             "token" => TOKEN,
-            "redact-key" => REDACT_KEY,
+            names::REDACT_KEY_VOLUME => REDACT_KEY,
             RECEIVERS => SPAN_METRICS,
             _ => continue,
         };
@@ -442,7 +442,7 @@ fn volumes(cluster: &Cluster) -> Vec<Volume> {
     volumes.push(optional(secret(RECEIVERS, names::span_metrics(&cluster.name))));
     // Without this Secret a node still answers queries, and takes the spans that need no hash.
     let key = cluster.spec.limits.redact_key_secret_name.clone();
-    volumes.extend(key.map(|name| optional(secret("redact-key", name))));
+    volumes.extend(key.map(|name| optional(secret(names::REDACT_KEY_VOLUME, name))));
     if has_workload_identity(cluster, StorageType::S3) {
         volumes.push(Volume {
             name: "token".to_owned(),

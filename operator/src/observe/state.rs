@@ -225,6 +225,8 @@ pub struct ObservedPod {
     pub ip: Option<String>,
     /// The pod mounts the certificate for client TLS.
     pub has_client_tls: bool,
+    /// The pod mounts the key of redaction.
+    pub has_redact_key: bool,
     /// The container's last termination message after a failure, or why it cannot start.
     pub failure_message: Option<String>,
 }

@@ -259,6 +259,10 @@ pub(crate) fn observed_pod(pod: &Pod) -> ObservedPod {
     ObservedPod {
         uid: pod.uid().unwrap_or_default(),
         has_client_tls: volumes.is_some_and(|volumes| volumes.iter().any(|volume| volume.name == client_tls::VOLUME)),
+        has_redact_key: volumes
+            .into_iter()
+            .flatten()
+            .any(|volume| volume.name == names::REDACT_KEY_VOLUME),
         hash: annotation(names::POD_HASH),
         credentials: annotation(names::CREDENTIALS),
         restarted_at: annotation(names::RESTARTED_AT),

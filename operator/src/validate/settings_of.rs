@@ -61,7 +61,7 @@ const RESERVED_SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// The settings of every node of this cluster.
-pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem>> {
+pub(super) fn settings_of(cluster: &Cluster, redact_key_waits: bool) -> Result<NodeSettings, Vec<Problem>> {
     let mut problems = Vec::new();
     let mut settings = NodeSettings::default();
     let spec = &cluster.spec;
@@ -95,7 +95,8 @@ pub(super) fn settings_of(cluster: &Cluster) -> Result<NodeSettings, Vec<Problem
     settings.limits.tenants = cluster.tenants.patches.clone();
     settings.limits.retention_bytes_max = crate::cluster::tenants::budget(spec.retention.max_bytes.as_ref());
     settings.limits.suspended_tenants.clone_from(&cluster.tenants.suspended);
-    let has_key = spec.limits.redact_key_secret_name.is_some();
+    // A node without the key would refuse spans until its restart, which may wait for a maintenance window.
+    let has_key = spec.limits.redact_key_secret_name.is_some() && !redact_key_waits;
     if !has_key {
         privacy::without_hashes(&mut settings.limits);
     }

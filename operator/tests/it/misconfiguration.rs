@@ -241,3 +241,17 @@ async fn a_cluster_that_has_lost_its_prefix_or_its_objects_is_not_ready() {
         assert_eq!((&*ready.status, ready.reason), ("False", format!("{problem:?}")));
     }
 }
+
+#[tokio::test]
+async fn values_are_replaced_until_every_pod_has_the_key_to_hash_them() {
+    let kubernetes = Kubernetes::new().await;
+    let limits = json!({"redactKeySecretName": "key", "redact": [{"attribute": "a", "with": "hash"}]});
+    kubernetes.put(CLUSTER, demo(json!({"limits": limits})));
+    kubernetes.runs("a", "main", 3).await;
+    for (volume, with) in [("other", "[redacted]"), ("redact-key", "hash")] {
+        add_node(&kubernetes, json!({}));
+        kubernetes.put(POD, json!({"spec": {"volumes": [{"name": volume}]}}));
+        kubernetes.runs("a", "main", 1).await;
+        assert_eq!(kubernetes.settings("a", "main").limits.defaults.redact[0].with, with);
+    }
+}

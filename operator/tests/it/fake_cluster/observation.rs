@@ -32,6 +32,7 @@ impl FakeCluster {
                 is_retire_wanted: false,
                 ip: None,
                 has_client_tls: false,
+                has_redact_key: false,
                 failure_message: self
                     .cannot_find_cluster(name)
                     .then(|| "try `vivace catalog rebuild`".to_owned()),
