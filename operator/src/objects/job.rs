@@ -1,6 +1,7 @@
 //! The pod of a Job that runs a command of `vivace` with the nodes' image, settings and credentials.
 
 use k8s_openapi::api::core::v1::{Affinity, EmptyDirVolumeSource, PodSpec, PodTemplateSpec, Volume};
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::{ObjectInputs, client_tls, pod};
 use crate::cluster::Cluster;
@@ -32,7 +33,14 @@ pub(super) fn template(cluster: &Cluster, component: &str, command: &[&str]) -> 
             container.liveness_probe = None;
             container.readiness_probe = None;
             container.lifecycle = None;
-            container.resources = None;
+            // A quota refuses a pod without requests and limits. The requests are small, so that it fits beside a node.
+            let requests = container
+                .resources
+                .get_or_insert_default()
+                .requests
+                .get_or_insert_default();
+            requests.insert("cpu".to_owned(), Quantity(format!("{}m", cluster.cpu_millis.min(100))));
+            requests.insert("memory".to_owned(), Quantity("256Mi".to_owned()));
             if let Some(mounts) = &mut container.volume_mounts {
                 mounts.retain(|mount| !is_certificate(&mount.name));
             }

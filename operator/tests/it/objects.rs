@@ -11,7 +11,7 @@ use crds::{TracingCluster, TracingTenant, definitions};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use kube::ResourceExt as _;
-use serde_json::Value;
+use serde_json::{Value, json};
 use vivace_operator::cluster::span_metrics::{self, SecretFiles};
 use vivace_operator::cluster::tenants::Candidate;
 use vivace_operator::cluster::{Cluster, Environment, Lookups};
@@ -251,6 +251,11 @@ fn the_purge_job_has_the_nodes_bucket_access() {
             .iter()
             .find(|container| container.name == "node")
             .unwrap();
+        let (small, large) = (json!(ours.resources), json!(theirs.resources));
+        assert!(
+            small["requests"]["memory"] == "256Mi" && small["limits"] == large["limits"],
+            "{name}: {small}"
+        );
         assert_eq!(ours.args.as_ref().unwrap()[0], "purge", "{name}");
         assert_eq!(
             (&ours.image, &ours.env, &ours.security_context),
