@@ -77,6 +77,8 @@ pub struct Lookups {
     pub smallest_volume: Option<u64>,
     /// Whether a clustered node is too old to choose the number of shards itself.
     pub needs_shard_count: bool,
+    /// The location of the blocks according to volumes that a new resource would adopt.
+    pub retained_location: Option<String>,
     /// Tenants that have spans.
     pub stored_tenants: StoredTenants,
     /// The limits in the nodes' current settings.
@@ -257,6 +259,22 @@ impl Cluster {
             .map(|index| total / groups + u32::from(index < total % groups))
             .collect()
     }
+}
+
+/// Where a cluster's blocks are, such as `S3 traces/tracing/main`. Volume claims carry this text, so it must not change.
+pub(crate) fn location(cluster: locator::Locator<'_>) -> String {
+    let storage = &cluster.spec.storage;
+    let bucket = (storage.s3.as_ref().map(|s3| s3.bucket.clone()))
+        .or(storage.gcs.as_ref().map(|gcs| gcs.bucket.clone()))
+        .or(storage
+            .azure
+            .as_ref()
+            .map(|azure| format!("{}/{}", azure.account, azure.container)));
+    let own = bucket
+        .as_ref()
+        .map(|_| format!("{}/{}", cluster.namespace, cluster.name));
+    let prefix = storage.prefix.clone().or(own).unwrap_or_default();
+    format!("{:?} {}/{prefix}", storage.r#type, bucket.unwrap_or_default())
 }
 
 /// Whether the spec names a bucket that the blocks on the node's volume have not been copied into.

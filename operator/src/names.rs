@@ -60,6 +60,7 @@ pub const RESTARTED_AT: &str = "tracing.vivace.dev/restarted-at";
 pub const REVOKED_FOR: &str = "tracing.vivace.dev/revoked-for";
 /// A fingerprint of the token that the operator wrote into a Secret. Any other token there is the user's.
 pub const GENERATED: &str = "tracing.vivace.dev/generated";
+pub const BLOCKS_AT: &str = "tracing.vivace.dev/blocks-at";
 pub const GROWN_AT: &str = "tracing.vivace.dev/grown-at";
 pub const RETIRED: &str = "tracing.vivace.dev/retired";
 pub const RETIRED_AT: &str = "tracing.vivace.dev/retired-at";

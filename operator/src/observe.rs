@@ -91,6 +91,13 @@ pub async fn observe(context: &Context, resource: &TracingCluster, now: Timestam
     let oldest = observed.versions().min_by_key(|text| version::order(text));
     observed.lookups.oldest_version = oldest.or(saved).map(str::to_owned);
     observed.lookups.redact_key_waits = observed.pods.values().any(|pod| !pod.has_redact_key);
+    if observed.saved.groups.is_empty() {
+        let mut retained = observed
+            .claims
+            .values()
+            .filter(|claim| claim.retired.is_none() && !claim.is_terminating);
+        observed.lookups.retained_location = retained.find_map(|claim| claim.blocks_at.clone());
+    }
     observed.lookups.client_tls_waits = must_defer_client_tls(&observed);
     observed.lookups.client_ca_file = observed.client_tls_secrets.client_ca_file.clone();
     Ok(observed)

@@ -20,10 +20,11 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::ResourceExt as _;
 use settings::NodeSettings;
 
+use crate::cluster::locator::Locator;
 use crate::cluster::sizes::{self, NodeCounts};
 use crate::cluster::tenants::resolve;
 use crate::cluster::{
-    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, span_metrics, tenant_policy,
+    Cluster, DATA, Environment, Group, Lookups, PREFIX, Problem, checked, location, span_metrics, tenant_policy,
 };
 use crate::names;
 use crate::quantity::{millis, units};
@@ -44,6 +45,7 @@ pub fn validate(
     let (name, namespace) = (resource.name_any(), resource.namespace().unwrap_or_default());
 
     check_prefix_conflict(lookups, &mut problems);
+    check_retained_volumes(resource, lookups, &mut problems);
     let counts = node_counts(resource, &mut problems);
     let compute = compute(spec, &mut problems);
     let volume = sizes::volume(spec);
@@ -126,6 +128,24 @@ fn check_prefix_conflict(lookups: &Lookups, problems: &mut Vec<Problem>) {
              another prefix"
         );
         problems.push(Problem::new(PREFIX, message));
+    }
+}
+
+/// The schema fixes `spec.storage` only for as long as the resource exists.
+fn check_retained_volumes(resource: &TracingCluster, lookups: &Lookups, problems: &mut Vec<Problem>) {
+    if let Some(former) = lookups
+        .retained_location
+        .as_ref()
+        .filter(|former| **former != location(Locator::of(resource)))
+    {
+        let message = format!(
+            "the retained volumes have their blocks in {former}: write that storage again. If you have copied the blocks \
+             yourself: kubectl annotate pvc -l {}={} {}-",
+            names::CLUSTER,
+            resource.name_any(),
+            names::BLOCKS_AT
+        );
+        problems.push(Problem::new("spec.storage", message));
     }
 }
 

@@ -16,9 +16,12 @@ const PARAGRAPH_MAX: usize = 500;
 /// Annotations and labels that the operator writes for itself.
 const INTERNAL: &[&str] = &[
     "applied",
+    "blocks-at",
     "cleanup",
     "cluster",
+    "generated",
     "grown-at",
+    "revoked-for",
     "pods",
     "credentials",
     "immutable",

@@ -1,5 +1,5 @@
-//! The writes to volume claims that disrupt nothing: growth, and the annotations against pruning, which a
-//! StatefulSet's immutable claim template cannot bring.
+//! The writes to volume claims that disrupt nothing: growth, the location of the blocks, and the annotations against
+//! pruning, which a StatefulSet's immutable claim template cannot bring.
 //!
 //! **Always holds:** a refusal does not keep other objects from being written.
 
@@ -9,7 +9,7 @@ use kube::api::{Api, Patch};
 use serde_json::json;
 
 use crate::api::patch_params;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, location};
 use crate::names;
 use crate::observe::state::Observed;
 use crate::plan::growth;
@@ -50,10 +50,14 @@ pub(super) async fn write(client: &Client, cluster: &Cluster, observed: &Observe
         .iter()
         .filter(|(_, claim)| claim.has_volume && !claim.is_terminating);
     for (name, claim) in bound {
-        if claim.missing_annotations.is_empty() {
+        let (mut annotations, here) = (claim.missing_annotations.clone(), location(cluster.locator()));
+        if observed.saved.bootstrapped && claim.blocks_at.as_ref() != Some(&here) {
+            annotations.insert(names::BLOCKS_AT.to_owned(), here);
+        }
+        if annotations.is_empty() {
             continue;
         }
-        let annotated = json!({"metadata": {"uid": claim.uid, "annotations": claim.missing_annotations}});
+        let annotated = json!({"metadata": {"uid": claim.uid, "annotations": annotations}});
         if let Err(error) = patch(name, annotated).await {
             tracing::warn!(claim = name, error = message(&error), "cannot annotate a volume claim");
         }

@@ -3,12 +3,12 @@
 //! **Always holds:** a grant or an issuer that the written spec no longer has is revoked, and an invalid grant grants nothing.
 //! The nodes never return to a storage location that they may have left.
 
-use crds::cluster::storage::Storage;
 use crds::protective::slips;
 use crds::{TracingCluster, TracingClusterSpec};
 use serde_json::json;
 
-use super::{Problem, awaits_copy, privacy};
+use super::locator::Locator;
+use super::{Problem, awaits_copy, location, privacy};
 
 /// Why the written spec is not applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,25 +55,12 @@ pub(crate) fn record(spec: &TracingClusterSpec) -> String {
     recorded.to_string()
 }
 
-/// The fields that say where the blocks are.
-fn location(storage: &Storage) -> impl PartialEq {
-    let storage = json!(storage);
-    let fields = [
-        "/type",
-        "/prefix",
-        "/s3/bucket",
-        "/gcs/bucket",
-        "/azure/account",
-        "/azure/container",
-    ];
-    fields.map(|field| storage.pointer(field).cloned())
-}
-
 /// The resource with its last valid spec, less the access that the written spec takes away. With `takes_changes`, changed
 /// grants and the namespace selector are the written ones, which may make the result invalid; otherwise such grants are left out.
 pub(crate) fn resource(written: &TracingCluster, takes_changes: bool) -> Option<Box<TracingCluster>> {
     let mut spec: TracingClusterSpec = serde_json::from_str(written.status.as_ref()?.applied_spec.as_ref()?).ok()?;
-    if location(&spec.storage) != location(&written.spec.storage) && !awaits_copy(written) {
+    let here = Locator::of(written);
+    if location(Locator { spec: &spec, ..here }) != location(here) && !awaits_copy(written) {
         return None;
     }
     let (auth, slips) = (&written.spec.auth, slips(written));

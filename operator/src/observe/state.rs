@@ -251,6 +251,8 @@ pub struct ObservedClaim {
     pub resize_error: Option<String>,
     /// Since when the volume has been waiting for its expansion.
     pub resizing_since: Option<Timestamp>,
+    /// The location of the blocks that the volume's catalog names.
+    pub blocks_at: Option<String>,
     /// The annotations against pruning that the claim lacks.
     pub missing_annotations: BTreeMap<String, String>,
     pub is_terminating: bool,

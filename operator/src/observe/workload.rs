@@ -238,6 +238,7 @@ fn observed_claim(claim: &PersistentVolumeClaim) -> ObservedClaim {
         resizing_since: resizing_since.or_else(|| annotation(names::GROWN_AT)?.parse().ok()),
         missing_annotations: names::missing_unpruned(claim.metadata.annotations.as_ref()),
         is_terminating: claim.metadata.deletion_timestamp.is_some(),
+        blocks_at: annotation(names::BLOCKS_AT),
         retired: annotation(names::RETIRED),
         retired_at: annotation(names::RETIRED_AT).and_then(|at| at.parse().ok()),
     }

@@ -255,3 +255,25 @@ async fn values_are_replaced_until_every_pod_has_the_key_to_hash_them() {
         assert_eq!(kubernetes.settings("a", "main").limits.defaults.redact[0].with, with);
     }
 }
+
+#[tokio::test]
+async fn a_resource_made_anew_with_another_storage_waits_for_its_revert() {
+    let kubernetes = Kubernetes::new().await;
+    kubernetes.put(CLUSTER, demo(json!({})));
+    kubernetes.runs("a", "main", 3).await;
+    add_node(&kubernetes, json!({}));
+    kubernetes.put(CLUSTER, json!({"status": {"bootstrapped": true}}));
+    kubernetes.runs("a", "main", 1).await;
+    kubernetes.delete(CLUSTER);
+    kubernetes.runs("a", "main", 2).await;
+    let reverted = json!({"type": "Filesystem", "s3": null, "credentials": null});
+    for (storage, runs) in [(bucket(), false), (reverted, true)] {
+        kubernetes.put(CLUSTER, demo(json!({"storage": storage})));
+        kubernetes.runs("a", "main", 4).await;
+        assert_eq!(kubernetes.get("apps/v1/a/statefulsets/main-node").is_some(), runs);
+        assert_eq!(
+            kubernetes.condition("a", "main", "Stalled").2.contains("in Filesystem"),
+            !runs
+        );
+    }
+}

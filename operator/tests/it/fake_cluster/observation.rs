@@ -45,6 +45,7 @@ impl FakeCluster {
                 uid: claim.uid.to_string(),
                 version: String::new(),
                 has_volume: true,
+                blocks_at: None,
                 missing_annotations: BTreeMap::new(),
                 pending: None,
                 requested_bytes: claim.bytes,
