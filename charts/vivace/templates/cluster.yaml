@@ -11,7 +11,9 @@ metadata:
   annotations:
     # Only a running operator removes a cluster's finalizer, and an uninstall must not delete spans.
     helm.sh/resource-policy: keep
-    {{- if not (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster") }}
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false,SkipDryRunOnMissingResource=true
+    {{- /* lookup finds nothing in `helm template`, whose output must have no hook: Argo CD deletes a hook at each sync. */}}
+    {{- if and (not (.Capabilities.APIVersions.Has "tracing.vivace.dev/v1alpha1/TracingCluster")) (lookup "v1" "Namespace" "" "kube-system") }}
     # Helm refuses a kind that is not served yet, except in a hook. The next upgrade adopts the object.
     helm.sh/hook: post-install,post-upgrade
     meta.helm.sh/release-name: {{ .Release.Name }}

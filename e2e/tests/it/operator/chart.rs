@@ -198,3 +198,15 @@ async fn the_api_server_refuses_slips_that_would_lift_a_protection() {
     }
     harness.close().await;
 }
+
+/// Argo CD deletes a hook's object at each sync.
+#[test]
+#[ignore = "needs Helm"]
+fn a_rendered_cluster_is_no_hook() {
+    let rendered = template(&Tool::Helm.obtain().unwrap(), RELEASE, &["cluster.create=true"]).unwrap();
+    let cluster = rendered
+        .iter()
+        .find(|object| object["kind"] == "TracingCluster")
+        .unwrap();
+    assert_eq!(cluster["metadata"]["annotations"].get("helm.sh/hook"), None);
+}
