@@ -44,6 +44,9 @@ section! {
         /// Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour.
         /// Default: none. Change: live.
         max_bytes: Option<Size> = None,
+        /// Size budget of each tenant. A TracingTenant may set a lower retention.maxBytes; a higher one is clamped.
+        /// Default: none. Change: live.
+        max_bytes_per_tenant: Option<Size> = None,
         /// Time between leaving the catalog and being deleted from the bucket; longer than the longest query. Change: rolling
         /// restart.
         delete_grace: Period = Period::new("6h"),
@@ -68,6 +71,24 @@ section! {
 }
 
 section! {
+    /// Ceilings of a TracingTenant's limits. A higher value is clamped, which the tenant's status reports.
+    pub struct MaximumLimits {
+        /// Ceiling of ingestBytesPerSecond. Default: no bound. Change: live.
+        ingest_bytes_per_second: Option<Size> = None,
+        /// Ceiling of ingestBurstBytes. Default: the larger of 64Mi and the ceiling of the rate, if that is set. Change: live.
+        ingest_burst_bytes: Option<Size> = None,
+        /// Ceiling of maxTraceBytes. Default: no bound. Change: live.
+        max_trace_bytes: Option<Size> = None,
+        /// Ceiling of maxLiveTraces. Default: no bound. Change: live.
+        #[schemars(range(min = 1))]
+        max_live_traces: Option<i32> = None,
+        /// Ceiling of queryConcurrency. Default: no bound. Change: live.
+        #[schemars(range(min = 1))]
+        query_concurrency: Option<i32> = None,
+    }
+}
+
+section! {
     /// Default limits of a tenant, per node unless stated otherwise; a TracingTenant overrides them.
     pub struct Limits {
         /// Decompressed OTLP bytes per second that the cluster accepts from a tenant, each node an equal part; above it
@@ -87,6 +108,8 @@ section! {
         /// Queries of a tenant that run at once on a node. Default: the node's, 20. Change: live.
         #[schemars(range(min = 1, max = 10000))]
         query_concurrency: Option<i32> = None,
+        /// The highest limits that a TracingTenant may set.
+        maximum: MaximumLimits = MaximumLimits::default(),
         /// Rules that drop, hash or replace secrets before a span of any tenant is stored. Default: none. Change: live.
         #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "atomic"))]
         #[serde(skip_serializing_if = "Vec::is_empty")]

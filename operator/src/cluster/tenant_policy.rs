@@ -10,7 +10,7 @@ use settings::redaction::inherit;
 use settings::{ByteSize, Limits, LimitsPatch, NodeSettings};
 
 use super::adoption::{StoredTenants, accepted_at};
-use super::tenants::{Rejection, Tenants, longest_retention, read, wanted};
+use super::tenants::{Rejection, Tenants, clamp, longest_retention, read, wanted};
 use super::{Lookups, privacy, retention_rules};
 
 /// The limits of an accepted TracingTenant.
@@ -80,7 +80,7 @@ pub(super) fn entry(
 }
 
 /// Why nodes would refuse their settings with this entry, in terms of the TracingTenant.
-fn problem(patch: &LimitsPatch) -> Option<String> {
+pub(super) fn problem(patch: &LimitsPatch) -> Option<String> {
     let mut settings = NodeSettings::default();
     settings.limits.defaults = Limits::default().patched(patch);
     settings.limits.redact_key_file = Some("key".into());
@@ -110,8 +110,10 @@ pub(crate) fn carry_over(tenants: &mut Tenants, spec: &TracingClusterSpec, looku
     if !has_safeguards {
         emulate_safeguards(tenants, lookups);
     }
-    if let Some(longest) = longest_retention(spec) {
-        for patch in tenants.patches.values_mut() {
+    // Former entries are bound by today's ceilings, or a team could escape them with an invalid spec.
+    for patch in tenants.patches.values_mut() {
+        clamp(patch, &tenants.defaults, spec);
+        if let Some(longest) = longest_retention(spec) {
             patch.retention = patch.retention.map(|retention| retention.min(longest));
         }
     }

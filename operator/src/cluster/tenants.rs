@@ -6,6 +6,7 @@
 //! retention until no spans are left.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt::Display;
 
 use crds::cluster::security::AuthMode;
 use crds::tenant::{TenantDeletionPolicy, TenantEffective, TenantGrafana, TenantLimits};
@@ -137,6 +138,14 @@ pub(crate) fn resolve(
         Ok(after) => defaults.thin_after = after,
         Err(message) => problems.push(Problem::new("spec.retention.thinAfter", message)),
     }
+    defaults.retention_bytes_max = budget(spec.retention.max_bytes_per_tenant.as_ref());
+    let of_ceilings = ceilings(spec).map_or_else(
+        |(field, message)| Some(format!("{field}: {message}")),
+        |patch| tenant_policy::problem(&patch),
+    );
+    problems.extend(
+        of_ceilings.map(|problem| Problem::new("spec.limits.maximum", problem.trim_start_matches("spec.limits."))),
+    );
     defaults.keep = spec.retention.keep.clone().unwrap_or_default();
     defaults.keep_percent = spec.retention.keep_percent.unwrap_or_default();
     defaults.redact = privacy::in_settings(&spec.limits.redact);
@@ -289,19 +298,88 @@ pub(super) fn wanted(
     }
     let requested = tenant.spec.retention.default.as_ref().map(read).transpose();
     let requested = requested.map_err(|message| format!("spec.retention.default: {message}"))?;
-    let mut note = None;
     patch.retention = requested;
     patch.retention_bytes_max = budget(tenant.spec.retention.max_bytes.as_ref()).map(Some);
+    let mut notes = clamp(&mut patch, defaults, spec);
     let in_effect = requested.unwrap_or(defaults.retention);
     if let Some(maximum) = longest_retention(spec).filter(|maximum| in_effect > *maximum) {
         patch.retention = Some(maximum);
-        note = Some(format!(
+        notes.push(format!(
             "retention is cut from {in_effect} to {maximum}, the TracingCluster's spec.retention.maximum"
         ));
     }
     retention_rules::apply(&tenant.spec.retention, in_effect, &mut patch);
     retention_rules::inherit(defaults, &mut patch);
-    Ok((patch, note))
+    Ok((patch, (!notes.is_empty()).then(|| notes.join("; "))))
+}
+
+/// `spec.limits.maximum` as the node's settings. A ceiling of the rate implies one of the burst.
+fn ceilings(spec: &TracingClusterSpec) -> Result<LimitsPatch, (&'static str, String)> {
+    let maximum = spec.limits.maximum.clone();
+    limits(&TenantLimits {
+        ingest_bytes_per_second: maximum.ingest_bytes_per_second,
+        ingest_burst_bytes: maximum.ingest_burst_bytes,
+        max_trace_bytes: maximum.max_trace_bytes,
+        max_live_traces: maximum.max_live_traces,
+        query_concurrency: maximum.query_concurrency,
+        ..TenantLimits::default()
+    })
+}
+
+/// Lowers a tenant's own and inherited limits to the cluster's ceilings, and describes each change.
+pub(super) fn clamp(patch: &mut LimitsPatch, defaults: &Limits, spec: &TracingClusterSpec) -> Vec<String> {
+    /// `in_effect` is `None` if it is unlimited.
+    fn cut<T: Copy + Ord + Display, U: From<T>>(
+        name: &str,
+        own: &mut Option<U>,
+        in_effect: Option<T>,
+        most: Option<T>,
+    ) -> Option<String> {
+        let most = most.filter(|most| in_effect.is_none_or(|value| value > *most))?;
+        *own = Some(most.into());
+        Some(format!("{name} is cut to {most}, the TracingCluster's maximum"))
+    }
+    let (now, most) = (defaults.patched(patch), ceilings(spec).unwrap_or_default());
+    let rate = now.ingest_rate_where(spec.auth.mode == AuthMode::Header);
+    let notes = [
+        cut(
+            "ingestBytesPerSecond",
+            &mut patch.ingest_rate,
+            rate,
+            most.ingest_rate.flatten(),
+        ),
+        cut(
+            "ingestBurstBytes",
+            &mut patch.ingest_burst,
+            Some(now.ingest_burst),
+            most.ingest_burst,
+        ),
+        cut(
+            "maxTraceBytes",
+            &mut patch.trace_bytes_max,
+            Some(now.trace_bytes_max),
+            most.trace_bytes_max,
+        ),
+        cut(
+            "maxLiveTraces",
+            &mut patch.live_traces_max,
+            Some(now.live_traces_max),
+            most.live_traces_max,
+        ),
+        cut(
+            "queryConcurrency",
+            &mut patch.queries_concurrent_max,
+            Some(now.queries_concurrent_max),
+            most.queries_concurrent_max,
+        ),
+        cut(
+            "maxBytes",
+            &mut patch.retention_bytes_max,
+            now.retention_bytes_max,
+            defaults.retention_bytes_max,
+        ),
+    ];
+    notes.into_iter().flatten().collect()
 }
 
 /// Converts limits to the node's settings. Errors: the field with an invalid quantity, and the reason.

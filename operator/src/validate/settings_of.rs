@@ -197,6 +197,10 @@ fn spec_field(field: &str) -> String {
         ("listen.allowed_origins", "spec.receivers.otlp.http.allowedOrigins"),
         ("receivers.jaeger.tenant", "spec.receivers.jaeger.tenant"),
         ("receivers.xray.tenant", "spec.receivers.xray.tenant"),
+        (
+            "limits.defaults.retention_bytes_max",
+            "spec.retention.maxBytesPerTenant",
+        ),
         ("limits.defaults.retention", "spec.retention.default"),
         ("limits.defaults.search_range_max", "spec.limits.maxSearchRange"),
         ("retention.delete_grace", "spec.retention.deleteGrace"),

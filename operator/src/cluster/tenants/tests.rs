@@ -216,3 +216,32 @@ fn an_invalid_rule_deletes_nothing_and_keeps_the_tenants_other_settings() {
         (Some(settings::Period::days(2)), 0, 1.0)
     );
 }
+
+#[test]
+fn own_and_inherited_limits_are_clamped_to_the_ceilings() {
+    let tenants = resolved(
+        "auth: {mode: Header}, limits: {maximum: {ingestBytesPerSecond: 5Mi}}, retention: {maxBytesPerTenant: 9Gi}",
+        &[
+            candidate(
+                "tracing/a 01 limits: {ingestBytesPerSecond: 100Gi}, retention: {maxBytes: 1Ti}",
+                &[],
+            ),
+            candidate(
+                "tracing/b 01 limits: {ingestBytesPerSecond: 1Mi}, retention: {maxBytes: 1Gi}",
+                &[],
+            ),
+            candidate("tracing/c 01", &[]),
+        ],
+    );
+    for (verdict, (rate, size, is_cut)) in tenants.verdicts.iter().zip([(5, 9, true), (1, 1, false), (5, 9, true)]) {
+        let limits = tenants.defaults.patched(&tenants.patches[&verdict.name]);
+        assert_eq!(
+            (limits.ingest_rate, limits.ingest_burst),
+            (Some(ByteSize::mib(rate)), ByteSize::mib(64))
+        );
+        assert_eq!(
+            (limits.retention_bytes_max, verdict.note.is_some()),
+            (Some(ByteSize::gib(size)), is_cut)
+        );
+    }
+}
