@@ -277,3 +277,28 @@ async fn a_resource_made_anew_with_another_storage_waits_for_its_revert() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_machine_with_most_copies_is_named() {
+    let mut operator = crate::status::Operator::new().await;
+    operator.cluster.groups.iter_mut().for_each(|group| group.zone = None);
+    operator.reconcile().await;
+    assert!(
+        operator
+            .status()
+            .conditions
+            .iter()
+            .all(|one| one.type_ != "CopiesApart")
+    );
+    for pod in operator.observed.pods.values_mut().take(2) {
+        pod.machine = Some("shared".to_owned());
+    }
+    operator.reconcile().await;
+    assert!(
+        operator
+            .condition("CopiesApart")
+            .message
+            .starts_with("machine shared runs")
+    );
+    assert_eq!(operator.condition("Ready").status, "True");
+}

@@ -1,4 +1,6 @@
-//! The conditions `QuorumHealthy` and `ReplicationHealthy`, from the view of the ring's leader. Pure.
+//! The conditions `QuorumHealthy`, `ReplicationHealthy` and `CopiesApart`, from the view of the ring's leader. Pure.
+
+use std::collections::BTreeMap;
 
 use super::{Conditions, UNSEEN};
 use crate::admin::{Member, MemberState, RingView};
@@ -56,6 +58,26 @@ pub(super) fn raft_conditions(conditions: &mut Conditions<'_>, view: &ClusterVie
         }
     }
     replication(conditions, cluster, ring);
+    placement(conditions, view);
+}
+
+/// Warns if one machine may hold the majority of a shard's copies. Nodes place copies by zone, and know no machines.
+fn placement(conditions: &mut Conditions<'_>, view: &ClusterView<'_>) {
+    let mut machines = BTreeMap::<&str, Vec<&str>>::new();
+    // With zones, the nodes of one machine share no shard.
+    for slot in view.slots().iter().filter(|slot| slot.zone.is_none()) {
+        if let Some(machine) = view.pod(&slot.pod).and_then(|pod| pod.machine.as_deref()) {
+            machines.entry(machine).or_default().push(&slot.pod);
+        }
+    }
+    let copies = view.cluster.replication_factor as usize;
+    if let Some((machine, pods)) = machines.iter().find(|(_, pods)| copies > 1 && pods.len() * 2 > copies) {
+        let message = format!(
+            "machine {machine} runs {}, so its loss can take most copies of a shard: add a machine, and move one of these pods there",
+            pods.join(", ")
+        );
+        conditions.set("CopiesApart", false, "SharedMachine", message);
+    }
 }
 
 /// Sets whether every shard has the desired number of replicas.
