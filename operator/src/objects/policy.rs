@@ -28,6 +28,8 @@ const OPERATOR: (&str, &str) = (names::NAME, "vivace-operator");
 const KUBERNETES_NAMESPACE: &str = "kubernetes.io/metadata.name";
 /// Istio's ambient mode tunnels every connection to this port of the target pod (HBONE).
 const ISTIO_TUNNEL: i32 = 15008;
+/// Linkerd sends meshed connections to this port of the target pod's proxy.
+const LINKERD_TUNNEL: i32 = 4143;
 /// Istio's sidecars get their configuration and certificates at this port of istiod.
 const ISTIOD: i32 = 15012;
 /// In ambient mode the kubelet's probes come from these addresses.
@@ -147,7 +149,7 @@ pub(super) fn network_policy(cluster: &Cluster, given: &ObjectInputs) -> Option<
         },
         NetworkPolicyIngressRule {
             from: tunnel_from,
-            ports: Some(vec![port(ISTIO_TUNNEL)]),
+            ports: Some(vec![port(ISTIO_TUNNEL), port(LINKERD_TUNNEL)]),
         },
     ];
     ingress.extend(wanted.extra_ingress.clone());
@@ -203,7 +205,7 @@ fn egress(cluster: &Cluster, given: &ObjectInputs, own: NetworkPolicyPeer) -> Ve
     });
     rules.push(NetworkPolicyEgressRule {
         to: None,
-        ports: Some(vec![port(ISTIO_TUNNEL), port(ISTIOD)]),
+        ports: Some(vec![port(ISTIO_TUNNEL), port(ISTIOD), port(LINKERD_TUNNEL)]),
     });
     rules.push(NetworkPolicyEgressRule {
         to: Some(vec![NetworkPolicyPeer {

@@ -383,6 +383,8 @@ spec:
       protocol: TCP
     - port: 15012
       protocol: TCP
+    - port: 4143
+      protocol: TCP
   - to:
     - namespaceSelector:
         matchLabels:
@@ -437,6 +439,8 @@ spec:
       protocol: TCP
   - ports:
     - port: 15008
+      protocol: TCP
+    - port: 4143
       protocol: TCP
   podSelector:
     matchLabels:

@@ -400,6 +400,8 @@ spec:
       protocol: TCP
     - port: 15012
       protocol: TCP
+    - port: 4143
+      protocol: TCP
   - to:
     - namespaceSelector:
         matchLabels:
@@ -436,6 +438,8 @@ spec:
       protocol: TCP
   - ports:
     - port: 15008
+      protocol: TCP
+    - port: 4143
       protocol: TCP
   podSelector:
     matchLabels:

@@ -328,6 +328,8 @@ spec:
       protocol: TCP
     - port: 15012
       protocol: TCP
+    - port: 4143
+      protocol: TCP
   - to:
     - namespaceSelector:
         matchLabels:
@@ -364,6 +366,8 @@ spec:
       protocol: TCP
   - ports:
     - port: 15008
+      protocol: TCP
+    - port: 4143
       protocol: TCP
   podSelector:
     matchLabels:

@@ -369,6 +369,8 @@ spec:
       protocol: TCP
     - port: 15012
       protocol: TCP
+    - port: 4143
+      protocol: TCP
   - to:
     - namespaceSelector:
         matchLabels:
@@ -458,6 +460,8 @@ spec:
           app.kubernetes.io/name: vivace-operator
     ports:
     - port: 15008
+      protocol: TCP
+    - port: 4143
       protocol: TCP
   podSelector:
     matchLabels:

@@ -62,7 +62,7 @@ fn egress_allows_the_object_stores_pod_ports() {
         built("", &given, &environment()).network_policy.unwrap()
     };
     let policy = egress(StorePods::Ports([9000].into()));
-    assert_eq!(ports(&policy), [53, 80, 443, 5353, 9000, 15008, 15012].into());
+    assert_eq!(ports(&policy), [53, 80, 443, 4143, 5353, 9000, 15008, 15012].into());
     // If the store's Service cannot be read, its whole namespace is allowed.
     let policy = egress(StorePods::Unseen {
         namespace: "store".to_owned(),
@@ -93,7 +93,7 @@ async fn egress_allows_a_token_issuers_pod_ports() {
     kubernetes.runs("a", "main", 5).await;
     let policy = kubernetes.get("networking.k8s.io/v1/a/networkpolicies/main").unwrap();
     let policy: NetworkPolicy = serde_json::from_value(policy).unwrap();
-    assert_eq!(ports(&policy), [53, 443, 5353, 8443, 15008, 15012].into());
+    assert_eq!(ports(&policy), [53, 443, 4143, 5353, 8443, 15008, 15012].into());
 }
 
 #[test]
@@ -287,6 +287,7 @@ fn the_ambient_tunnel_admits_nobody_whom_a_port_refuses() {
         );
         let rules = policy["spec"]["ingress"].as_array().unwrap();
         let tunnel = rules.iter().find(|rule| rule["ports"][0]["port"] == 15008).unwrap();
+        assert_eq!(tunnel["ports"][1]["port"], 4143);
         // The last two are the nodes and the operator.
         let from = tunnel["from"]
             .as_array()
