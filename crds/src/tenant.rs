@@ -213,7 +213,8 @@ pub struct TenantGrant {
 section! {
     /// The tenant's data source.
     pub struct TenantGrafana {
-        /// Whether the data source is created, if the cluster has one per tenant. Change: live.
+        /// Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not
+        /// depend on it. Change: live.
         enabled: bool = true,
         /// Its name in Grafana. Default: the cluster's data source and the display name. Change: live.
         #[schemars(length(min = 1, max = 190))]

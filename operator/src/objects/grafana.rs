@@ -211,7 +211,7 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
         let token = (cluster.namespace.as_str(), names::cluster_token(&cluster.name, READ));
         sources.push(make(None, None, token, name.clone(), correlations));
     }
-    for verdict in cluster.tenants.active().filter(|verdict| verdict.grafana.enabled) {
+    for verdict in cluster.tenants.active() {
         let shown = verdict.display_name.as_deref().unwrap_or(&verdict.tenant_id);
         let name = verdict
             .grafana
@@ -221,7 +221,7 @@ pub fn datasources(cluster: &Cluster, given: &ObjectInputs) -> Vec<Datasource> {
         let correlations = with_defaults_of(&verdict.grafana.correlations, correlations);
         let tenant = is_multitenant.then_some(verdict.tenant_id.as_str());
         let token = |grant| (verdict.namespace.as_str(), names::tenant_token(&verdict.name, grant));
-        if is_multitenant && wanted.per_tenant {
+        if is_multitenant && wanted.per_tenant && verdict.grafana.enabled {
             sources.push(make(tenant, None, token(READ), name.clone(), &correlations));
         }
         for view in verdict

@@ -139,3 +139,13 @@ fn a_lost_tenant_leaves_the_named_ones_once_nodes_have_stored_its_policy() {
         assert_eq!(validated(&input).settings.limits.tenants.len(), entries);
     }
 }
+
+#[test]
+fn views_keep_their_data_sources_without_the_whole_tenants() {
+    let (cluster, input) = protected(&with_tenant(AUTH, &format!("{GRANTS}, grafana: {{enabled: false}}")));
+    let sources = build(&cluster, &input.given).datasources;
+    assert_eq!(
+        json!(Vec::from_iter(sources.iter().map(|source| &source.grant))),
+        json!(["web", "all", "support"])
+    );
+}
