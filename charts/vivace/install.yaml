@@ -492,10 +492,12 @@ spec:
             properties:
               auth:
                 description: Multi-tenancy and access control.
+                nullable: true
                 properties:
                   access:
                     description: 'Access control for writes and queries. Default:
                       open to every client. Change: live.'
+                    nullable: true
                     properties:
                       grants:
                         description: 'Grants for clients other than tenants, such
@@ -534,6 +536,7 @@ spec:
                                 minLength: 1
                                 type: string
                               maxItems: 64
+                              nullable: true
                               type: array
                             jwt:
                               description: 'Authenticates clients by a JWT with these
@@ -544,12 +547,18 @@ spec:
                                   additionalProperties:
                                     maxLength: 256
                                     minLength: 1
+                                    nullable: true
                                     type: string
                                   description: 'Other required claims; each must equal
                                     the value or be a list that contains it. Default:
                                     any. Change: live.'
                                   maxProperties: 8
+                                  nullable: true
                                   type: object
+                                  x-kubernetes-validations:
+                                  - message: 'an entry has no value: write one, or
+                                      remove the key'
+                                    rule: self.all(key, type(self[key]) == string)
                                 issuer:
                                   description: 'The issuer: a name in the cluster''s
                                     auth.access.issuers, or kubernetes for ServiceAccounts,
@@ -564,11 +573,17 @@ spec:
                                     live.'
                                   maxLength: 256
                                   minLength: 1
+                                  nullable: true
                                   pattern: ^[^*]*[*]?$
                                   type: string
                               required:
                               - issuer
                               type: object
+                              x-kubernetes-validations:
+                              - message: 'claims or subject has no value: write one,
+                                  or remove the key'
+                                rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                                  has(self.subject)].filter(isSet, isSet))
                             name:
                               description: 'Names the Secret with the token: `trc-CLUSTER-NAME`.
                                 Required. Change: live.'
@@ -580,12 +595,18 @@ spec:
                               additionalProperties:
                                 maxLength: 256
                                 minLength: 1
+                                nullable: true
                                 type: string
                               description: 'Resource attributes that every span of
                                 the role Write gets. With jwt, {claim.NAME} stands
                                 for the value of a claim. Default: none. Change: live.'
                               maxProperties: 16
+                              nullable: true
                               type: object
+                              x-kubernetes-validations:
+                              - message: 'an entry has no value: write one, or remove
+                                  the key'
+                                rule: self.all(key, type(self[key]) == string)
                             roles:
                               description: 'Its permissions. Required. Change: live.'
                               items:
@@ -606,6 +627,7 @@ spec:
                                 claim. Default: all spans. Change: live.'
                               maxLength: 4096
                               minLength: 1
+                              nullable: true
                               type: string
                             tenants:
                               description: 'Tenants that the grant covers, "*" for
@@ -628,6 +650,13 @@ spec:
                           - name
                           - roles
                           type: object
+                          x-kubernetes-validations:
+                          - message: 'hide or resource or spans has no value: write
+                              one, or remove the key'
+                            rule: size(dyn(self)) == size([has(self.certificate),
+                              has(self.hide), has(self.jwt), has(self.name), has(self.resource),
+                              has(self.roles), has(self.spans), has(self.tenants),
+                              has(self.tenantsFrom)].filter(isSet, isSet))
                         maxItems: 64
                         type: array
                         x-kubernetes-list-map-keys:
@@ -805,6 +834,15 @@ spec:
                       rule: '!has(self.issuers) || self.issuers.all(issuer, !has(issuer.tokenHeader)
                         || !(issuer.tokenHeader.lowerAscii() in [''authorization'',
                         ''x-scope-orgid'', ''content-type'']))'
+                    - fieldPath: .grants
+                      message: 'a grant would lose spans or hide, which could be a
+                        mistake: write hide: [] to hide nothing, and rename a grant
+                        to show all spans'
+                      reason: FieldValueForbidden
+                      rule: '!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old,
+                        self.grants.all(grant, grant.name != old.name || ((has(grant.spans)
+                        || !has(old.spans)) && (has(grant.hide) || !has(old.hide)
+                        || size(old.hide) == 0))))'
                   mode:
                     default: None
                     description: 'How a tenant is recognised. Default: None. Change:
@@ -884,10 +922,12 @@ spec:
                               - operator
                               type: object
                             maxItems: 64
+                            nullable: true
                             type: array
                           matchLabels:
                             additionalProperties:
                               maxLength: 1024
+                              nullable: true
                               type: string
                             description: matchLabels is a map of {key,value} pairs.
                               A single {key,value} in the matchLabels map is equivalent
@@ -895,8 +935,18 @@ spec:
                               "key", the operator is "In", and the values array contains
                               only "value". The requirements are ANDed.
                             maxProperties: 64
+                            nullable: true
                             type: object
+                            x-kubernetes-validations:
+                            - message: 'an entry has no value: write one, or remove
+                                the key'
+                              rule: self.all(key, type(self[key]) == string)
                         type: object
+                        x-kubernetes-validations:
+                        - message: 'matchExpressions or matchLabels has no value:
+                            write one, or remove the key'
+                          rule: size(dyn(self)) == size([has(self.matchExpressions),
+                            has(self.matchLabels)].filter(isSet, isSet))
                     type: object
                 type: object
                 x-kubernetes-validations:
@@ -915,6 +965,9 @@ spec:
                     : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants)
                     && size(grant.tenants) > 0)) == ((has(self.mode) ? self.mode :
                     ''None'') == ''Header''))'
+                - message: 'access has no value: write one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.access), has(self.mode),
+                    has(self.tenancy)].filter(isSet, isSet))
               autoscaling:
                 description: Whether and how the number of nodes follows the load.
                 properties:
@@ -2476,6 +2529,7 @@ spec:
               limits:
                 description: Default limits of a tenant; a TracingTenant overrides
                   them.
+                nullable: true
                 properties:
                   ingestBurstBytes:
                     description: 'Bytes that may arrive at once above the rate, at
@@ -2513,6 +2567,41 @@ spec:
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
+                  maximum:
+                    description: The highest limits that a TracingTenant may set.
+                    properties:
+                      ingestBurstBytes:
+                        description: 'Ceiling of ingestBurstBytes. Default: the larger
+                          of 64Mi and the ceiling of the rate, if that is set. Change:
+                          live.'
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      ingestBytesPerSecond:
+                        description: 'Ceiling of ingestBytesPerSecond. Default: no
+                          bound. Change: live.'
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      maxLiveTraces:
+                        description: 'Ceiling of maxLiveTraces. Default: no bound.
+                          Change: live.'
+                        format: int32
+                        minimum: 1
+                        type: integer
+                      maxTraceBytes:
+                        description: 'Ceiling of maxTraceBytes. Default: no bound.
+                          Change: live.'
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      queryConcurrency:
+                        description: 'Ceiling of queryConcurrency. Default: no bound.
+                          Change: live.'
+                        format: int32
+                        minimum: 1
+                        type: integer
+                    type: object
                   prices:
                     description: 'Prices of language models, for llm:cost; the first
                       whose model matches counts. Default: none. Change: live.'
@@ -2605,6 +2694,7 @@ spec:
                           type: string
                       type: object
                     maxItems: 64
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   redactKeySecretName:
@@ -2616,6 +2706,13 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: 'redact has no value: write one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.ingestBurstBytes), has(self.ingestBytesPerSecond),
+                    has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
+                    has(self.maximum), has(self.prices), has(self.queryConcurrency),
+                    has(self.redact), has(self.redactKeySecretName)].filter(isSet,
+                    isSet))
               observability:
                 description: Monitoring and logging of the store itself.
                 properties:
@@ -3033,12 +3130,14 @@ spec:
                 type: object
               retention:
                 description: How long spans are kept.
+                nullable: true
                 properties:
                   default:
                     default: 14d
                     description: 'Retention of tenants that set none. Default: 14d.
                       Change: live.'
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   deleteGrace:
@@ -3059,6 +3158,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keep:
@@ -3069,6 +3169,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
@@ -3077,11 +3178,19 @@ spec:
                     format: double
                     maximum: 100
                     minimum: 0
+                    nullable: true
                     type: number
                   maxBytes:
                     description: 'Size budget of all tenants together: beyond it the
                       oldest blocks are deleted, but never those of the last hour.
                       Default: none. Change: live.'
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
+                  maxBytesPerTenant:
+                    description: 'Size budget of each tenant. A TracingTenant may
+                      set a lower retention.maxBytes; a higher one is clamped. Default:
+                      none. Change: live.'
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -3098,6 +3207,7 @@ spec:
                       that is not below the retention switches it off. Default: all
                       traces stay. Change: live.'
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
@@ -3128,6 +3238,12 @@ spec:
                     self.thinAfter.size() - 1)) * (self.thinAfter.endsWith(''w'')
                     ? 604800 : self.thinAfter.endsWith(''d'') ? 86400 : self.thinAfter.endsWith(''h'')
                     ? 3600 : self.thinAfter.endsWith(''m'') ? 60 : 1)) >= 3600'
+                - message: 'default or erase or keep or keepPercent or thinAfter has
+                    no value: write one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
+                    has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
+                    has(self.maxBytesPerTenant), has(self.maximum), has(self.thinAfter)].filter(isSet,
+                    isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -4041,11 +4157,28 @@ spec:
               rule: '!has(self.serviceAccount) || !has(self.serviceAccount.create)
                 || self.serviceAccount.create || (has(self.serviceAccount.name) &&
                 self.serviceAccount.name != '''')'
+            - message: 'auth or limits or retention has no value: write one, or remove
+                the key'
+              rule: size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
+                has(self.clientTls), has(self.config), has(self.deletionPolicy), has(self.exposure),
+                has(self.grafana), has(self.hibernated), has(self.image), has(self.limits),
+                has(self.observability), has(self.paused), has(self.persistence),
+                has(self.podTemplate), has(self.query), has(self.raft), has(self.receivers),
+                has(self.replicas), has(self.replicationFactor), has(self.resources),
+                has(self.retention), has(self.rollouts), has(self.serviceAccount),
+                has(self.size), has(self.spanMetrics), has(self.storage), has(self.tls),
+                has(self.topology), has(self.upgrade), has(self.version)].filter(isSet,
+                isSet))
           status:
             default:
               observedGeneration: -1
             description: The observed state of a cluster.
             properties:
+              appliedSpec:
+                description: The last valid spec, as JSON. It stays in effect while
+                  the spec is invalid or waits for a Job.
+                maxLength: 1048576
+                type: string
               autoscaling:
                 description: State of the autoscaler.
                 properties:
@@ -4516,6 +4649,11 @@ spec:
                 type: object
               operatorVersion:
                 description: Version of the operator that wrote this.
+                maxLength: 1024
+                type: string
+              ownerID:
+                description: Id under which the nodes own the bucket's prefix. DeleteAll
+                  empties only a prefix that has this owner.
                 maxLength: 1024
                 type: string
               phase:
@@ -5014,6 +5152,7 @@ spec:
                             minLength: 1
                             type: string
                           maxItems: 64
+                          nullable: true
                           type: array
                         jwt:
                           description: 'Authenticates clients by a JWT with these
@@ -5023,12 +5162,18 @@ spec:
                               additionalProperties:
                                 maxLength: 256
                                 minLength: 1
+                                nullable: true
                                 type: string
                               description: 'Other required claims; each must equal
                                 the value or be a list that contains it. Default:
                                 any. Change: live.'
                               maxProperties: 8
+                              nullable: true
                               type: object
+                              x-kubernetes-validations:
+                              - message: 'an entry has no value: write one, or remove
+                                  the key'
+                                rule: self.all(key, type(self[key]) == string)
                             issuer:
                               description: 'The issuer: a name in the cluster''s auth.access.issuers,
                                 or kubernetes for ServiceAccounts, whose tokens need
@@ -5042,11 +5187,17 @@ spec:
                                 any characters. Default: any subject. Change: live.'
                               maxLength: 256
                               minLength: 1
+                              nullable: true
                               pattern: ^[^*]*[*]?$
                               type: string
                           required:
                           - issuer
                           type: object
+                          x-kubernetes-validations:
+                          - message: 'claims or subject has no value: write one, or
+                              remove the key'
+                            rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                              has(self.subject)].filter(isSet, isSet))
                         name:
                           description: 'Names the Secret with the token: `trt-TENANT-NAME`.
                             Letters and digits, and not read, write or ca. Required.
@@ -5059,12 +5210,18 @@ spec:
                           additionalProperties:
                             maxLength: 256
                             minLength: 1
+                            nullable: true
                             type: string
                           description: 'Resource attributes that every span of the
                             role Write gets. With jwt, {claim.NAME} stands for the
                             value of a claim. Default: none. Change: live.'
                           maxProperties: 16
+                          nullable: true
                           type: object
+                          x-kubernetes-validations:
+                          - message: 'an entry has no value: write one, or remove
+                              the key'
+                            rule: self.all(key, type(self[key]) == string)
                         roles:
                           description: 'Its permissions: Read, Write or both. Required.
                             Change: live.'
@@ -5086,11 +5243,18 @@ spec:
                             Change: live.'
                           maxLength: 4096
                           minLength: 1
+                          nullable: true
                           type: string
                       required:
                       - name
                       - roles
                       type: object
+                      x-kubernetes-validations:
+                      - message: 'hide or resource or spans has no value: write one,
+                          or remove the key'
+                        rule: size(dyn(self)) == size([has(self.hide), has(self.jwt),
+                          has(self.name), has(self.resource), has(self.roles), has(self.spans)].filter(isSet,
+                          isSet))
                     maxItems: 32
                     type: array
                     x-kubernetes-list-map-keys:
@@ -5106,12 +5270,18 @@ spec:
                           additionalProperties:
                             maxLength: 256
                             minLength: 1
+                            nullable: true
                             type: string
                           description: 'Other required claims; each must equal the
                             value or be a list that contains it. Default: any. Change:
                             live.'
                           maxProperties: 8
+                          nullable: true
                           type: object
+                          x-kubernetes-validations:
+                          - message: 'an entry has no value: write one, or remove
+                              the key'
+                            rule: self.all(key, type(self[key]) == string)
                         issuer:
                           description: 'The issuer: a name in the cluster''s auth.access.issuers,
                             or kubernetes for ServiceAccounts, whose tokens need the
@@ -5125,11 +5295,17 @@ spec:
                             characters. Default: any subject. Change: live.'
                           maxLength: 256
                           minLength: 1
+                          nullable: true
                           pattern: ^[^*]*[*]?$
                           type: string
                       required:
                       - issuer
                       type: object
+                      x-kubernetes-validations:
+                      - message: 'claims or subject has no value: write one, or remove
+                          the key'
+                        rule: size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                          has(self.subject)].filter(isSet, isSet))
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
@@ -5147,6 +5323,16 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .grants
+                  message: 'a grant would lose spans or hide, which could be a mistake:
+                    write hide: [] to hide nothing, and rename a grant to show all
+                    spans'
+                  reason: FieldValueForbidden
+                  rule: '!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old,
+                    self.grants.all(grant, grant.name != old.name || ((has(grant.spans)
+                    || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide)
+                    == 0))))'
               clusterRef:
                 description: The cluster. Required.
                 properties:
@@ -5213,8 +5399,9 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: 'Whether the data source is created, if the cluster
-                      has one per tenant. Default: true. Change: live.'
+                    description: 'Whether the data source of the whole tenant is created,
+                      if the cluster has one per tenant. Those of its views do not
+                      depend on it. Default: true. Change: live.'
                     type: boolean
                   name:
                     description: 'Its name in Grafana. Default: the cluster''s data
@@ -5225,6 +5412,7 @@ spec:
                 type: object
               limits:
                 description: This tenant's limits; unset fields default to the cluster's.
+                nullable: true
                 properties:
                   ingestBurstBytes:
                     description: 'Bytes that may arrive at once above the rate, at
@@ -5309,16 +5497,24 @@ spec:
                           type: string
                       type: object
                     maxItems: 64
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+                x-kubernetes-validations:
+                - message: 'redact has no value: write one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.ingestBurstBytes), has(self.ingestBytesPerSecond),
+                    has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
+                    has(self.queryConcurrency), has(self.redact)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
+                nullable: true
                 properties:
                   default:
                     description: 'How long. Default: the cluster''s retention.default;
                       at most its retention.maximum. Change: live.'
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   erase:
@@ -5331,6 +5527,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keep:
@@ -5343,6 +5540,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
@@ -5351,6 +5549,7 @@ spec:
                     format: double
                     maximum: 100
                     minimum: 0
+                    nullable: true
                     type: number
                   maxBytes:
                     description: 'Size budget of this tenant: beyond it its oldest
@@ -5365,6 +5564,7 @@ spec:
                       that is not below the retention switches it off. Default: the
                       cluster''s. Change: live.'
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
@@ -5383,6 +5583,11 @@ spec:
                     self.thinAfter.size() - 1)) * (self.thinAfter.endsWith(''w'')
                     ? 604800 : self.thinAfter.endsWith(''d'') ? 86400 : self.thinAfter.endsWith(''h'')
                     ? 3600 : self.thinAfter.endsWith(''m'') ? 60 : 1)) >= 3600'
+                - message: 'default or erase or keep or keepPercent or thinAfter has
+                    no value: write one, or remove the key'
+                  rule: size(dyn(self)) == size([has(self.default), has(self.erase),
+                    has(self.keep), has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
+                    isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -5635,6 +5840,12 @@ spec:
               reason: FieldValueForbidden
               rule: '(has(self.tenantId) ? self.tenantId : '''') == (has(oldSelf.tenantId)
                 ? oldSelf.tenantId : '''')'
+            - message: 'limits or retention has no value: write one, or remove the
+                key'
+              rule: size(dyn(self)) == size([has(self.access), has(self.clusterRef),
+                has(self.deletionPolicy), has(self.displayName), has(self.grafana),
+                has(self.limits), has(self.retention), has(self.rollouts), has(self.spanMetrics),
+                has(self.tenantId)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
@@ -6235,6 +6446,39 @@ spec:
               preference:
                 matchExpressions: [{key: kubernetes.io/arch, operator: In, values: [amd64]}]
 ---
+# Source: vivace/templates/rollback.yaml
+# An earlier chart may drop views, redaction and the retention of refused tenants. Helm goes on after a refused object, so
+# this policy refuses every object of the release, and a rollback changes nothing.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: tracing-system-vivace-operator-rollback
+  labels:
+    app.kubernetes.io/name: vivace-operator
+    app.kubernetes.io/instance: vivace-operator
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/part-of: tracing
+    app.kubernetes.io/managed-by: Helm
+  annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: vivace-operator
+        app.kubernetes.io/instance: vivace-operator
+    resourceRules:
+      - apiGroups: ["*"]
+        apiVersions: ["*"]
+        operations: [UPDATE]
+        resources: ["*"]
+  variables:
+    - name: isEarlier
+      expression: "[oldObject, object].map(one, one.metadata.?labels[?'app.kubernetes.io/version'].orValue('').matches('^0[.][012][.]'))"
+  validations:
+    - expression: "variables.isEarlier[0] || !variables.isEarlier[1]"
+      message: "a version before 0.3 may drop views, redaction and retention: read Upgrades in the manual, then kubectl delete validatingadmissionpolicybinding tracing-system-vivace-operator-rollback"
+---
 # Source: vivace/templates/scale.yaml
 # The operator reverts manual scaling of a cluster's StatefulSet, so pods would be created or deleted needlessly. This policy
 # refuses the request and names the resource to scale instead.
@@ -6261,6 +6505,23 @@ spec:
     # A Scale has no labels of its own, but its status has the pod selector.
     - expression: "!has(oldObject.status.selector) || !oldObject.status.selector.contains('tracing.vivace.dev/zone=')"
       message: "it belongs to a TracingCluster, whose nodes are drained before they are removed: kubectl scale trc NAME --replicas=N"
+---
+# Source: vivace/templates/rollback.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: tracing-system-vivace-operator-rollback
+  labels:
+    app.kubernetes.io/name: vivace-operator
+    app.kubernetes.io/instance: vivace-operator
+    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/part-of: tracing
+    app.kubernetes.io/managed-by: Helm
+  annotations: {argocd.argoproj.io/sync-options: PruneLast=true}
+spec:
+  policyName: tracing-system-vivace-operator-rollback
+  validationActions: [Deny]
+
 ---
 # Source: vivace/templates/scale.yaml
 apiVersion: admissionregistration.k8s.io/v1

@@ -69,9 +69,11 @@ spec:
             properties:
               auth:
                 description: Multi-tenancy and access control.
+                nullable: true
                 properties:
                   access:
                     description: "Access control for writes and queries. Default: open to every client. Change: live."
+                    nullable: true
                     properties:
                       grants:
                         description: "Grants for clients other than tenants, such as gateways and users. Default: none. Change: live."
@@ -101,6 +103,7 @@ spec:
                                 minLength: 1
                                 type: string
                               maxItems: 64
+                              nullable: true
                               type: array
                             jwt:
                               description: "Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live."
@@ -109,10 +112,15 @@ spec:
                                   additionalProperties:
                                     maxLength: 256
                                     minLength: 1
+                                    nullable: true
                                     type: string
                                   description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
                                   maxProperties: 8
+                                  nullable: true
                                   type: object
+                                  x-kubernetes-validations:
+                                  - message: "an entry has no value: write one, or remove the key"
+                                    rule: self.all(key, type(self[key]) == string)
                                 issuer:
                                   description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
                                   maxLength: 32
@@ -122,11 +130,17 @@ spec:
                                   description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
                                   maxLength: 256
                                   minLength: 1
+                                  nullable: true
                                   pattern: ^[^*]*[*]?$
                                   type: string
                               required:
                               - issuer
                               type: object
+                              x-kubernetes-validations:
+                              - message: "claims or subject has no value: write one, or remove the key"
+                                rule: >-
+                                  size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                                  has(self.subject)].filter(isSet, isSet))
                             name:
                               description: "Names the Secret with the token: `trc-CLUSTER-NAME`. Required. Change: live."
                               maxLength: 32
@@ -137,10 +151,15 @@ spec:
                               additionalProperties:
                                 maxLength: 256
                                 minLength: 1
+                                nullable: true
                                 type: string
                               description: "Resource attributes that every span of the role Write gets. With jwt, {claim.NAME} stands for the value of a claim. Default: none. Change: live."
                               maxProperties: 16
+                              nullable: true
                               type: object
+                              x-kubernetes-validations:
+                              - message: "an entry has no value: write one, or remove the key"
+                                rule: self.all(key, type(self[key]) == string)
                             roles:
                               description: "Its permissions. Required. Change: live."
                               items:
@@ -158,6 +177,7 @@ spec:
                               description: "The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal \"{claim.NAME}\" stands for the values of a claim. Default: all spans. Change: live."
                               maxLength: 4096
                               minLength: 1
+                              nullable: true
                               type: string
                             tenants:
                               description: "Tenants that the grant covers, \"*\" for all. Required with auth.mode Header, and only then. Change: live."
@@ -176,6 +196,12 @@ spec:
                           - name
                           - roles
                           type: object
+                          x-kubernetes-validations:
+                          - message: "hide or resource or spans has no value: write one, or remove the key"
+                            rule: >-
+                              size(dyn(self)) == size([has(self.certificate), has(self.hide), has(self.jwt),
+                              has(self.name), has(self.resource), has(self.roles), has(self.spans),
+                              has(self.tenants), has(self.tenantsFrom)].filter(isSet, isSet))
                         maxItems: 64
                         type: array
                         x-kubernetes-list-map-keys:
@@ -315,6 +341,10 @@ spec:
                         in Authorization
                       reason: FieldValueInvalid
                       rule: "!has(self.issuers) || self.issuers.all(issuer, !has(issuer.tokenHeader) || !(issuer.tokenHeader.lowerAscii() in ['authorization', 'x-scope-orgid', 'content-type']))"
+                    - fieldPath: .grants
+                      message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+                      reason: FieldValueForbidden
+                      rule: "!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old, self.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0))))"
                   mode:
                     default: None
                     description: "How a tenant is recognised. Default: None. Change: rolling restart."
@@ -385,10 +415,12 @@ spec:
                               - operator
                               type: object
                             maxItems: 64
+                            nullable: true
                             type: array
                           matchLabels:
                             additionalProperties:
                               maxLength: 1024
+                              nullable: true
                               type: string
                             description: >-
                               matchLabels is a map of {key,value} pairs. A single {key,value} in the
@@ -396,8 +428,17 @@ spec:
                               "key", the operator is "In", and the values array contains only "value". The
                               requirements are ANDed.
                             maxProperties: 64
+                            nullable: true
                             type: object
+                            x-kubernetes-validations:
+                            - message: "an entry has no value: write one, or remove the key"
+                              rule: self.all(key, type(self[key]) == string)
                         type: object
+                        x-kubernetes-validations:
+                        - message: "matchExpressions or matchLabels has no value: write one, or remove the key"
+                          rule: >-
+                            size(dyn(self)) == size([has(self.matchExpressions),
+                            has(self.matchLabels)].filter(isSet, isSet))
                     type: object
                 type: object
                 x-kubernetes-validations:
@@ -409,6 +450,10 @@ spec:
                   message: "tenants go with auth.mode Header: in that mode each grant names its tenants, or \"*\" for all; in other modes it names none"
                   reason: FieldValueInvalid
                   rule: "(has(self.access) && has(self.access.grants) ? self.access.grants : []).all(grant, (has(grant.tenantsFrom) || (has(grant.tenants) && size(grant.tenants) > 0)) == ((has(self.mode) ? self.mode : 'None') == 'Header'))"
+                - message: "access has no value: write one, or remove the key"
+                  rule: >-
+                    size(dyn(self)) == size([has(self.access), has(self.mode),
+                    has(self.tenancy)].filter(isSet, isSet))
               autoscaling:
                 description: Whether and how the number of nodes follows the load.
                 properties:
@@ -1768,6 +1813,7 @@ spec:
                 type: object
               limits:
                 description: Default limits of a tenant; a TracingTenant overrides them.
+                nullable: true
                 properties:
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node; a single request larger than this is refused without retry. Default: the larger of 64Mi and ingestBytesPerSecond. Change: live."
@@ -1796,6 +1842,35 @@ spec:
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
+                  maximum:
+                    description: The highest limits that a TracingTenant may set.
+                    properties:
+                      ingestBurstBytes:
+                        description: "Ceiling of ingestBurstBytes. Default: the larger of 64Mi and the ceiling of the rate, if that is set. Change: live."
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      ingestBytesPerSecond:
+                        description: "Ceiling of ingestBytesPerSecond. Default: no bound. Change: live."
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      maxLiveTraces:
+                        description: "Ceiling of maxLiveTraces. Default: no bound. Change: live."
+                        format: int32
+                        minimum: 1.0
+                        type: integer
+                      maxTraceBytes:
+                        description: "Ceiling of maxTraceBytes. Default: no bound. Change: live."
+                        maxLength: 14
+                        pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                        type: string
+                      queryConcurrency:
+                        description: "Ceiling of queryConcurrency. Default: no bound. Change: live."
+                        format: int32
+                        minimum: 1.0
+                        type: integer
+                    type: object
                   prices:
                     description: "Prices of language models, for llm:cost; the first whose model matches counts. Default: none. Change: live."
                     items:
@@ -1872,6 +1947,7 @@ spec:
                           type: string
                       type: object
                     maxItems: 64
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   redactKeySecretName:
@@ -1880,6 +1956,13 @@ spec:
                     minLength: 1
                     type: string
                 type: object
+                x-kubernetes-validations:
+                - message: "redact has no value: write one, or remove the key"
+                  rule: >-
+                    size(dyn(self)) == size([has(self.ingestBurstBytes),
+                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
+                    has(self.maximum), has(self.prices), has(self.queryConcurrency),
+                    has(self.redact), has(self.redactKeySecretName)].filter(isSet, isSet))
               observability:
                 description: Monitoring and logging of the store itself.
                 properties:
@@ -2223,11 +2306,13 @@ spec:
                 type: object
               retention:
                 description: How long spans are kept.
+                nullable: true
                 properties:
                   default:
                     default: 14d
                     description: "Retention of tenants that set none. Default: 14d. Change: live."
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   deleteGrace:
@@ -2243,6 +2328,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keep:
@@ -2252,6 +2338,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
@@ -2259,9 +2346,15 @@ spec:
                     format: double
                     maximum: 100.0
                     minimum: 0.0
+                    nullable: true
                     type: number
                   maxBytes:
                     description: "Size budget of all tenants together: beyond it the oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
+                    maxLength: 14
+                    pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
+                    type: string
+                  maxBytesPerTenant:
+                    description: "Size budget of each tenant. A TracingTenant may set a lower retention.maxBytes; a higher one is clamped. Default: none. Change: live."
                     maxLength: 14
                     pattern: ^[1-9][0-9]{0,11}(Ki|Mi|Gi|Ti|Pi|k|M|G|T|P)?$
                     type: string
@@ -2273,6 +2366,7 @@ spec:
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: all traces stay. Change: live."
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
@@ -2289,6 +2383,11 @@ spec:
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
+                - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
+                  rule: >-
+                    size(dyn(self)) == size([has(self.default), has(self.deleteGrace),
+                    has(self.erase), has(self.keep), has(self.keepPercent), has(self.maxBytes),
+                    has(self.maxBytesPerTenant), has(self.maximum), has(self.thinAfter)].filter(isSet, isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -2999,11 +3098,28 @@ spec:
               message: name the account that the nodes shall use, or let the operator create one
               reason: FieldValueRequired
               rule: "!has(self.serviceAccount) || !has(self.serviceAccount.create) || self.serviceAccount.create || (has(self.serviceAccount.name) && self.serviceAccount.name != '')"
+            - message: "auth or limits or retention has no value: write one, or remove the key"
+              rule: >-
+                size(dyn(self)) == size([has(self.auth), has(self.autoscaling),
+                has(self.clientTls), has(self.config), has(self.deletionPolicy), has(self.exposure),
+                has(self.grafana), has(self.hibernated), has(self.image), has(self.limits),
+                has(self.observability), has(self.paused), has(self.persistence), has(self.podTemplate),
+                has(self.query), has(self.raft), has(self.receivers), has(self.replicas),
+                has(self.replicationFactor), has(self.resources), has(self.retention), has(self.rollouts),
+                has(self.serviceAccount), has(self.size), has(self.spanMetrics), has(self.storage),
+                has(self.tls), has(self.topology), has(self.upgrade),
+                has(self.version)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
             description: The observed state of a cluster.
             properties:
+              appliedSpec:
+                description: >-
+                  The last valid spec, as JSON. It stays in effect while the spec is invalid or
+                  waits for a Job.
+                maxLength: 1048576
+                type: string
               autoscaling:
                 description: State of the autoscaler.
                 properties:
@@ -3454,6 +3570,12 @@ spec:
                 type: object
               operatorVersion:
                 description: Version of the operator that wrote this.
+                maxLength: 1024
+                type: string
+              ownerID:
+                description: >-
+                  Id under which the nodes own the bucket's prefix. DeleteAll empties only a
+                  prefix that has this owner.
                 maxLength: 1024
                 type: string
               phase:

@@ -71,6 +71,7 @@ spec:
                             minLength: 1
                             type: string
                           maxItems: 64
+                          nullable: true
                           type: array
                         jwt:
                           description: "Authenticates clients by a JWT with these claims; no Secret is created. Default: none. Change: live."
@@ -79,10 +80,15 @@ spec:
                               additionalProperties:
                                 maxLength: 256
                                 minLength: 1
+                                nullable: true
                                 type: string
                               description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
                               maxProperties: 8
+                              nullable: true
                               type: object
+                              x-kubernetes-validations:
+                              - message: "an entry has no value: write one, or remove the key"
+                                rule: self.all(key, type(self[key]) == string)
                             issuer:
                               description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
                               maxLength: 32
@@ -92,11 +98,17 @@ spec:
                               description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
                               maxLength: 256
                               minLength: 1
+                              nullable: true
                               pattern: ^[^*]*[*]?$
                               type: string
                           required:
                           - issuer
                           type: object
+                          x-kubernetes-validations:
+                          - message: "claims or subject has no value: write one, or remove the key"
+                            rule: >-
+                              size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                              has(self.subject)].filter(isSet, isSet))
                         name:
                           description: "Names the Secret with the token: `trt-TENANT-NAME`. Letters and digits, and not read, write or ca. Required. Change: live."
                           maxLength: 32
@@ -107,10 +119,15 @@ spec:
                           additionalProperties:
                             maxLength: 256
                             minLength: 1
+                            nullable: true
                             type: string
                           description: "Resource attributes that every span of the role Write gets. With jwt, {claim.NAME} stands for the value of a claim. Default: none. Change: live."
                           maxProperties: 16
+                          nullable: true
                           type: object
+                          x-kubernetes-validations:
+                          - message: "an entry has no value: write one, or remove the key"
+                            rule: self.all(key, type(self[key]) == string)
                         roles:
                           description: "Its permissions: Read, Write or both. Required. Change: live."
                           items:
@@ -128,11 +145,17 @@ spec:
                           description: "The spans that the role Read shows: a TraceQL filter on resource attributes. With jwt, a literal \"{claim.NAME}\" stands for the values of a claim. Default: all spans. Change: live."
                           maxLength: 4096
                           minLength: 1
+                          nullable: true
                           type: string
                       required:
                       - name
                       - roles
                       type: object
+                      x-kubernetes-validations:
+                      - message: "hide or resource or spans has no value: write one, or remove the key"
+                        rule: >-
+                          size(dyn(self)) == size([has(self.hide), has(self.jwt), has(self.name),
+                          has(self.resource), has(self.roles), has(self.spans)].filter(isSet, isSet))
                     maxItems: 32
                     type: array
                     x-kubernetes-list-map-keys:
@@ -147,10 +170,15 @@ spec:
                           additionalProperties:
                             maxLength: 256
                             minLength: 1
+                            nullable: true
                             type: string
                           description: "Other required claims; each must equal the value or be a list that contains it. Default: any. Change: live."
                           maxProperties: 8
+                          nullable: true
                           type: object
+                          x-kubernetes-validations:
+                          - message: "an entry has no value: write one, or remove the key"
+                            rule: self.all(key, type(self[key]) == string)
                         issuer:
                           description: "The issuer: a name in the cluster's auth.access.issuers, or kubernetes for ServiceAccounts, whose tokens need the audience tracing.vivace.dev/NAMESPACE/CLUSTER. Required. Change: live."
                           maxLength: 32
@@ -160,11 +188,17 @@ spec:
                           description: "The claim sub; a * at the end stands for any characters. Default: any subject. Change: live."
                           maxLength: 256
                           minLength: 1
+                          nullable: true
                           pattern: ^[^*]*[*]?$
                           type: string
                       required:
                       - issuer
                       type: object
+                      x-kubernetes-validations:
+                      - message: "claims or subject has no value: write one, or remove the key"
+                        rule: >-
+                          size(dyn(self)) == size([has(self.claims), has(self.issuer),
+                          has(self.subject)].filter(isSet, isSet))
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
@@ -179,6 +213,11 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                 type: object
+                x-kubernetes-validations:
+                - fieldPath: .grants
+                  message: "a grant would lose spans or hide, which could be a mistake: write hide: [] to hide nothing, and rename a grant to show all spans"
+                  reason: FieldValueForbidden
+                  rule: "!has(self.grants) || !has(oldSelf.grants) || oldSelf.grants.all(old, self.grants.all(grant, grant.name != old.name || ((has(grant.spans) || !has(old.spans)) && (has(grant.hide) || !has(old.hide) || size(old.hide) == 0))))"
               clusterRef:
                 description: The cluster. Required.
                 properties:
@@ -236,7 +275,7 @@ spec:
                     type: object
                   enabled:
                     default: true
-                    description: "Whether the data source is created, if the cluster has one per tenant. Default: true. Change: live."
+                    description: "Whether the data source of the whole tenant is created, if the cluster has one per tenant. Those of its views do not depend on it. Default: true. Change: live."
                     type: boolean
                   name:
                     description: "Its name in Grafana. Default: the cluster's data source and the display name. Change: live."
@@ -246,6 +285,7 @@ spec:
                 type: object
               limits:
                 description: This tenant's limits; unset fields default to the cluster's.
+                nullable: true
                 properties:
                   ingestBurstBytes:
                     description: "Bytes that may arrive at once above the rate, at each node. Default: the cluster's. Change: live."
@@ -313,15 +353,24 @@ spec:
                           type: string
                       type: object
                     maxItems: 64
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                 type: object
+                x-kubernetes-validations:
+                - message: "redact has no value: write one, or remove the key"
+                  rule: >-
+                    size(dyn(self)) == size([has(self.ingestBurstBytes),
+                    has(self.ingestBytesPerSecond), has(self.maxLiveTraces), has(self.maxSearchRange), has(self.maxTraceBytes),
+                    has(self.queryConcurrency), has(self.redact)].filter(isSet, isSet))
               retention:
                 description: How long spans are kept.
+                nullable: true
                 properties:
                   default:
                     description: "How long. Default: the cluster's retention.default; at most its retention.maximum. Change: live."
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                   erase:
@@ -331,6 +380,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keep:
@@ -340,6 +390,7 @@ spec:
                       minLength: 1
                       type: string
                     maxItems: 32
+                    nullable: true
                     type: array
                     x-kubernetes-list-type: atomic
                   keepPercent:
@@ -347,6 +398,7 @@ spec:
                     format: double
                     maximum: 100.0
                     minimum: 0.0
+                    nullable: true
                     type: number
                   maxBytes:
                     description: "Size budget of this tenant: beyond it its oldest blocks are deleted, but never those of the last hour. Default: none. Change: live."
@@ -356,6 +408,7 @@ spec:
                   thinAfter:
                     description: "Age after which only the traces of keep and keepPercent remain; rates and percentiles still count all spans. A value that is not below the retention switches it off. Default: the cluster's. Change: live."
                     maxLength: 7
+                    nullable: true
                     pattern: ^(0|[1-9][0-9]{0,5})(s|m|h|d|w)$
                     type: string
                 type: object
@@ -368,6 +421,11 @@ spec:
                   message: "must be at least 1h: a wrong unit would delete everything"
                   reason: FieldValueInvalid
                   rule: "!has(self.thinAfter) || (int(self.thinAfter.substring(0, self.thinAfter.size() - 1)) * (self.thinAfter.endsWith('w') ? 604800 : self.thinAfter.endsWith('d') ? 86400 : self.thinAfter.endsWith('h') ? 3600 : self.thinAfter.endsWith('m') ? 60 : 1)) >= 3600"
+                - message: "default or erase or keep or keepPercent or thinAfter has no value: write one, or remove the key"
+                  rule: >-
+                    size(dyn(self)) == size([has(self.default), has(self.erase), has(self.keep),
+                    has(self.keepPercent), has(self.maxBytes), has(self.thinAfter)].filter(isSet,
+                    isSet))
               rollouts:
                 description: Applications whose rollouts are judged by their traces.
                 properties:
@@ -587,6 +645,12 @@ spec:
               message: "is fixed at creation: create a new TracingTenant"
               reason: FieldValueForbidden
               rule: "(has(self.tenantId) ? self.tenantId : '') == (has(oldSelf.tenantId) ? oldSelf.tenantId : '')"
+            - message: "limits or retention has no value: write one, or remove the key"
+              rule: >-
+                size(dyn(self)) == size([has(self.access), has(self.clusterRef),
+                has(self.deletionPolicy), has(self.displayName), has(self.grafana), has(self.limits),
+                has(self.retention), has(self.rollouts), has(self.spanMetrics),
+                has(self.tenantId)].filter(isSet, isSet))
           status:
             default:
               observedGeneration: -1
