@@ -21,7 +21,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use self::load::Load;
 use super::{ClusterView, Slot};
-use crate::admin::StorageView;
 
 /// A new pod may be unschedulable for this long while its volume is made.
 const START_GRACE: SignedDuration = SignedDuration::from_secs(30);
@@ -103,8 +102,8 @@ impl<'a> Autoscaler<'a> {
             return Some("SignalsMissing");
         }
         self.status.signals = load.status(&self.status.signals);
-        let mut nodes = view.observed.nodes.values();
-        if nodes.any(|node| matches!(node.storage, StorageView::Unusable { .. })) {
+        let mut pods = view.observed.nodes.keys();
+        if pods.any(|pod| view.storage_problem(pod).is_some()) {
             self.record(unchanged, unchanged);
             let why = "the bucket is unusable, so new nodes could not start and old ones not drain: see StorageReady";
             self.status.reason = self.take_back().or_else(|| Some(why.to_owned()));

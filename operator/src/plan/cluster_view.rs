@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use crds::cluster::security::TlsMode;
 
-use crate::admin::{Member, NodeStatus, RaftId, RingView, Role, StorageView};
+use crate::admin::{Member, NodeStatus, RaftId, RingView, Role, StorageProblem, StorageView};
 use crate::cluster::Cluster;
 use crate::names;
 use crate::objects::tls_secret;
@@ -240,10 +240,11 @@ impl<'a> ClusterView<'a> {
         groups.any(|group| group.name == slot.group && group.is_removed)
     }
 
-    /// The node's problem with the bucket, if it has one.
+    /// The node's problem with the bucket, if it has one. Lost objects are none: they may stay lost for a whole retention, and
+    /// hinder neither a start nor a flush.
     pub(super) fn storage_problem(&self, pod: &str) -> Option<&'a str> {
         match &self.node(pod)?.storage {
-            StorageView::Unusable { message, .. } => Some(message),
+            StorageView::Unusable { problem, message } if *problem != StorageProblem::ObjectsMissing => Some(message),
             _ => None,
         }
     }

@@ -6,7 +6,9 @@ use jiff::Timestamp;
 
 use super::load::damped_load;
 use super::*;
-use crate::admin::{Member, NodeStatus, RaftId, RingView, Shards, Signals, StorageProblem, standalone_like};
+use crate::admin::{
+    Member, NodeStatus, RaftId, RingView, Shards, Signals, StorageProblem, StorageView, standalone_like,
+};
 use crate::cluster::{Cluster, Environment, Lookups};
 use crate::observe::state::{Observed, ObservedSet, SavedState};
 use crate::plan::Hashes;
@@ -265,7 +267,13 @@ fn no_node_is_added_while_the_bucket_is_unusable() {
         (shedding.status.desired_replicas, shedding.limit),
         (3, Some("StorageUnusable"))
     );
-    scenario.fault = |_| {};
+    // The bucket answers again, though it has lost objects.
+    scenario.fault = |observed| {
+        observed.nodes.get_mut("main-node-1").unwrap().storage = StorageView::Unusable {
+            problem: StorageProblem::ObjectsMissing,
+            message: String::new(),
+        };
+    };
     scenario.run(|_| 9_000, 2);
     assert_eq!(scenario.changes, [6]);
 }
