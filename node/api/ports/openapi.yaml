@@ -94,13 +94,14 @@ paths:
       summary: The spans that start in a range of at most an hour, as a Parquet file
       parameters:
         - {name: q, in: query, description: A TraceQL search; only spans of traces that match are returned., schema: *text}
+        - {name: arrived_since, in: query, description: "0, or the `cursor` of an earlier answer. The answer is then JSON, with the time ranges of the spans that have arrived since.", schema: *text}
         - *start
         - *end
         - {$ref: "#/components/parameters/since"}
         - *tenant
         - *consistency
       responses:
-        "200": {description: "The file. If data proves unreadable, the connection is broken.", content: {application/vnd.apache.parquet: {}}}
+        "200": {description: "The file. If data proves unreadable, the connection is broken.", content: {application/vnd.apache.parquet: {}, application/json: {schema: {type: object}}}}
         "204": {description: There are no spans.}
         default: *error
   /api/v2/traces/diff:

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_protocol::arrivals::Arrivals;
 use bytes::Bytes;
 pub use comparison::answer::Answer as CompareAnswer;
 pub use comparison::changes::{Changes as ChangesAnswer, Incident};
@@ -325,6 +326,10 @@ pub trait Querier: Send + Sync + 'static {
         _sink: tokio::sync::mpsc::Sender<Bytes>,
     ) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(async { Ok(()) })
+    }
+    /// The times of the tenant's spans that have arrived since a cursor. Of the query's window, only the end counts: it is now.
+    fn arrivals(&self, _query: ExportQuery, _since: u64) -> BoxFuture<'_, Result<Arrivals, ApiError>> {
+        Box::pin(async { Ok(Arrivals::default()) })
     }
     /// The usage report. The default is that of an empty store.
     fn usage(&self, _query: UsageQuery) -> BoxFuture<'_, usage::Report> {

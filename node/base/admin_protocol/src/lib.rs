@@ -5,6 +5,7 @@
 //! Invariants: the documents of every released node parse, so a new field has a default; unknown fields are ignored, so
 //! an older operator reads a newer node; a command names its node by ring id, so a late command is harmless.
 
+pub mod arrivals;
 mod command;
 pub mod feature_level;
 pub mod receipt;

@@ -67,6 +67,10 @@ pub(crate) fn not_found(error: &anyhow::Error) -> Option<&str> {
     (*status == StatusCode::NOT_FOUND).then_some(message.as_str())
 }
 
+pub(crate) fn is_bad_request(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(StatusError(StatusCode::BAD_REQUEST, _)))
+}
+
 /// Whether a node refused a query for its size, so that a smaller one may succeed.
 pub(crate) fn exceeds_limit(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(|StatusError(status, message)| {

@@ -1,5 +1,5 @@
 //! Exports complete traces through a node's query API into OTLP files, one per hour. Parquet files are written by the
-//! node ([`download`]), and share only the progress file with the rest of this module.
+//! node ([`download`], [`refresh`]), and share only the progress file with the rest of this module.
 //!
 //! Hours are searched oldest first. A window is halved if the node refuses its search as too large, or if more than a page
 //! of traces start in it; otherwise its pages are followed. Every match is then fetched by id.
@@ -13,6 +13,7 @@
 //!   returns it, and reported; it never stops the export.
 
 mod download;
+mod refresh;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -30,6 +31,7 @@ use tokio::io::AsyncWriteExt as _;
 use wire::json::{self, Dialect};
 use wire::tempopb::table;
 
+use self::refresh::Exported;
 use crate::endpoint::{Endpoint, Trace, exceeds_limit};
 use crate::import::spans;
 use crate::window::{Window, timestamp};
@@ -77,9 +79,15 @@ struct Progress {
     finished_unix_nanos: u64,
     /// Written traces that a later window may find again, with the end of their last span.
     continuing: BTreeMap<String, u64>,
-    /// Traces that were reported as incomplete.
+    /// Traces, or Parquet files, that were reported as incomplete.
     #[serde(default)]
     incomplete: usize,
+    /// The Parquet files that may still get spans.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    exported: Vec<Exported>,
+    /// Those files have every span that arrived before this cursor.
+    #[serde(default)]
+    arrivals_cursor: u64,
 }
 
 /// The tenant whose traces lie beside this progress file.
@@ -115,10 +123,19 @@ impl Export {
         if progress.finished_unix_nanos != self.window.start {
             writeln!(out, "continuing from {}", timestamp(progress.finished_unix_nanos))?;
         }
+        let units = if self.format == Format::Parquet {
+            "files"
+        } else {
+            "traces"
+        };
         if progress.incomplete > 0 {
-            writeln!(out, "earlier runs reported {} incomplete traces", progress.incomplete)?;
+            writeln!(out, "earlier runs reported {} incomplete {units}", progress.incomplete)?;
         }
         let (mut traces, mut spans, mut truncated) = (0, 0, 0);
+        if self.format == Format::Parquet {
+            let gained = self.refresh(&mut progress, out).await?;
+            (spans, truncated) = (gained.spans, gained.truncated.len());
+        }
         let remaining = Window {
             start: progress.finished_unix_nanos,
             ..self.window
@@ -126,7 +143,14 @@ impl Export {
         for hour in remaining.hours() {
             let path = self.path(&self.format.file_name(hour))?;
             let counts = match self.format {
-                Format::Parquet => self.download(hour, &path).await?,
+                Format::Parquet => {
+                    let (Window { start, end }, contents) = (hour, self.download(hour, &path, |_| true).await?);
+                    progress.exported.push(Exported { start, end, contents });
+                    Counts {
+                        spans: contents.rows,
+                        ..Counts::default()
+                    }
+                }
                 Format::Json | Format::Proto => self.write_file(hour, &path, &mut progress).await?,
             };
             if counts.spans > 0 {
@@ -142,15 +166,20 @@ impl Export {
             truncated += counts.truncated.len();
             progress.incomplete += counts.truncated.len();
             progress.finished_unix_nanos = hour.end;
-            self.store
-                .put(&self.path(PROGRESS_FILE)?, serde_json::to_vec(&progress)?.into())
-                .await?;
+            self.save(&progress).await?;
         }
         writeln!(out, "exported {}", self.format.describe(traces, " with", spans))?;
         ensure!(
             truncated == 0,
-            "{truncated} traces are incomplete; all others were exported"
+            "{truncated} {units} are incomplete; all others were exported"
         );
+        Ok(())
+    }
+
+    async fn save(&self, progress: &Progress) -> Result<()> {
+        self.store
+            .put(&self.path(PROGRESS_FILE)?, serde_json::to_vec(progress)?.into())
+            .await?;
         Ok(())
     }
 
@@ -188,6 +217,8 @@ impl Export {
                 finished_unix_nanos: self.window.start,
                 continuing: BTreeMap::new(),
                 incomplete: 0,
+                exported: Vec::new(),
+                arrivals_cursor: 0,
             },
             found => serde_json::from_slice(&found?.bytes().await?).with_context(|| format!("cannot read {path}"))?,
         };

@@ -68,6 +68,48 @@ pub struct FlatSpans {
     pub text: Vec<u8>,
     /// The split traces with a span in the window, which have to be joined first.
     pub split: Vec<TraceId>,
+    /// The traces that were left out for a span that lasts beyond the window, with its end, whether they match or not.
+    pub long: Vec<(TraceId, u64)>,
+    /// The other traces that [`Extent::Nothing`] has left out.
+    pub deferred: Vec<TraceId>,
+}
+
+/// The spans that [`flatten_part`] takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent<'a> {
+    All,
+    /// All but those of [`FlatSpans::long`].
+    Short,
+    /// None; their traces are listed.
+    Nothing,
+    /// Those with these ascending ids.
+    Only(&'a [(TraceId, [u8; 8])]),
+}
+
+/// A span is long if it ends more than this after the window.
+const LONG_NANOS: u64 = 60 * 1_000_000_000;
+
+/// Whether the chunk may have LLM messages, which are far larger flattened than stored.
+///
+/// Errors: as [`crate::search_chunk`].
+pub fn may_have_messages(chunk: &dyn Chunk) -> Result<bool> {
+    use model::llm_messages::{is_event_key, is_key};
+    let has = |scope, test: fn(&[u8]) -> bool| {
+        chunk
+            .possible_attribute_keys(scope)
+            .map(|keys| keys.iter().any(|key| test(key.as_bytes())))
+    };
+    if has(Scope::Span, is_key)? || has(Scope::Event, is_key)? {
+        return Ok(true);
+    }
+    let is_of_llm =
+        |name: Static| matches!(name, Static::Str(name) if name.starts_with(conventions::llm_messages::EVENT_PREFIX));
+    let has_event = |names: Values<'_>| (0..names.len()).any(|at| is_of_llm(value_at(&names, at, LogicalType::Plain)));
+    Ok(has(Scope::Event, is_event_key)?
+        && chunk
+            .columns_once(&ColumnRef::EventName)?
+            .iter()
+            .any(|names| has_event(names.view().values)))
 }
 
 /// Marks a row that is left out.
@@ -82,8 +124,19 @@ pub fn flatten(
     is_split: &dyn Fn(&TraceId) -> bool,
     budget: &Budget,
 ) -> Result<FlatSpans> {
+    flatten_part(chunk, (selector, window), Extent::All, is_split, budget)
+}
+
+/// [`flatten`] for some of those spans.
+pub fn flatten_part(
+    chunk: &dyn Chunk,
+    (selector, window): (Option<&TraceSelector>, TimeRange),
+    extent: Extent<'_>,
+    is_split: &dyn Fn(&TraceId) -> bool,
+    budget: &Budget,
+) -> Result<FlatSpans> {
     let ctx = Context::new(chunk, budget);
-    let (traces, starts) = (ctx.traces()?, ctx.starts()?);
+    let (traces, starts, durations) = (ctx.traces()?, ctx.starts()?, ctx.durations()?);
     let mut selected = selector
         .map(|selector| selector.select(chunk, is_split, budget))
         .transpose()?;
@@ -91,7 +144,11 @@ pub fn flatten(
     let mut builder = Builder {
         ctx: &ctx,
         flat: FlatSpans {
-            spans: Vec::with_capacity(ctx.rows),
+            spans: Vec::with_capacity(match extent {
+                Extent::All | Extent::Short => ctx.rows,
+                Extent::Nothing => 0,
+                Extent::Only(spans) => spans.len(),
+            }),
             ..FlatSpans::default()
         },
         places: vec![LEFT_OUT; ctx.rows],
@@ -100,16 +157,33 @@ pub fn flatten(
         let run = ctx.run(ordinal)?;
         let is_inside =
             |row: &u32| (window.start_unix_nanos..=window.end_unix_nanos).contains(&starts.get(*row).cast_unsigned());
-        if !run.iter().any(|row| is_inside(&row)) {
+        let end = |row| {
+            starts
+                .get(row)
+                .cast_unsigned()
+                .saturating_add_signed(durations.get(row).max(0))
+        };
+        let Some(end) = run.iter().filter(is_inside).map(end).max() else {
             continue;
-        }
-        if is_split(trace) {
-            builder.flat.split.push(*trace);
-        } else if selected
-            .as_ref()
-            .is_none_or(|selected| selected.binary_search(trace).is_ok())
-        {
-            builder.add_trace(*trace, run.iter(), is_inside)?;
+        };
+        match extent {
+            _ if is_split(trace) => builder.flat.split.push(*trace),
+            Extent::Short | Extent::Nothing if end.saturating_sub(window.end_unix_nanos) > LONG_NANOS => {
+                builder.flat.long.push((*trace, end))
+            }
+            _ if selected
+                .as_ref()
+                .is_some_and(|selected| selected.binary_search(trace).is_err()) => {}
+            Extent::Nothing => builder.flat.deferred.push(*trace),
+            Extent::All | Extent::Short => builder.add_trace(*trace, run.iter(), is_inside)?,
+            Extent::Only(spans) if spans.binary_search_by_key(trace, |(trace, _)| *trace).is_err() => {}
+            Extent::Only(spans) => {
+                let is_listed = |row: &u32| {
+                    ctx.span_id(*row)
+                        .is_ok_and(|id| spans.binary_search(&(*trace, id)).is_ok())
+                };
+                builder.add_trace(*trace, run.iter(), |row| is_inside(row) && is_listed(row))?;
+            }
         }
     }
     if !builder.flat.spans.is_empty() {

@@ -262,12 +262,12 @@ impl Chunk for TableChunk<'_> {
             Scope::Span => nested::tail_keys(self.table.tail()).and_then(|mut keys| {
                 let of_columns = self.table.attribute_keys();
                 keys.extend(of_columns.filter_map(|key| std::str::from_utf8(key).ok().map(Arc::from)));
-                expansion::with_keys(self.table, scope, keys)
+                expansion::with_keys(*self, scope, keys)
             }),
             Scope::Resource => nested::resource_keys(interned(self.table.resources()), RESOURCE_ATTRIBUTES),
             Scope::Instrumentation => nested::resource_keys(interned(self.table.scopes()), SCOPE_ATTRIBUTES),
             Scope::Event => nested::nested_keys(self.table.events(), Nested::Events)
-                .and_then(|keys| expansion::with_keys(self.table, scope, keys)),
+                .and_then(|keys| expansion::with_keys(*self, scope, keys)),
             Scope::Link => nested::nested_keys(self.table.links(), Nested::Links),
         };
         keys.map_err(|error| corrupt("live spans", error))

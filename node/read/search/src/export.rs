@@ -4,29 +4,35 @@
 //! a few chunks ─► threads: flatten, encode ─► row groups ─► the file's next bytes ─► sink ─► the next chunks … ─► split traces
 //! ```
 //! Invariants:
-//! - Each span is written once: split traces are left out of their chunks, and joined after them.
+//! - Each span is written once: split traces are left out of their chunks, and joined after them. Traces with LLM messages or
+//!   long spans are left out too, and written in slices ([`sliced`]).
 //! - No thread waits for the sink, and memory is that of a few chunks, however slowly the file is read.
 //! - The footer is written only if nothing was unreadable, so a file that can be opened is complete.
 
+mod arrivals;
 mod file;
+mod sliced;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use model::TraceId;
+use model::times::JOINED_WITHIN_NANOS;
 use parking_lot::Mutex;
 use query::budget::Budget;
-use query::flat::{FlatSpans, flatten};
+use query::flat::{Extent, FlatSpans, flatten_part, may_have_messages};
 use query::source::{Chunk, TimeRange};
 use query::{Inspected, TraceSelector};
 
+pub use self::arrivals::arrivals;
 use self::file::{EncodedRowGroup, SpanFile};
+use self::sliced::Slicer;
 use crate::context::QueryContext;
 use crate::error::Result;
 use crate::executor::{self, ChunkOutcome, ScanOperator};
-use crate::job::Job;
-use crate::scan_plan::{ScanPlanner, SplitTraceHandling};
+use crate::job::{Job, JoinedPlaces};
+use crate::scan_plan::{ScanPlanner, SplitTraceHandling, tail_jobs};
 use crate::snapshot::Snapshot;
 use crate::stage::{StageRange, Stages};
 use crate::stats::ScanStats;
@@ -45,6 +51,10 @@ struct Export {
     /// Traces to be joined, with their stages and the latest start in a chunk that holds them.
     joins: Mutex<BTreeMap<TraceId, (StageRange, u64)>>,
     encoded: Mutex<Vec<EncodedRowGroup>>,
+    /// Traces to be written in slices, with the blocks that have their rows.
+    deferred: Mutex<Vec<(Vec<TraceId>, Arc<JoinedPlaces>)>>,
+    /// Traces with long spans, and their ends.
+    long: Mutex<Vec<(TraceId, u64)>>,
 }
 
 /// Passes the file to `sink` in pieces, and nothing if it has no spans. The snapshot must have all tails. If the statistics
@@ -63,6 +73,8 @@ pub async fn write<F: Future<Output = bool>>(
         stages: Stages::default(),
         joins: Mutex::default(),
         encoded: Mutex::default(),
+        deferred: Mutex::default(),
+        long: Mutex::default(),
     });
     let (mut stats, mut file) = (ScanStats::default(), SpanFile::new()?);
     let mut planner = ScanPlanner::new(snapshot, context, window, SplitTraceHandling::Join, &mut stats);
@@ -79,24 +91,70 @@ pub async fn write<F: Future<Output = bool>>(
         while !jobs.is_empty() && stats.missing.is_empty() {
             let batch = jobs.split_off(jobs.len().saturating_sub(context.scheduler.at_once().min(CHUNKS_MAX)));
             executor::run(snapshot, context, &export, batch, &mut stats).await?;
-            let encoded = std::mem::take(&mut *export.encoded.lock());
-            for group in encoded {
-                if !stats.missing.is_empty() || !sink(file.append(group)?).await {
-                    return Ok(stats);
-                }
+            if !export
+                .drain(snapshot, context, (&mut file, &sink), &mut stats.missing)
+                .await?
+            {
+                return Ok(stats);
             }
         }
         if !stats.missing.is_empty() {
             return Ok(stats);
         }
     }
-    if let Some(footer) = file.finish()? {
+    export.defer_long(snapshot, context, &mut stats.missing).await;
+    if export
+        .drain(snapshot, context, (&mut file, &sink), &mut stats.missing)
+        .await?
+        && let Some(footer) = file.finish()?
+    {
         sink(footer).await;
     }
     Ok(stats)
 }
 
 impl Export {
+    /// Writes the encoded row groups and the deferred traces. Returns whether the export goes on.
+    async fn drain<F: Future<Output = bool>>(
+        self: &Arc<Self>,
+        snapshot: &Arc<Snapshot>,
+        context: &QueryContext,
+        (file, sink): (&mut SpanFile, &impl Fn(Bytes) -> F),
+        missing: &mut Vec<String>,
+    ) -> Result<bool> {
+        let encoded = std::mem::take(&mut *self.encoded.lock());
+        for group in encoded {
+            if !missing.is_empty() || !sink(file.append(group)?).await {
+                return Ok(false);
+            }
+        }
+        let deferred = std::mem::take(&mut *self.deferred.lock());
+        for traces in deferred {
+            let mut slicer = Slicer::new(snapshot, context, self, traces);
+            while let Some(group) = slicer.next(missing).await? {
+                if !sink(file.append(group)?).await {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(missing.is_empty())
+    }
+
+    /// Defers the traces with long spans, with every block up to an hour after their ends.
+    async fn defer_long(&self, snapshot: &Snapshot, context: &QueryContext, missing: &mut Vec<String>) {
+        let (traces, ends): (Vec<_>, Vec<_>) = std::mem::take(&mut *self.long.lock()).into_iter().unzip();
+        let Some(end) = ends.into_iter().max() else { return };
+        let reach = TimeRange {
+            start_unix_nanos: self.window.start_unix_nanos.saturating_sub(JOINED_WITHIN_NANOS),
+            end_unix_nanos: end.saturating_add(JOINED_WITHIN_NANOS),
+        };
+        let spooled = tail_jobs(snapshot, &context.blocks, (reach, 0), &mut Vec::new(), missing).await;
+        let records = snapshot.blocks_in(reach).cloned().collect();
+        self.deferred
+            .lock()
+            .push((traces, Arc::new(JoinedPlaces { records, spooled })));
+    }
+
     /// Jobs for the split traces; those of neighbouring chunks share one.
     fn take_joins(&self, budget: &Budget) -> Vec<Job> {
         let mut joins = Vec::from_iter(std::mem::take(&mut *self.joins.lock()));
@@ -108,6 +166,18 @@ impl Export {
             places: self.stages.places(traces.iter().map(|(_, (stages, _))| *stages)),
         };
         joins.chunks(JOINED_AT_ONCE).map(job).collect()
+    }
+}
+
+/// The blocks that a job reads. One that is open already is passed as a spooled one is.
+fn places_of(job: &Job) -> Arc<JoinedPlaces> {
+    match job {
+        Job::Join { places, .. } => Arc::clone(places),
+        Job::RowGroup { block, .. } => Arc::new(JoinedPlaces {
+            records: Vec::new(),
+            spooled: vec![Arc::clone(block)],
+        }),
+        Job::Live(_) | Job::Trace(_) => Arc::default(),
     }
 }
 
@@ -131,14 +201,27 @@ impl ScanOperator for Export {
         }
         let stage = self.stages.current();
         let is_split = |trace: &TraceId| stage.may_be_split(trace, job);
-        let flat = flatten(chunk, (self.selector.as_ref(), self.window), &is_split, budget)?;
+        let flatten = |extent| {
+            let flat = flatten_part(chunk, (self.selector.as_ref(), self.window), extent, &is_split, budget)?;
+            budget.hold(flat.held_bytes() + size_of_val(&*flat.long)).map(|()| flat)
+        };
+        let mut flat = match (!may_have_messages(chunk)?).then(|| flatten(Extent::Short)) {
+            None | Some(Err(query::Error::Exhausted { .. })) => flatten(Extent::Nothing)?,
+            Some(flat) => flat?,
+        };
+        self.long.lock().append(&mut flat.long);
+        if !flat.deferred.is_empty() {
+            self.deferred
+                .lock()
+                .push((std::mem::take(&mut flat.deferred), places_of(job)));
+        }
         let (seen_in, latest_start) = (StageRange::of(stage.number), chunk.start_range().end_unix_nanos);
         let mut joins = self.joins.lock();
         let before = joins.len();
         for trace in &flat.split {
             joins.entry(*trace).or_insert((seen_in, latest_start)).0.add(seen_in);
         }
-        budget.hold((joins.len() - before) * JOIN_BYTES + flat.held_bytes())?;
+        budget.hold((joins.len() - before) * JOIN_BYTES)?;
         drop(joins);
         let spans = flat.spans.len() as u64;
         part.push(flat);

@@ -157,7 +157,7 @@ async fn collect(
         let copied = piece.and_then(|piece| {
             whole.inspected_bytes += piece.bytes;
             whole.reads += piece.reads;
-            copy_rows(&piece.rows, &mut whole, bytes_max).map_err(|error| chain(&error))
+            copy_rows(&piece.rows, &[trace], &mut whole, bytes_max).map_err(|error| chain(&error))
         });
         if let Err(reason) = copied {
             whole.missing.push(reason);
@@ -214,11 +214,12 @@ fn copy_live(table: Prefix<'_>, traces: &[TraceId], whole: &mut WholeTrace, byte
     Ok(())
 }
 
-fn copy_rows(pieces: &[SpanRows], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
+/// Copies the rows of the ascending `traces`.
+pub(crate) fn copy_rows(pieces: &[SpanRows], traces: &[TraceId], whole: &mut WholeTrace, bytes_max: u64) -> Result<()> {
     let mut span = Vec::new();
     for piece in pieces {
         let view = piece.view();
-        for row in 0..view.len() {
+        for row in (0..view.len()).filter(|row| traces.binary_search(&piece.trace_id(*row as u32)).is_ok()) {
             if whole.spans.otlp_bytes() > whole.otlp_bytes_max(bytes_max) {
                 whole.is_cut = true;
                 return Ok(());

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::migration::{assert_contains, vivace};
-use crate::parts_and_links::{attribute, get, merged, now_unix_nanos, post, send, traces};
+use crate::parts_and_links::{attribute, get, ids, logs, merged, now_unix_nanos, post, root, send, traces};
 use crate::single_node::{Running, start_with};
 
 const SECOND: u64 = 1_000_000_000;
@@ -100,6 +100,79 @@ async fn every_span_that_is_not_erased_is_exported_once() {
     assert_contains(&failed.unwrap(), &format!("exported {} spans", 3 * ((TRACES + 1) / 7)));
     let invalid = export(&node, &folder.path().join("invalid"), "--query {status=").await;
     assert_contains(&invalid.unwrap_err(), "400");
+    node.stop().await;
+}
+
+/// The rows of all files as text.
+fn exported_rows(folder: &Path) -> Vec<String> {
+    let paths = std::fs::read_dir(folder.join("spans"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let files = paths.filter(|path| path.extension().is_some_and(|extension| extension == "parquet"));
+    let rows = files.flat_map(|path| parquet::file::reader::SerializedFileReader::try_from(&*path).unwrap());
+    rows.map(|row| row.unwrap().to_string()).collect()
+}
+
+#[tokio::test]
+async fn a_later_run_adds_the_ends_and_late_events_of_long_spans() {
+    let (folder, now) = (tempfile::tempdir().unwrap(), now_unix_nanos());
+    let (folder, settings) = (folder.path(), "receivers: {log_events: true}\nflush: {tail_age: 1s}");
+    let node = start_with(&folder.join("data"), settings).await;
+    let job = |trace, end| merged(root(trace, 1, now - 10_000 * SECOND), &json!({"endTimeUnixNano": end}));
+    let log = async |trace, name: &str| {
+        let record = merged(
+            ids(trace),
+            &json!({"timeUnixNano": now - 900 * SECOND, "eventName": name}),
+        );
+        send(post(node.otlp_http, "/v1/logs", &logs(&[record]))).await;
+        node.wait_until_flushed().await;
+    };
+    let rows = async || {
+        export(&node, folder, "--end 10m").await.unwrap();
+        let rows = exported_rows(folder);
+        ["span_id", "duration_ns: null", "early", "late"]
+            .map(|text| rows.iter().filter(|row| row.contains(text)).count())
+    };
+    log(2, "early").await;
+    store(&node, "shop", vec![job(1, 0)]).await;
+    assert_eq!(rows().await, [2, 2, 1, 0]);
+    store(&node, "shop", vec![job(1, now), job(2, now)]).await;
+    node.wait_until_flushed().await;
+    assert_eq!(rows().await, [2, 0, 1, 0]);
+    log(1, "late").await;
+    assert_eq!(rows().await, [2, 0, 1, 1]);
+    node.stop().await;
+
+    // A node without the earlier spans does not replace their file.
+    let node = start_with(&folder.join("other"), "").await;
+    store(&node, "shop", vec![job(3, now)]).await;
+    assert_contains(&export(&node, folder, "").await.unwrap_err(), "1 files are incomplete");
+    assert_eq!(exported_rows(folder).len(), 2);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_run_whose_messages_exceed_the_querys_memory_is_exported_whole() {
+    let (folder, start) = (tempfile::tempdir().unwrap(), now_unix_nanos() - 60 * SECOND);
+    let settings = "flush: {tail_age: 1s}\nlimits: {defaults: {query_memory_max: 4MiB}}";
+    let node = start_with(&folder.path().join("data"), settings).await;
+    let history = String::from_iter((0..20_000).map(|word| format!("{word} ")));
+    for step in 1..=60 {
+        let own =
+            json!({"spanId": format!("{step:016x}"), "attributes": [attribute("gen_ai.input.messages", &history)]});
+        store(&node, "agent", vec![merged(root(1, 3, start), &own)]).await;
+        if step == 30 {
+            node.wait_until_flushed().await;
+        }
+    }
+    assert_contains(&export(&node, folder.path(), "").await.unwrap(), "exported 60 spans");
+    assert_eq!(
+        exported_rows(folder.path())
+            .iter()
+            .filter(|row| row.contains(&history))
+            .count(),
+        60
+    );
     node.stop().await;
 }
 

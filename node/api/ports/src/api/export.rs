@@ -1,4 +1,5 @@
-//! `/api/export`: the spans that start in a range of at most an hour, streamed as one Parquet file.
+//! `/api/export`: the spans that start in a range of at most an hour, streamed as one Parquet file. With `arrived_since`, the
+//! times for which earlier files may be out of date.
 //!
 //! An error before the first bytes is an ordinary response. A later one breaks the connection, and the file has no footer.
 
@@ -29,7 +30,13 @@ impl Api {
         let [tenant] = &caller.tenants[..] else {
             return Err(refuse("an export is of one tenant"));
         };
-        let (start, end) = params::bounds(&pairs, &self.rules(&caller))?;
+        let since = pairs.get("arrived_since").map(str::parse::<u64>).transpose();
+        let since = since.map_err(|_| refuse("arrived_since must be 0, or the cursor of an earlier answer"))?;
+        let now = self.clock.unix_nanos();
+        let (start, end) = match since {
+            Some(_) => (now, now + 1),
+            None => params::bounds(&pairs, &self.rules(&caller))?,
+        };
         if end <= start || end - start > RANGE_NANOS_MAX {
             return Err(refuse("start must be before end, by an hour at most"));
         }
@@ -49,12 +56,22 @@ impl Api {
             selector: selector.map_err(params::invalid_query)?,
             window,
         };
+        let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
+        if let Some(since) = since {
+            let _permit = self.queue.acquire(tenant, concurrent, queued).await?;
+            let arrivals = self.querier.arrivals(export, since).await?;
+            let mut response = Response::new(full(serde_json::json!(arrivals).to_string()));
+            response.headers_mut().extend([
+                (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+                (CACHE_CONTROL, NO_STORE),
+            ]);
+            return Ok(response);
+        }
         let asked = super::query_log::Asked::new("export", Some(text.to_owned()), Some(window));
         let (sink, mut pieces) = tokio::sync::mpsc::channel(1);
         let api = Arc::clone(self);
         let writing = async move {
             let entry = api.begin_entry(&caller, asked);
-            let (concurrent, queued) = (caller.limits.queries_concurrent_max, caller.limits.queries_queued_max);
             let _permit = api.queue.acquire(&export.tenant, concurrent, queued).await?;
             let mut outcome = api.querier.export(export, sink).await;
             entry.into_iter().for_each(|entry| entry.finish(&mut outcome));

@@ -8,28 +8,46 @@ use object_store::buffered::BufWriter;
 use object_store::path::Path;
 use parquet::file::metadata::ParquetMetaDataReader;
 use reqwest::Response;
+use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 
-use super::{Counts, Export};
+use super::Export;
 use crate::window::{Window, timestamp};
 
 const ATTEMPTS: u32 = 3;
+/// The last bytes of a file, which have the key-value metadata of its footer, the footer's length and the format's mark.
+const TAIL_BYTES: usize = 1024;
 
-/// The length of a file's metadata, and the format's mark.
-type Trailer = [u8; 8];
+/// A node's description of a file, from the footer's key `vivace.contents` (`search::export::file`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Contents {
+    pub(super) rows: usize,
+    /// The rows that are not late events without their span.
+    pub(super) spans: usize,
+    /// The latest start, end or event, in Unix nanoseconds.
+    pub(super) latest: u64,
+    /// Changes with every new, finished or extended span.
+    pub(super) digest: u64,
+}
 
 impl Export {
-    pub(super) async fn download(&self, hour: Window, path: &Path) -> Result<Counts> {
+    /// Writes the file of an hour if it has spans and `accepts` its contents, which are returned either way.
+    pub(super) async fn download(
+        &self,
+        hour: Window,
+        path: &Path,
+        accepts: impl Fn(Option<&Contents>) -> bool,
+    ) -> Result<Contents> {
         let [start, end] = [hour.start, hour.end].map(|time| timestamp(time).to_string());
         let query = [("q", self.query.clone()), ("start", start), ("end", end)];
         let mut attempt = 1;
-        let (bytes, trailer) = loop {
+        let (mut file, (bytes, tail)) = loop {
             let Some(response) = self.api.export(&query).await? else {
-                return Ok(Counts::default());
+                return Ok(Contents::default());
             };
             let mut file = self.create(path);
             let error = match copy(response, &mut file).await {
-                Ok(copied) => break file.shutdown().await.map(|()| copied)?,
+                Ok(copied) => break (file, copied),
                 Err(error) => error.context(format!(
                     "{path} is not written; if the node broke off, its log says why"
                 )),
@@ -40,32 +58,56 @@ impl Export {
             eprintln!("{error:#}; retrying");
             attempt += 1;
         };
-        let [length @ .., _, _, _, _] = trailer;
-        let end = bytes - trailer.len() as u64;
-        let metadata = end.saturating_sub(u32::from_le_bytes(length).into())..end;
-        let metadata = ParquetMetaDataReader::decode_metadata(&self.store.get_range(path, metadata).await?);
-        let rows = metadata
-            .with_context(|| format!("cannot read {path} back"))?
-            .file_metadata()
-            .num_rows();
-        Ok(Counts {
-            spans: usize::try_from(rows)?,
-            ..Counts::default()
-        })
+        let contents = contents_in(&tail);
+        if !accepts(contents.as_ref()) {
+            file.abort().await?;
+            return contents.with_context(|| format!("a node of version 0.2 cannot update {path}"));
+        }
+        file.shutdown().await?;
+        match contents {
+            Some(contents) => Ok(contents),
+            None => {
+                let rows = self
+                    .count_rows(path, bytes, &tail)
+                    .await
+                    .with_context(|| format!("cannot read {path} back"))?;
+                Ok(Contents {
+                    rows,
+                    spans: rows,
+                    ..Contents::default()
+                })
+            }
+        }
+    }
+
+    /// The rows of a file from version 0.2, which describes no contents.
+    async fn count_rows(&self, path: &Path, bytes: u64, tail: &[u8]) -> Result<usize> {
+        let [length @ .., _, _, _, _] = *tail.last_chunk::<8>().context("it has no footer")?;
+        let metadata = (bytes - 8).saturating_sub(u32::from_le_bytes(length).into())..bytes - 8;
+        let metadata = ParquetMetaDataReader::decode_metadata(&self.store.get_range(path, metadata).await?)?;
+        Ok(metadata.file_metadata().num_rows().try_into()?)
     }
 }
 
+/// Finds the contents without the whole footer, which has gone to the store by then. No text of a span is in a footer.
+fn contents_in(tail: &[u8]) -> Option<Contents> {
+    let tail = String::from_utf8_lossy(tail);
+    let (_, rest) = tail.rsplit_once("vivace.contents")?;
+    serde_json::Deserializer::from_str(&rest[rest.find("{\"")?..])
+        .into_iter()
+        .next()?
+        .ok()
+}
+
 /// Returns the file's size and its last bytes.
-async fn copy(mut response: Response, file: &mut BufWriter) -> Result<(u64, Trailer)> {
-    let (mut bytes, mut last) = (0, Vec::new());
+async fn copy(mut response: Response, file: &mut BufWriter) -> Result<(u64, Vec<u8>)> {
+    let (mut bytes, mut tail) = (0, Vec::new());
     while let Some(piece) = response.chunk().await.map_err(reqwest::Error::without_url)? {
         bytes += piece.len() as u64;
-        last.extend_from_slice(&piece[piece.len().saturating_sub(size_of::<Trailer>())..]);
-        last.drain(..last.len().saturating_sub(size_of::<Trailer>()));
+        tail.extend_from_slice(&piece[piece.len().saturating_sub(TAIL_BYTES)..]);
+        tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
         file.put(piece).await?;
     }
-    let trailer = Trailer::try_from(last)
-        .ok()
-        .filter(|trailer| trailer.ends_with(b"PAR1"));
-    Ok((bytes, trailer.context("the response is no whole Parquet file")?))
+    ensure!(tail.ends_with(b"PAR1"), "the response is no whole Parquet file");
+    Ok((bytes, tail))
 }

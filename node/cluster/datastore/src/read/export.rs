@@ -2,18 +2,48 @@
 
 use std::time::Duration;
 
+use admin_protocol::arrivals::Arrivals;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::ExportQuery;
 use bytes::Bytes;
 use query::budget::Limits;
+use query::source::TimeRange;
 use tokio::sync::mpsc::Sender;
 
 use super::reader::Reader;
 
 /// A client that reads nothing for this long loses its export, which holds a snapshot and a place in the queue.
 const STALL_MAX: Duration = Duration::from_secs(120);
+/// Arrivals are those of the whole tenant, so a reader with a view learns only their hours.
+const VIEW_GRAIN_NANOS: u64 = 3_600 * 1_000_000_000;
 
 impl Reader {
+    pub(super) async fn find_arrivals(&self, query: ExportQuery, since: u64) -> Result<Arrivals, ApiError> {
+        let (now, grain) = (
+            query.window.end_unix_nanos,
+            query.view.as_ref().map_or(1, |_| VIEW_GRAIN_NANOS),
+        );
+        let (context, _cancel) = self.context(std::slice::from_ref(&query.tenant), query.view, query.limits);
+        let snapshot = self
+            .mirrored_snapshot(&query.tenant, query.consistency, &context)
+            .await?;
+        if !snapshot.missing.is_empty() {
+            return Err(ApiError::new(Kind::Unavailable, snapshot.missing.join("; ")));
+        }
+        let [spans, parts] = search::export::arrivals(&snapshot, since - since % grain, grain, &context).await;
+        let arrived = snapshot.blocks().map(|record| record.arrived_unix_nanos());
+        let latest = arrived.filter(|arrived| *arrived <= now).max().unwrap_or(0);
+        let limits = self.node_context.limits.load().of(query.tenant.as_str());
+        Ok(Arrivals {
+            cursor: latest - latest % grain,
+            spans,
+            parts,
+            retained_from: now.saturating_sub(limits.retention.duration().as_nanos().try_into().unwrap_or(u64::MAX)),
+            thinned_until: snapshot.thinned_until(TimeRange::ALWAYS).unwrap_or(0),
+            is_erasing: !limits.erase.is_empty(),
+        })
+    }
+
     pub(super) async fn run_export(&self, query: ExportQuery, sink: Sender<Bytes>) -> Result<(), ApiError> {
         // The client's pace bounds an export's cost in a second, and its window the whole.
         let limits = Limits {

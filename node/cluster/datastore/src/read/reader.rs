@@ -8,6 +8,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
+use admin_protocol::arrivals::Arrivals;
 use admin_protocol::feature_level;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -410,6 +411,10 @@ impl Querier for Reader {
 
     fn export(&self, query: ExportQuery, sink: Sender<Bytes>) -> BoxFuture<'_, Result<(), ApiError>> {
         Box::pin(self.run_export(query, sink))
+    }
+
+    fn arrivals(&self, query: ExportQuery, since: u64) -> BoxFuture<'_, Result<Arrivals, ApiError>> {
+        Box::pin(self.find_arrivals(query, since))
     }
 
     fn usage(&self, query: UsageQuery) -> BoxFuture<'_, usage::Report> {

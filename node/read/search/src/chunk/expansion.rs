@@ -16,8 +16,8 @@ use model::{Scope, ValueRef};
 use parking_lot::Mutex;
 use query::budget::Budget;
 
-use super::corrupt;
 use super::nested::{self, Nested, Typed};
+use super::{TableChunk, corrupt};
 
 /// Offsets into a column have 32 bits, whatever the budget allows.
 const BYTES_MAX: usize = 2 << 30;
@@ -28,6 +28,8 @@ const PASSES_MAX: usize = 8;
 #[derive(Debug)]
 pub(crate) struct Expansion<'a> {
     budget: &'a Budget,
+    /// The ascending rows that are expanded; `None` for all.
+    only: Option<&'a [u32]>,
     held: AtomicUsize,
     numbered_passes: AtomicUsize,
     columns: Mutex<HashMap<ColumnRef, Vec<Arc<Column>>>>,
@@ -43,10 +45,21 @@ impl<'a> Expansion<'a> {
     pub(crate) fn new(budget: &'a Budget) -> Self {
         Self {
             budget,
+            only: None,
             held: AtomicUsize::new(0),
             numbered_passes: AtomicUsize::new(0),
             columns: Mutex::default(),
         }
+    }
+
+    /// Leaves all but these ascending rows without their messages and events.
+    pub(crate) fn only(mut self, rows: &'a [u32]) -> Self {
+        self.only = Some(rows);
+        self
+    }
+
+    fn expands(&self, row: u32) -> bool {
+        self.only.is_none_or(|only| only.binary_search(&row).is_ok())
     }
 
     /// Whether the column is read by [`Expansion::columns`].
@@ -93,7 +106,7 @@ impl<'a> Expansion<'a> {
         is_wanted: impl Fn(&[u8]) -> bool,
     ) -> query::Result<HashMap<Vec<u8>, Typed>> {
         let (mut found, mut fields) = (HashMap::<Vec<u8>, Typed>::new(), Vec::new());
-        for &row in table.llm_attribute_rows() {
+        for &row in table.llm_attribute_rows().iter().filter(|row| self.expands(**row)) {
             fields.clear();
             table.write_llm_attributes(row, &mut fields);
             let (mut bytes, keys_before) = (0, found.len());
@@ -112,6 +125,7 @@ impl<'a> Expansion<'a> {
 
     fn events(&self, table: Prefix<'_>, column: &ColumnRef) -> query::Result<Vec<Column>> {
         let mut rows = [table.events().rows, table.llm_event_rows()].concat();
+        rows.retain(|row| self.expands(*row));
         rows.sort_unstable();
         let (mut kept, mut fields) = (nested::Messages::default(), Vec::new());
         for row in rows {
@@ -138,7 +152,11 @@ impl<'a> Expansion<'a> {
 }
 
 /// `keys` and the keys of the scope that lie among the table's messages, ascending.
-pub(super) fn with_keys(table: Prefix<'_>, scope: Scope, keys: Vec<Arc<str>>) -> Result<Vec<Arc<str>>, Malformed> {
+pub(super) fn with_keys(
+    TableChunk { table, expansion }: TableChunk<'_>,
+    scope: Scope,
+    keys: Vec<Arc<str>>,
+) -> Result<Vec<Arc<str>>, Malformed> {
     let (mut keys, mut fields) = (nested::Keys(keys.into_iter().collect()), Vec::new());
     let is_event = scope == Scope::Event;
     for &row in if is_event {
@@ -146,6 +164,9 @@ pub(super) fn with_keys(table: Prefix<'_>, scope: Scope, keys: Vec<Arc<str>>) ->
     } else {
         table.llm_attribute_rows()
     } {
+        if expansion.is_some_and(|expansion| !expansion.expands(row)) {
+            continue;
+        }
         fields.clear();
         if is_event {
             table.write_events(row, &mut fields);

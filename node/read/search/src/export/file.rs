@@ -7,12 +7,14 @@ use parquet::basic::{Compression, ZstdLevel};
 use parquet::column::writer::{ColumnCloseResult, ColumnWriter, get_column_writer};
 use parquet::data_type::ByteArray;
 use parquet::errors::ParquetError;
+use parquet::file::metadata::KeyValue;
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedPageWriter, TrackedWrite};
 use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::SchemaDescriptor;
 use query::budget::Budget;
 use query::flat::{Attributes, FlatSpan, FlatSpans, Nested, Text};
+use twox_hash::XxHash3_64;
 
 /// Rows that are encoded between two checks of the budget.
 const BATCH_ROWS: usize = 2048;
@@ -191,7 +193,7 @@ impl<'a> Leaf<'a> {
     }
 }
 
-fn failed(error: ParquetError) -> query::Error {
+pub(super) fn failed(error: impl std::error::Error + Send + Sync + 'static) -> query::Error {
     query::Error::Source {
         what: "the exported file".to_owned(),
         corrupt: true,
@@ -199,7 +201,50 @@ fn failed(error: ParquetError) -> query::Error {
     }
 }
 
-pub(super) struct EncodedRowGroup(Vec<(Bytes, ColumnCloseResult)>);
+/// A description of some rows that does not depend on their order. `vivace export` tells by it whether a file has changed.
+#[derive(Default)]
+struct Contents {
+    rows: u64,
+    /// The rows that are not late events without their span.
+    spans: u64,
+    /// The latest start, end or event, in Unix nanoseconds.
+    latest: u64,
+    /// Covers ids, times, status, and the numbers of attributes, events and links.
+    digest: u64,
+}
+
+impl Contents {
+    fn new(span: &FlatSpan, text: &[u8]) -> Self {
+        let end = span
+            .duration_nanos
+            .map(|duration| span.start_unix_nanos.saturating_add_signed(duration));
+        let counts =
+            [span.attributes.len(), span.events.len(), span.links.len()].map(|count| (count as u64).to_le_bytes());
+        let seed = XxHash3_64::oneshot_with_seed(end.unwrap_or(0), counts.as_flattened());
+        let hash =
+            |seed, part: Text| XxHash3_64::oneshot_with_seed(seed, &text[part.start as usize..part.end as usize]);
+        Self {
+            rows: 1,
+            spans: (end.is_some() || span.name.start < span.name.end).into(),
+            latest: span
+                .events
+                .iter()
+                .map(|event| event.unix_nanos)
+                .chain(end)
+                .fold(span.start_unix_nanos, u64::max),
+            digest: [span.trace_id, span.span_id, span.status].into_iter().fold(seed, hash),
+        }
+    }
+
+    fn add(&mut self, other: &Self) {
+        self.rows += other.rows;
+        self.spans += other.spans;
+        self.latest = self.latest.max(other.latest);
+        self.digest = self.digest.wrapping_add(other.digest);
+    }
+}
+
+pub(super) struct EncodedRowGroup(Vec<(Bytes, ColumnCloseResult)>, Contents);
 
 impl EncodedRowGroup {
     pub(super) fn new(flat: FlatSpans, budget: &Budget) -> query::Result<Self> {
@@ -225,21 +270,26 @@ impl EncodedRowGroup {
             let closed = writer.close().map_err(failed)?;
             columns.push((bytes.into_inner().map_err(failed)?.into(), closed));
         }
-        Ok(Self(columns))
+        let mut contents = Contents::default();
+        flat.spans
+            .iter()
+            .for_each(|span| contents.add(&Contents::new(span, &text)));
+        Ok(Self(columns, contents))
     }
 }
 
 /// A file whose bytes are handed out as they are written.
-pub(super) struct SpanFile(SerializedFileWriter<Vec<u8>>);
+pub(super) struct SpanFile(SerializedFileWriter<Vec<u8>>, Contents);
 
 impl SpanFile {
     pub(super) fn new() -> query::Result<Self> {
         let writer = SerializedFileWriter::new(Vec::new(), SCHEMA.root_schema_ptr(), Arc::clone(&PROPERTIES));
-        writer.map(Self).map_err(failed)
+        Ok(Self(writer.map_err(failed)?, Contents::default()))
     }
 
     /// Returns the next bytes of the file.
     pub(super) fn append(&mut self, encoded: EncodedRowGroup) -> query::Result<Bytes> {
+        self.1.add(&encoded.1);
         let mut group = self.0.next_row_group().map_err(failed)?;
         for (bytes, closed) in encoded.0 {
             group.append_column(&bytes, closed).map_err(failed)?;
@@ -249,9 +299,17 @@ impl SpanFile {
     }
 
     /// Returns the last bytes; `None` if the file has no rows.
-    pub(super) fn finish(self) -> query::Result<Option<Bytes>> {
-        let has_rows = !self.0.flushed_row_groups().is_empty();
+    pub(super) fn finish(mut self) -> query::Result<Option<Bytes>> {
+        let Contents {
+            rows,
+            spans,
+            latest,
+            digest,
+        } = self.1;
+        let contents = format!(r#"{{"rows":{rows},"spans":{spans},"latest":{latest},"digest":{digest}}}"#);
+        self.0
+            .append_key_value_metadata(KeyValue::new("vivace.contents".to_owned(), contents));
         let rest = self.0.into_inner().map_err(failed)?;
-        Ok(has_rows.then(|| rest.into()))
+        Ok((rows > 0).then(|| rest.into()))
     }
 }
