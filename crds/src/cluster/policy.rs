@@ -142,4 +142,8 @@ pub struct ModelPrice {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 1000000000))]
     pub cached_input: Option<f64>,
+    /// The price of a million input tokens that are written to the provider's cache. Default: input. Change: live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1000000000))]
+    pub cache_write: Option<f64>,
 }

@@ -155,6 +155,7 @@ pub(crate) fn resolve(
         input: price.input,
         output: price.output,
         cached_input: price.cached_input,
+        cache_write: price.cache_write,
     }));
     defaults.erase = spec.retention.erase.clone().unwrap_or_default();
 

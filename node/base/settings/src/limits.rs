@@ -85,7 +85,7 @@ limits! {
         /// TraceQL searches; a trace that one of them finds is hidden at once and then removed from the bucket and the logs.
         /// A tenant's list applies together with the default one.
         erase: Vec<String> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
-        /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input`. The
+        /// Prices of a million tokens for `llm:cost`, each with `model`, `input`, `output` and optionally `cached_input` and `cache_write`. The
         /// first whose `model` matches counts, and a tenant's list comes before the default one.
         prices: Vec<ModelPrice> = Vec::new() => #[serde(skip_serializing_if = "is_unset")],
         /// Queries of this tenant that run at once on one node; more wait, then 429.

@@ -21,6 +21,9 @@ pub struct ModelPrice {
     /// The price of a million input tokens from the provider's cache. Absent: `input`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cached_input: Option<f64>,
+    /// The price of a million input tokens that are written to the provider's cache. Absent: `input`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cache_write: Option<f64>,
 }
 
 impl ModelPrice {
@@ -44,7 +47,12 @@ pub(crate) fn check(prices: &[ModelPrice], problems: &mut Problems) {
                 format!("must be 1 to {MODEL_BYTES_MAX} bytes"),
             );
         }
-        if !price.per_million().iter().all(|price| (0.0..=1e9).contains(price)) {
+        if !price
+            .per_million()
+            .iter()
+            .chain(&price.cache_write)
+            .all(|price| (0.0..=1e9).contains(price))
+        {
             problems.add(&format!("prices[{at}]"), "a price must be between 0 and 1000000000");
         }
     }
