@@ -22,6 +22,7 @@ mod openapi;
 pub(crate) mod params;
 mod partial;
 pub(crate) mod ports;
+mod price_list;
 mod pruning;
 mod queries;
 mod query_log;

@@ -60,6 +60,7 @@ pub fn http_params(bytes: &[u8]) {
     };
     let (settings, limits) = (NodeSettings::default(), Limits::default());
     let rules = Rules {
+        prices: &[],
         redactors: &[],
         query: &settings.query,
         limits: &limits,
@@ -230,6 +231,7 @@ pub fn streaming_request(bytes: &[u8]) {
     }
     let (settings, limits) = (NodeSettings::default(), Limits::default());
     let rules = Rules {
+        prices: &[],
         redactors: &[],
         query: &settings.query,
         limits: &limits,

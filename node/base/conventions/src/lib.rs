@@ -156,20 +156,26 @@ mod tests {
             ("QUEUE", &QUEUE),
             ("DATABASE", &DATABASE),
             ("ERROR_MESSAGE", &ERROR_MESSAGE),
-            ("LLM_KIND", &llm::KIND),
-            ("LLM_MODEL", &llm::MODEL),
-            ("LLM_INPUT_TOKENS", &llm::INPUT_TOKENS),
-            ("LLM_OUTPUT_TOKENS", &llm::OUTPUT_TOKENS),
-            ("LLM_CACHED_TOKENS", &llm::CACHED_TOKENS),
-            ("LLM_TOOL", &llm::TOOL),
-            ("LLM_CONVERSATION", &llm::CONVERSATION),
-            ("LLM_USER", &llm::USER),
+            ("LLM_KIND", llm::Field::Kind.keys()),
+            ("LLM_MODEL", llm::Field::Model.keys()),
+            ("LLM_INPUT_TOKENS", llm::Field::InputTokens.keys()),
+            ("LLM_OUTPUT_TOKENS", llm::Field::OutputTokens.keys()),
+            ("LLM_CACHED_TOKENS", llm::Field::CachedTokens.keys()),
+            ("LLM_CACHE_WRITE_TOKENS", llm::Field::CacheWriteTokens.keys()),
+            ("LLM_PROVIDER", llm::Field::Provider.keys()),
+            ("LLM_RESPONSE_ID", llm::Field::ResponseId.keys()),
+            ("LLM_TOOL", llm::Field::Tool.keys()),
+            ("LLM_CONVERSATION", llm::Field::Conversation.keys()),
+            ("LLM_USER", llm::Field::User.keys()),
             ("LLM_OTHER_STEPS", &llm::OTHER_STEPS),
             ("LLM_MODEL_CALLS", &llm::MODEL_CALLS),
         ] {
             let line = format!("export const {name} = {keys:?};").replace('"', "'");
             assert!(script.contains(&line), "{line}");
         }
+        let pairs = Vec::from_iter(llm::input_without_cache().map(<[&str; 2]>::from));
+        let line = format!("export const LLM_INPUT_WITHOUT_CACHE = {pairs:?};").replace('"', "'");
+        assert!(script.contains(&line), "{line}");
     }
 
     #[test]

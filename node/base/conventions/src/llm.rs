@@ -1,75 +1,57 @@
-//! The attributes of LLM applications in the dialects of OpenTelemetry, OpenInference, OpenLLMetry, Spring AI and Vercel's AI SDK.
-//!
-//! Spans are stored as they were sent, and every reader resolves names by these lists. Whether a span is a model call
-//! depends on that span alone, so scans, summaries and metrics from spans agree wherever flushes fall.
+//! The attributes of LLM applications. Spans are stored as they were sent, and every reader resolves names by [`DIALECTS`].
 
-/// The kind of a step, see [`Step::new`].
-pub const KIND: [&str; 4] = [
-    "openinference.span.kind",
-    "ai.operationId",
-    "traceloop.span.kind",
-    "gen_ai.operation.name",
-];
-/// The model that was asked for comes first, because a failed call has no response.
-pub const MODEL: [&str; 5] = [
-    "gen_ai.request.model",
-    "ai.model.id",
-    "llm.model_name",
-    "embedding.model_name",
-    "gen_ai.response.model",
-];
-pub const PROVIDER: [&str; 5] = [
-    "gen_ai.provider.name",
-    "llm.provider",
-    "llm.system",
-    VERCEL_PROVIDER,
-    "gen_ai.system",
-];
+mod dialects;
+
+use std::sync::LazyLock;
+
+pub use self::dialects::{DIALECTS, Dialect};
+
+/// A fact about a span that each dialect has its own keys for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Field {
+    /// The kind of a step, see [`Step::new`].
+    Kind,
+    Model,
+    /// The tool that a span executes.
+    Tool,
+    Provider,
+    /// The provider's id of its answer.
+    ResponseId,
+    /// Tokens of the prompt, usually with those that were read from or written to the provider's cache.
+    InputTokens,
+    OutputTokens,
+    CachedTokens,
+    CacheWriteTokens,
+    Conversation,
+    User,
+}
+
+impl Field {
+    /// The keys of all dialects; the first that a span has counts.
+    pub fn keys(self) -> &'static [&'static str] {
+        static KEYS: LazyLock<[Vec<&str>; Field::User as usize + 1]> = LazyLock::new(|| {
+            let mut all: [Vec<&str>; _] = std::array::from_fn(|_| Vec::new());
+            field_keys().for_each(|(field, key)| all[field as usize].push(key));
+            all
+        });
+        &KEYS[self as usize]
+    }
+}
+
+/// The keys of all fields, by precedence.
+pub(crate) fn field_keys() -> impl Iterator<Item = (Field, &'static str)> {
+    let fallbacks = DIALECTS.iter().rev().flat_map(|dialect| dialect.fallbacks);
+    let lists = DIALECTS.iter().flat_map(|dialect| dialect.fields).chain(fallbacks);
+    lists.flat_map(|(field, keys)| keys.split_whitespace().map(|key| (*field, key)))
+}
+
+/// [`Dialect::input_without_cache`] of all dialects.
+pub fn input_without_cache() -> impl Iterator<Item = (&'static str, &'static str)> {
+    DIALECTS.iter().flat_map(|dialect| dialect.input_without_cache).copied()
+}
+
 /// The only provider attribute whose value also names an API, after a dot: `openai.chat`.
 pub const VERCEL_PROVIDER: &str = "ai.model.provider";
-/// Tokens of the prompt, with those that were read from the provider's cache.
-pub const INPUT_TOKENS: [&str; 6] = [
-    "gen_ai.usage.input_tokens",
-    "gen_ai.usage.prompt_tokens",
-    "llm.token_count.prompt",
-    "ai.usage.inputTokens",
-    "ai.usage.promptTokens",
-    "ai.usage.tokens",
-];
-pub const OUTPUT_TOKENS: [&str; 5] = [
-    "gen_ai.usage.output_tokens",
-    "gen_ai.usage.completion_tokens",
-    "llm.token_count.completion",
-    "ai.usage.outputTokens",
-    "ai.usage.completionTokens",
-];
-pub const CACHED_TOKENS: [&str; 5] = [
-    "gen_ai.usage.cache_read.input_tokens",
-    "gen_ai.usage.cache_read_input_tokens",
-    "llm.token_count.prompt_details.cache_read",
-    "ai.usage.cachedInputTokens",
-    "ai.usage.inputTokenDetails.cacheReadTokens",
-];
-/// The tool that a span executes.
-pub const TOOL: [&str; 4] = [
-    "gen_ai.tool.name",
-    "tool.name",
-    "ai.toolCall.name",
-    "spring.ai.tool.definition.name",
-];
-pub const CONVERSATION: [&str; 5] = [
-    "gen_ai.conversation.id",
-    "traceloop.association.properties.session_id",
-    "ai.telemetry.metadata.sessionId",
-    "spring.ai.chat.client.conversation.id",
-    "session.id",
-];
-pub const USER: [&str; 4] = [
-    "user.id",
-    "traceloop.association.properties.user_id",
-    "ai.telemetry.metadata.userId",
-    "enduser.id",
-];
 
 /// Words in the kinds of steps that call no model themselves, though they may repeat the tokens of those below them.
 pub const OTHER_STEPS: [&str; 14] = [
@@ -102,7 +84,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// Classifies the value of the first attribute of [`KIND`] that a span has.
+    /// Classifies the value of the first attribute of [`Field::Kind`] that a span has.
     pub fn new(kind: &[u8]) -> Step {
         let has = |word: &&str| {
             kind.windows(word.len())

@@ -21,12 +21,21 @@ impl KeyPattern {
 
     /// Whether the pattern matches the key only in the events that [`llm_messages::is_event`] accepts.
     pub fn matches_in_llm_event(&self, key: &[u8]) -> bool {
-        self.is_llm_messages && llm_messages::is_event_key(key)
+        self.is_llm_messages && (llm_messages::is_event_key(key) || llm_messages::is_presumed_event_key(key))
+    }
+
+    /// [`KeyPattern::matches`] for a number or a boolean, which is a message only under a key that is known for them.
+    pub fn matches_number(&self, key: &[u8]) -> bool {
+        if self.is_llm_messages {
+            llm_messages::is_key(key)
+        } else {
+            self.matches(key)
+        }
     }
 
     pub fn matches(&self, key: &[u8]) -> bool {
         if self.is_llm_messages {
-            return llm_messages::is_key(key);
+            return llm_messages::is_key(key) || llm_messages::is_presumed_key(key);
         }
         let [first, middle @ .., last] = self.pieces.as_slice() else {
             return self.pieces.iter().any(|whole| whole.eq_ignore_ascii_case(key));

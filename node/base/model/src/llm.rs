@@ -2,12 +2,17 @@
 //!
 //! Queries, summaries, comparisons and metrics from spans all feed a [`Resolver`], so they count the same tokens.
 //!
-//! Invariant: a row's step depends only on its own attributes, and not on their order.
+//! Invariant: a row's step depends only on its own attributes, and not on their order. Several steps may describe one
+//! request: queries then apply [`duplicates`], and counters [`recent`].
 
+pub mod duplicates;
+pub mod recent;
+
+use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use conventions::llm::{self, Step as Kind};
+use conventions::llm::{self, Field, Step as Kind};
 use hashbrown::HashMap;
 
 use crate::column::{ColumnView, DictView, Rows, Values, slice_at};
@@ -18,29 +23,35 @@ use crate::{SpanTable, Value, ValueRef};
 pub const UNKNOWN_MODEL: &str = "unknown";
 /// Longer names of models, providers and tools are cut.
 const NAME_BYTES_MAX: usize = 256;
-/// The keys by slot: four texts, then the counts in the order of [`Tokens`].
-const KEYS: [&[&str]; 7] = [
-    &llm::KIND,
-    &llm::MODEL,
-    &llm::TOOL,
-    &llm::PROVIDER,
-    &llm::INPUT_TOKENS,
-    &llm::OUTPUT_TOKENS,
-    &llm::CACHED_TOKENS,
+/// The fields by slot: the texts, then the counts.
+const FIELDS: [Field; 9] = [
+    Field::Kind,
+    Field::Model,
+    Field::Tool,
+    Field::Provider,
+    Field::ResponseId,
+    Field::InputTokens,
+    Field::OutputTokens,
+    Field::CachedTokens,
+    Field::CacheWriteTokens,
 ];
-const TEXTS: usize = 4;
+const TEXTS: usize = 5;
+/// The positions of [`Call::count`] after those of [`Tokens`]: input that was not read from the cache, and its part that was written to it.
+pub const UNCACHED: usize = 3;
+pub const CACHE_WRITE: usize = 4;
+const COUNTS: usize = 5;
 
 /// Every attribute that a step is resolved from.
 pub fn keys() -> impl Iterator<Item = &'static str> {
-    KEYS.into_iter().flatten().copied()
+    MEANINGS.by_key.keys().copied()
 }
 
-/// The first of [`keys`]. A span without any of them is no step.
+/// A span without any of these [`keys`] is no step.
 pub fn marking_keys() -> impl Iterator<Item = &'static str> {
-    KEYS.into_iter().take(3).flatten().copied()
+    FIELDS.into_iter().take(3).flat_map(Field::keys).copied()
 }
 
-/// Input, output and cached tokens, as far as a call reports them.
+/// Input, output and cached tokens, as far as a call reports them. Input includes the tokens read from and written to the cache.
 pub type Tokens = [Option<u32>; 3];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,15 +66,26 @@ pub struct Call {
     pub model: Arc<str>,
     pub provider: Option<Arc<str>>,
     pub tokens: Tokens,
+    /// The input tokens that the provider wrote to its cache.
+    pub cache_write: Option<u32>,
+    /// A hash of the response's id.
+    pub response: Option<u64>,
 }
 
 impl Call {
     /// The tokens by price: input that was not cached, output, and cached input. `None` if the call reports none.
     pub fn billed(&self) -> Option<[u64; 3]> {
         let [input, output, cached] = self.tokens.map(|count| u64::from(count.unwrap_or(0)));
-        // Some instrumentations pass on a provider's count of input tokens that leaves the cached ones out.
-        let fresh = input.checked_sub(cached).unwrap_or(input);
-        (self.tokens != [None; 3]).then_some([fresh, output, cached])
+        (self.tokens != [None; 3]).then_some([input.saturating_sub(cached), output, cached])
+    }
+
+    /// The count at a position of [`Tokens`], at [`UNCACHED`] or at [`CACHE_WRITE`].
+    pub fn count(&self, position: usize) -> Option<u32> {
+        match position {
+            UNCACHED => self.billed().map(|[uncached, ..]| uncached as u32),
+            CACHE_WRITE => self.cache_write,
+            _ => self.tokens[position],
+        }
     }
 }
 
@@ -106,6 +128,11 @@ impl Steps {
         Some(&self.0[at].1)
     }
 
+    /// Removes the steps of these ascending rows.
+    pub fn remove(&mut self, rows: &[u32]) {
+        self.0.retain(|(row, _)| rows.binary_search(row).is_err());
+    }
+
     /// Without the names, which steps share.
     pub fn heap_bytes(&self) -> usize {
         size_of_val(&*self.0)
@@ -116,7 +143,9 @@ impl Steps {
 #[derive(Debug, Default)]
 struct Candidates<'a> {
     texts: [Option<(usize, &'a [u8])>; TEXTS],
-    counts: [Option<(usize, u32)>; 3],
+    counts: [Option<(usize, u32)>; 4],
+    /// The union of [`Meaning::marks`].
+    marks: u64,
 }
 
 /// Takes span attributes in any order, and ignores those that say nothing about steps.
@@ -126,9 +155,9 @@ pub struct Resolver<'a>(HashMap<u32, Candidates<'a>>);
 impl<'a> Resolver<'a> {
     /// Adds the values of an attribute at `rows`. `column` is called only if the key matters.
     pub fn add_column(&mut self, key: &[u8], column: impl FnOnce() -> ColumnView<'a>, rows: &Range<u32>) {
-        let Some(slot) = slot(key) else { return };
+        let Some(meaning) = meaning(key) else { return };
         let ColumnView { rows: present, values } = column();
-        let mut add = |row, at| value_at(&values, at).map_or((), |value| self.add(row, slot, value));
+        let mut add = |row, at| value_at(&values, at).map_or((), |value| self.add(row, meaning, value));
         match present {
             Rows::All => rows.clone().for_each(|row| add(row, row as usize)),
             Rows::Sparse(present) => positions(present, rows).for_each(|at| add(present[at], at)),
@@ -138,18 +167,22 @@ impl<'a> Resolver<'a> {
     /// Adds a span's raw `attributes` fields.
     pub fn add_fields(&mut self, row: u32, fields: &'a [u8]) {
         for (key, value) in otlp::attributes(fields, span_field::ATTRIBUTES).map_while(Result::ok) {
-            if let Some(slot) = slot(key)
+            if let Some(meaning) = meaning(key)
                 && let Ok(value) = ValueRef::from_any_value(value)
             {
-                self.add(row, slot, value);
+                self.add(row, meaning, value);
             }
         }
     }
 
-    fn add(&mut self, row: u32, (slot, rank): (usize, usize), value: ValueRef<'a>) {
+    fn add(&mut self, row: u32, Meaning { slot, marks }: Meaning, value: ValueRef<'a>) {
         fn offer<T: Ord + Copy>(best: &mut Option<T>, new: T) {
             *best = Some(best.map_or(new, |best| best.min(new)));
         }
+        if marks != 0 {
+            self.0.entry(row).or_default().marks |= marks;
+        }
+        let Some((slot, rank)) = slot else { return };
         match (slot.checked_sub(TEXTS), value) {
             (None, ValueRef::String(text)) if !text.is_empty() => {
                 offer(&mut self.0.entry(row).or_default().texts[slot], (rank, text));
@@ -170,15 +203,22 @@ impl<'a> Resolver<'a> {
             }))
         };
         let mut steps = Vec::new();
-        for (row, Candidates { texts, counts }) in self.0 {
-            let [kind, model, tool, _] = texts.map(|text| text.map(|(_, text)| text));
+        for (row, Candidates { texts, counts, marks }) in self.0 {
+            let [kind, model, tool, _, response] = texts.map(|text| text.map(|(_, text)| text));
             let kind = kind.map(|kind| *kinds.entry(kind).or_insert_with(|| Kind::new(kind)));
             let step = match (kind.unwrap_or_default(), model, tool) {
-                (Kind::ModelCall, ..) | (Kind::Unknown, Some(_), _) => Step::Call(Call {
-                    model: name(model.unwrap_or(UNKNOWN_MODEL.as_bytes())),
-                    provider: texts[3].map(without_api).map(&mut name),
-                    tokens: counts.map(|count| count.map(|(_, count)| count)),
-                }),
+                (Kind::ModelCall, ..) | (Kind::Unknown, Some(_), _) => {
+                    let provider = texts[3].map(without_api).map(&mut name);
+                    let [input, output, cached, cache_write] = counts.map(|count| count.map(|(_, count)| count));
+                    let of_cache = cached.unwrap_or(0).saturating_add(cache_write.unwrap_or(0));
+                    Step::Call(Call {
+                        model: name(model.unwrap_or(UNKNOWN_MODEL.as_bytes())),
+                        tokens: [whole_input(input, of_cache, marks, provider.as_deref()), output, cached],
+                        provider,
+                        cache_write,
+                        response: response.map(twox_hash::XxHash3_64::oneshot),
+                    })
+                }
                 (.., Some(tool)) => Step::Tool(name(tool)),
                 _ => continue,
             };
@@ -190,21 +230,58 @@ impl<'a> Resolver<'a> {
 }
 
 fn without_api((rank, provider): (usize, &[u8])) -> &[u8] {
-    let is_end = |byte: &u8| *byte == b'.' && llm::PROVIDER[rank] == llm::VERCEL_PROVIDER;
+    let is_end = |byte: &u8| *byte == b'.' && Field::Provider.keys()[rank] == llm::VERCEL_PROVIDER;
     provider.split(is_end).next().unwrap_or(provider)
 }
 
-/// The slot of a key, and its position in that slot's list.
-fn slot(key: &[u8]) -> Option<(usize, usize)> {
-    // Most keys are ruled out by their first two bytes.
-    if !matches!(
-        key.first_chunk()?,
-        b"ge" | b"ll" | b"ai" | b"op" | b"tr" | b"to" | b"em" | b"sp"
-    ) {
+/// The input tokens with those of the cache. They were left out if the dialect is known for it, or if they exceed the input.
+fn whole_input(input: Option<u32>, of_cache: u32, marks: u64, provider: Option<&str>) -> Option<u32> {
+    let (reported, mut known) = (input.unwrap_or(0), llm::input_without_cache().enumerate());
+    let is_left_out = of_cache > reported
+        || (of_cache > 0 && known.any(|(bit, (_, of))| marks & (1 << bit) != 0 && provider == Some(of)));
+    if is_left_out {
+        Some(reported.saturating_add(of_cache))
+    } else {
+        input
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Meaning {
+    /// The slot of a key, and its position in that slot's list.
+    slot: Option<(usize, usize)>,
+    /// A bit for each entry of [`llm::input_without_cache`] with the key.
+    marks: u64,
+}
+
+struct Meanings {
+    by_key: BTreeMap<&'static str, Meaning>,
+    /// By a key's first letter, a bit for its second. They rule out most keys.
+    starts: [u32; 32],
+}
+
+static MEANINGS: LazyLock<Meanings> = LazyLock::new(|| {
+    let (mut by_key, mut starts) = (BTreeMap::<&str, Meaning>::new(), [0; 32]);
+    for (slot, field) in FIELDS.into_iter().enumerate() {
+        for (rank, key) in field.keys().iter().enumerate() {
+            by_key.entry(key).or_default().slot = Some((slot, rank));
+        }
+    }
+    for (bit, (key, _)) in llm::input_without_cache().enumerate() {
+        by_key.entry(key).or_default().marks |= 1 << bit;
+    }
+    for key in by_key.keys().map(|key| key.as_bytes()) {
+        starts[usize::from(key[0] % 32)] |= 1 << (key[1] % 32);
+    }
+    Meanings { by_key, starts }
+});
+
+fn meaning(key: &[u8]) -> Option<Meaning> {
+    let [first, second] = key.first_chunk()?;
+    if MEANINGS.starts[usize::from(first % 32)] & (1 << (second % 32)) == 0 {
         return None;
     }
-    let rank = |keys: &[&str]| keys.iter().position(|known| known.as_bytes() == key);
-    (0..).zip(KEYS).find_map(|(slot, keys)| Some((slot, rank(keys)?)))
+    MEANINGS.by_key.get(std::str::from_utf8(key).ok()?).copied()
 }
 
 /// Java's Micrometer sends counts as text, and JavaScript may send them as doubles.
@@ -257,7 +334,12 @@ mod tests {
         match resolver.finish().at(7) {
             Some(Step::Call(call)) => {
                 let provider = call.provider.as_deref().unwrap_or("-");
-                format!("{} {provider} {:?}", call.model, call.billed().unwrap_or_default())
+                let written = call.cache_write.map(|count| format!(" {count}")).unwrap_or_default();
+                format!(
+                    "{} {provider} {:?}{written}",
+                    call.model,
+                    call.billed().unwrap_or_default()
+                )
             }
             Some(Step::Tool(name)) => format!("tool {name}"),
             None => String::new(),
@@ -276,6 +358,12 @@ mod tests {
             llm.model_name=m gen_ai.usage.output_tokens=-1 llm.token_count.completion=3 > m - [0, 3, 0]
             ai.operationId=ai.generateText ai.model.id=m ai.usage.inputTokens=9 >
             ai.operationId=ai.streamText.doStream ai.model.id=m ai.model.provider=openai.chat ai.usage.inputTokens=9 > m openai [9, 0, 0]
+            llm.model_name=m llm.token_count.prompt=90 llm.token_count.prompt_details.cache_write=80 > m - [90, 0, 0] 80
+            ai.model.id=m ai.usage.inputTokens=5 ai.usage.cachedInputTokens=4 ai.usage.inputTokenDetails.cacheWriteTokens=3 > m - [8, 0, 4] 3
+            gen_ai.request.model=m gen_ai.system=aws.bedrock gen_ai.usage.input_tokens=90 gen_ai.usage.cache_creation.input_tokens=8 > m aws.bedrock [98, 0, 0] 8
+            gen_ai.request.model=m gen_ai.provider.name=anthropic gen_ai.usage.input_tokens=90 gen_ai.usage.cache_write.input_tokens=8 > m anthropic [90, 0, 0] 8
+            gen_ai.request.model=m gen_ai.provider.name=anthropic gen_ai.sdk.version=1 gen_ai.usage.input_tokens=90 gen_ai.usage.cache_read.input_tokens=8 > m anthropic [90, 0, 8]
+            gen_ai.request.model=m gen_ai.provider.name=openai gen_ai.sdk.version=1 gen_ai.usage.input_tokens=90 gen_ai.usage.cache_read.input_tokens=8 > m openai [82, 0, 8]
             ai.operationId=ai.toolCall ai.toolCall.name=refund > tool refund";
         for (attributes, expected) in cases.lines().filter_map(|line| line.split_once('>')) {
             assert_eq!(resolved(attributes), expected.trim(), "{attributes}");
@@ -283,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_a_slot() {
-        assert_eq!(keys().find(|key| slot(key.as_bytes()).is_none()), None);
+    fn every_key_has_a_meaning() {
+        assert_eq!(keys().find(|key| meaning(key.as_bytes()).is_none()), None);
     }
 }

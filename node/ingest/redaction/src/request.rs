@@ -129,7 +129,7 @@ impl<F: FnMut(Hit<'_>)> RequestEditor<'_, '_, F> {
 impl<'a, F: FnMut(Hit<'_>)> Editor<'a> for RequestEditor<'a, '_, F> {
     fn attribute(&mut self, place: &Place, key: &'a [u8], value: &'a [u8]) -> Result<Edit, Malformed> {
         let rules = &self.redactor.rules;
-        let memo_key = place.top_key().filter(|_| !place.is_in_llm_event());
+        let memo_key = place.top_key().filter(|_| place.is_decided_by_key());
         let known = memo_key.and_then(|key| self.rules_by_key.get(key).copied());
         let rule = known.unwrap_or_else(|| {
             let rule = rules

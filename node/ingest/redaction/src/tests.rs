@@ -314,3 +314,15 @@ fn one_name_covers_messages_in_attributes_and_only_in_events_of_llms() {
     };
     assert_eq!(redactor.request(&all("hi"), |_| {}), Ok(Some(all("gone"))));
 }
+
+#[test]
+fn an_unknown_key_of_an_llm_library_loses_its_text_and_keeps_its_numbers() {
+    let redactor = redactor("{attribute: 'llm:messages', with: gone}");
+    let of = |said| {
+        request(
+            "chat",
+            &[Value::Int(1), text(said), Value::Int(2)].map(|value| ("gen_ai.new", value)),
+        )
+    };
+    assert_eq!(redactor.request(&of("hi"), |_| {}), Ok(Some(of("gone"))));
+}

@@ -15,7 +15,7 @@ use crate::page_text::PageText;
 use crate::series::{Series, Value};
 use crate::slice::Slice;
 use crate::span_labels::{SERVICE, SpanLabels};
-use crate::token_sets::TokenSets;
+use crate::token_sets::{Deduplicator, TokenSets};
 use crate::weights::{Weights, spans};
 
 /// The counters of one label set.
@@ -46,6 +46,7 @@ pub(crate) struct SpanSets {
     sets: LabelSets<Totals>,
     infos: LabelSets<()>,
     tokens: TokenSets,
+    model_calls: Deduplicator,
     /// The label cache entries used by the slice that is being counted.
     counted: Vec<u32>,
     names: Names,
@@ -85,6 +86,7 @@ impl SpanSets {
             sets: LabelSets::new(SERVICE, operations),
             infos: LabelSets::new("job", others),
             tokens: LabelSets::new(SERVICE, others),
+            model_calls: Deduplicator::new(others),
             counted: Vec::new(),
             names,
         })
@@ -93,7 +95,7 @@ impl SpanSets {
     /// Inherits the counts from before a change of options. Histograms whose form changed restart at 0.
     pub(crate) fn inherit_from(&mut self, before: Self, now: Now) {
         (self.sets, self.infos, self.form_since) = (before.sets, before.infos, before.form_since);
-        self.tokens = before.tokens;
+        (self.tokens, self.model_calls) = (before.tokens, before.model_calls);
         if before.form != self.form {
             let form = &self.form;
             self.sets
@@ -166,8 +168,8 @@ impl SpanSets {
             totals.size = totals.size.saturating_add(u64::from(*bytes));
             totals.latency.observe(&self.form, timing.nanos, parts);
         }
-        self.tokens
-            .count_tokens(slice, (&steps, &accepted), weights, options, now);
+        let calls = self.model_calls.add(slice, &steps, &accepted);
+        self.tokens.count_tokens(slice, (&steps, &calls), weights, options, now);
         for combination in self.counted.drain(..) {
             let Some(Some(target)) = label_cache.value_mut(combination) else {
                 continue;
@@ -229,6 +231,9 @@ impl SpanSets {
         let stale_after = options.generator.stale_after.duration();
         self.sets.expire(now, stale_after);
         self.tokens.expire(now, stale_after);
+        if self.tokens.iter_mut().next().is_none() {
+            self.model_calls.shrink_to(0);
+        }
         self.infos.expire(now, stale_after);
     }
 

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use hashbrown::HashMap;
-use model::llm::{Step, Steps};
+use model::llm::duplicates::Span;
+use model::llm::recent::{RecentCalls, Tally};
+use model::llm::{CACHE_WRITE, Step, Steps};
 
 use crate::label_sets::{LabelSets, Now, SetSize};
+use crate::memory::{Budgets, Reservation};
 use crate::options::Options;
 use crate::page_text::PageText;
 use crate::resource::Resource;
@@ -14,28 +17,86 @@ use crate::slice::Slice;
 use crate::span_labels::SERVICE;
 use crate::weights::{Weights, spans};
 
-/// In the order of [`model::llm::Tokens`].
-const METRICS: [&str; 3] = [
+/// The spans that a tenant's [`Deduplicator`] remembers, about 2 MB, and while memory is short.
+const RECENT_SPANS_MAX: usize = 16 << 10;
+const RECENT_SPANS_MIN: usize = 256;
+
+/// The position of each of [`METRICS`] for [`model::llm::Call::count`].
+const POSITIONS: [usize; 4] = [0, 1, 2, CACHE_WRITE];
+const METRICS: [&str; 4] = [
     "traces_llm_input_tokens_total",
     "traces_llm_output_tokens_total",
     "traces_llm_cached_tokens_total",
+    "traces_llm_cache_write_tokens_total",
 ];
 
+/// Counts a request once, whichever slices its spans are in.
+#[derive(Debug)]
+pub(crate) struct Deduplicator {
+    recent: RecentCalls,
+    memory: Reservation,
+}
+
+impl Deduplicator {
+    pub(crate) fn new(budgets: &Budgets) -> Self {
+        Self {
+            recent: RecentCalls::default(),
+            memory: budgets.memory.force_reserve(0),
+        }
+    }
+
+    /// The contributions of the calls among the ascending `accepted` rows.
+    pub(crate) fn add(&mut self, slice: &Slice<'_>, steps: &Steps, accepted: &[u32]) -> Vec<(u32, Tally)> {
+        let table = slice.table;
+        let trace = |row: u32| table.traces()[table.trace()[row as usize] as usize];
+        let is_accepted = |row: u32| accepted.binary_search(&row).is_ok();
+        for (row, _) in steps.calls().filter(|(row, _)| is_accepted(*row)) {
+            self.recent.expect(trace(row), b"");
+        }
+        if self.recent.is_empty() {
+            return Vec::new();
+        }
+        let span = |row: u32| Span {
+            row,
+            id: table.span_id()[row as usize],
+            parent: table.parent_span_id()[row as usize],
+            start_unix_nanos: table.start_unix_nanos()[row as usize],
+            duration_nanos: table.duration_nanos()[row as usize],
+            step: steps
+                .at(row)
+                .filter(|step| matches!(step, Step::Tool(_)) || is_accepted(row))
+                .cloned(),
+        };
+        let rows =
+            (slice.start..slice.end).filter(|row| self.recent.wants(&trace(*row)) && !table.completion(*row).is_part());
+        let batch = rows.map(|row| (trace(row), span(row))).collect();
+        let counted = self.recent.add(batch);
+        let fits = self.memory.change(self.recent.heap_bytes());
+        self.shrink_to(if fits { RECENT_SPANS_MAX } else { RECENT_SPANS_MIN });
+        counted.calls
+    }
+
+    pub(crate) fn shrink_to(&mut self, spans_max: usize) {
+        self.recent.shrink_to(spans_max);
+        self.memory.resize(self.recent.heap_bytes());
+    }
+}
+
 /// Each value has the weighted tokens of [`METRICS`].
-pub(crate) type TokenSets = LabelSets<[u128; 3]>;
+pub(crate) type TokenSets = LabelSets<[u128; 4]>;
 
 impl TokenSets {
-    /// Counts the model calls among `rows`.
+    /// Counts the result of [`Deduplicator::add`].
     pub(crate) fn count_tokens(
         &mut self,
         slice: &Slice<'_>,
-        (steps, rows): (&Steps, &[u32]),
+        (steps, calls): (&Steps, &[(u32, Tally)]),
         weights: &Weights,
         options: &Options,
         now: Now,
     ) {
         let mut known = HashMap::new();
-        for row in rows {
+        for (row, tally) in calls {
             let Some(Step::Call(call)) = steps.at(*row) else {
                 continue;
             };
@@ -51,12 +112,12 @@ impl TokenSets {
                     .into_iter()
                     .fold(PageText::default(), |text, name| text.single(name));
                 self.admit(labels, options.label_sets_max(), SetSize { heap: 0, text }, now, || {
-                    [0; 3]
+                    [0; 4]
                 })
             });
             let weight = u128::from(weights.of((row - slice.start) as usize));
-            for (sum, tokens) in self.count(set, now).into_iter().flatten().zip(call.tokens) {
-                *sum = sum.saturating_add(weight * u128::from(tokens.unwrap_or(0)));
+            for (sum, position) in self.count(set, now).into_iter().flatten().zip(POSITIONS) {
+                *sum = sum.saturating_add(weight * u128::from(tally[2 + 2 * position]));
             }
         }
     }

@@ -29,6 +29,7 @@ pub struct Budget {
     limits: Limits,
     spent: Arc<Spent>,
     pause: Option<Pause>,
+    tenant: Option<model::TenantId>,
 }
 
 #[derive(Debug, Default)]
@@ -158,6 +159,7 @@ impl Budget {
             limits,
             spent: Arc::new(spent),
             pause: None,
+            tenant: None,
         }
     }
 
@@ -167,6 +169,18 @@ impl Budget {
             pause: Some(Pause(pause)),
             ..self.clone()
         }
+    }
+
+    /// A handle to this budget for reading one tenant's spans, whose [prices](crate::prices) then apply.
+    pub fn for_tenant(&self, tenant: &model::TenantId) -> Budget {
+        Budget {
+            tenant: Some(tenant.clone()),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn tenant(&self) -> Option<&model::TenantId> {
+        self.tenant.as_ref()
     }
 
     pub fn limits(&self) -> &Limits {

@@ -145,6 +145,8 @@ intrinsics! {
     LlmConversation None, Some("llm:conversation"), Unknown;
     /// The user, inherited likewise.
     LlmUser None, Some("llm:user"), Unknown;
+    /// The input tokens of a model call that the provider wrote to its cache.
+    LlmCacheWriteTokens None, Some("llm:cacheWriteTokens"), Int;
 }
 
 impl Intrinsic {
@@ -162,14 +164,15 @@ impl Intrinsic {
     pub fn attribute_keys(self) -> &'static [&'static str] {
         use conventions::llm;
         match self {
-            Intrinsic::LlmModel => &llm::MODEL,
-            Intrinsic::LlmProvider => &llm::PROVIDER,
-            Intrinsic::LlmInputTokens => &llm::INPUT_TOKENS,
-            Intrinsic::LlmOutputTokens => &llm::OUTPUT_TOKENS,
-            Intrinsic::LlmCachedTokens => &llm::CACHED_TOKENS,
-            Intrinsic::LlmTool => &llm::TOOL,
-            Intrinsic::LlmConversation => &llm::CONVERSATION,
-            Intrinsic::LlmUser => &llm::USER,
+            Intrinsic::LlmModel => llm::Field::Model.keys(),
+            Intrinsic::LlmProvider => llm::Field::Provider.keys(),
+            Intrinsic::LlmInputTokens => llm::Field::InputTokens.keys(),
+            Intrinsic::LlmOutputTokens => llm::Field::OutputTokens.keys(),
+            Intrinsic::LlmCachedTokens => llm::Field::CachedTokens.keys(),
+            Intrinsic::LlmCacheWriteTokens => llm::Field::CacheWriteTokens.keys(),
+            Intrinsic::LlmTool => llm::Field::Tool.keys(),
+            Intrinsic::LlmConversation => llm::Field::Conversation.keys(),
+            Intrinsic::LlmUser => llm::Field::User.keys(),
             _ => &[],
         }
     }
@@ -211,7 +214,7 @@ impl Intrinsic {
                 | RootName
                 | RootService
                 | TraceDuration
-        ) || self.is_inherited()
+        ) || (self.is_llm() && self != LlmTool)
     }
 
     /// Whether search results have a dedicated field for the intrinsic, so that it is not repeated as an attribute.

@@ -260,6 +260,11 @@ impl Leg {
         self.first.function.measured_field().is_some_and(Field::reads_step)
     }
 
+    /// Whether only steps contribute. A split trace is then joined only if one of its pieces has a step.
+    pub(crate) fn counts_only_steps(&self) -> bool {
+        self.measures_steps() || self.spans.only_filter().is_some_and(|filter| filter.needs_step())
+    }
+
     /// Whether a span's contribution can change when more of its trace is known.
     pub(crate) fn needs_whole_trace(&self) -> bool {
         self.spans.needs_whole_trace()
@@ -538,6 +543,9 @@ impl MetricsPlan {
         {
             return false;
         }
+        if self.legs.iter().all(Leg::counts_only_steps) && (has_split || !may_have_steps(chunk)) {
+            return may_have_steps(chunk);
+        }
         if has_split && self.legs.iter().any(|leg| leg.spans.may_gain_from(chunk)) {
             return true;
         }
@@ -546,7 +554,6 @@ impl MetricsPlan {
         // be joined is reported by a chunk inside.
         chunk.time_range().overlaps(&self.intervals.window())
             && !(collection.is_some_and(|collection| collection.lists_links) && !has_split && lacks_links())
-            && (has_split || !self.legs.iter().all(Leg::measures_steps) || may_have_steps(chunk))
             && self.legs.iter().any(|leg| {
                 leg.spans.may_match(chunk) || (has_split && leg.needs_whole_trace() && leg.spans.part_may_match(chunk))
             })

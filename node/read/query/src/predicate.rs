@@ -86,13 +86,31 @@ impl Predicate {
 
     /// A predicate that is true wherever this one could be true once the rest of the trace is known.
     pub(crate) fn relaxed(&self) -> Predicate {
-        if !self.may_become_true() {
-            return self.clone();
-        }
+        // The rest of the trace decides which span of a model call counts, but makes no other span a call.
+        let has = |key| Predicate::Exists(Field::attribute(Some(Scope::Span), key));
+        self.relaxed_with(&|condition| match condition.needs_step() {
+            true => or(model::llm::marking_keys().map(has).collect()),
+            false => Predicate::All,
+        })
+    }
+
+    /// Replaces each condition that may become true.
+    fn relaxed_with(&self, replace: &dyn Fn(&Predicate) -> Predicate) -> Predicate {
+        let all = |parts: &[Predicate]| parts.iter().map(|part| part.relaxed_with(replace)).collect();
         match self {
-            Predicate::And(parts) => and(parts.iter().map(Predicate::relaxed).collect()),
-            Predicate::Or(parts) => or(parts.iter().map(Predicate::relaxed).collect()),
-            _ => Predicate::All,
+            _ if !self.may_become_true() => self.clone(),
+            Predicate::And(parts) => and(all(parts)),
+            Predicate::Or(parts) => or(all(parts)),
+            _ => replace(self),
+        }
+    }
+
+    /// Whether only steps of agents can match.
+    pub(crate) fn needs_step(&self) -> bool {
+        match self {
+            Predicate::Match(field, _) | Predicate::Exists(field) => field.reads_step(),
+            Predicate::And(parts) => parts.iter().any(Predicate::needs_step),
+            _ => false,
         }
     }
 
@@ -103,6 +121,7 @@ impl Predicate {
             Predicate::And(parts) => parts.iter().all(|part| part.may_match(chunk)),
             Predicate::Or(parts) => parts.iter().any(|part| part.may_match(chunk)),
             Predicate::Match(field, _) | Predicate::Exists(field) if field.reads_step() => may_have_steps(chunk),
+            Predicate::Exists(field) if marks_steps(field) => may_have_steps(chunk),
             Predicate::Match(field, matcher) => may_match_field(field, matcher, chunk),
             Predicate::Linked(_, Some(spans)) => chunk.may_hold_any(spans.traces()),
             _ => true,
@@ -144,14 +163,22 @@ impl Predicate {
         (list(self, &mut conditions) > 1).then_some(Predicate::Or(conditions))
     }
 
-    /// [`Predicate::relaxed`] for a scan that does not follow links, and has no prices.
+    /// [`Predicate::relaxed`] for a scan that does not follow links, and has no prices. Model calls are taken as each chunk
+    /// has them.
     pub(crate) fn relaxed_without_links(&self) -> Predicate {
         let mut fields = Vec::new();
         self.fields(&mut fields);
         match self {
-            _ if !fields.iter().any(is_wait) && !fields.contains(&Field::intrinsic(Intrinsic::LlmCost)) => {
-                self.relaxed()
-            }
+            _ if !fields.iter().any(is_wait) && !fields.contains(&Field::intrinsic(Intrinsic::LlmCost)) => self
+                .relaxed_with(&|condition| {
+                    let mut fields = Vec::new();
+                    condition.fields(&mut fields);
+                    let is_local = !condition.needs_roots()
+                        && fields
+                            .iter()
+                            .all(|field| field.reads_step() || !field.needs_whole_trace());
+                    if is_local { condition.clone() } else { Predicate::All }
+                }),
             Predicate::And(parts) => and(parts.iter().map(Predicate::relaxed_without_links).collect()),
             _ => Predicate::All,
         }
@@ -180,6 +207,10 @@ impl Predicate {
             Predicate::PerSpan(program) => program.fields.iter().for_each(|field| add_field(field, out)),
         }
     }
+}
+
+fn marks_steps(field: &Field) -> bool {
+    matches!(&field.name, Name::Attribute(Some(Scope::Span), key) if model::llm::marking_keys().any(|known| known == &**key))
 }
 
 fn is_running(field: &Field) -> bool {

@@ -2,9 +2,11 @@
 //!
 //! Prices are hints of the query: `with(price="gpt-4o* 2.5 10 1.25")`. The node that is asked appends those of its settings,
 //! so they travel with the query's text and all nodes use the same ones, even while the settings change.
+//! A hint may end in `write=3.75`, the price of tokens written to the cache, and then in `tenant=a`, which limits it to one tenant.
 
 use std::sync::Arc;
 
+use model::TenantId;
 use model::key_pattern::KeyPattern;
 
 use crate::ast::{Hint, Query};
@@ -31,9 +33,35 @@ impl Price {
     }
 }
 
+/// A [`Price`] with that of a million input tokens that are written to the cache.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Rates {
+    pub price: Price,
+    /// `None`: they cost as much as other input.
+    pub cache_write: Option<f64>,
+}
+
+impl Rates {
+    /// [`Price::cost`], where `written` of the uncached input tokens went to the cache.
+    pub fn cost(self, [uncached, output, cached]: [u64; 3], written: u64) -> f64 {
+        let (written, price) = self
+            .cache_write
+            .map_or((0, 0.0), |price| (written.min(uncached), price));
+        self.price.cost([uncached - written, output, cached]) + price * written as f64 / 1e6
+    }
+}
+
 /// Patterns of models with their prices; the first that matches counts.
 #[derive(Clone, Debug, Default)]
-pub struct Prices(Arc<[(KeyPattern, Price)]>);
+pub struct Prices(Arc<[Entry]>);
+
+#[derive(Debug)]
+struct Entry {
+    /// `None`: every tenant.
+    tenant: Option<String>,
+    models: KeyPattern,
+    rates: Rates,
+}
 
 impl Prices {
     /// Errors: [`Error::Invalid`] for a malformed hint in a query that reads `llm:cost`.
@@ -42,23 +70,45 @@ impl Prices {
         let prices: Option<_> = hints.iter().map(|hint| parse(&hint.value)).collect();
         prices.map(Self).ok_or_else(|| {
             Error::invalid(
-                "a price has a model and the prices of a million input, output and cached tokens: price=\"gpt-4o 2.5 10 1.25\"",
+                "a price has a model and the prices of a million input, output and cached tokens, and optionally of cache writes: price=\"gpt-4o 2.5 10 1.25 write=3\"",
             )
         })
     }
 
     pub fn get(&self, model: &str) -> Option<Price> {
-        let found = self.0.iter().find(|(pattern, _)| pattern.matches(model.as_bytes()));
-        found.map(|(_, price)| *price)
+        self.rates(None, model).map(|rates| rates.price)
+    }
+
+    /// For spans of an unknown tenant, a model whose price depends on the tenant has none.
+    pub fn rates(&self, tenant: Option<&TenantId>, model: &str) -> Option<Rates> {
+        for entry in self.0.iter().filter(|entry| entry.models.matches(model.as_bytes())) {
+            match &entry.tenant {
+                Some(only) if only != tenant?.as_str() => {}
+                _ => return Some(entry.rates),
+            }
+        }
+        None
     }
 }
 
-fn parse(hint: &Static) -> Option<(KeyPattern, Price)> {
+fn parse(hint: &Static) -> Option<Entry> {
     let Static::Str(text) = hint else { return None };
+    let mut text: &str = text;
+    let [tenant, cache_write] = ["tenant=", "write="].map(|name| {
+        let (rest, last) = text.rsplit_once(' ')?;
+        last.strip_prefix(name).inspect(|_| text = rest)
+    });
+    let number = |word: &str| word.parse().ok().filter(|price| (0.0..=1e12).contains(price));
     let mut words = text.rsplitn(4, ' ');
-    let mut number = || words.next()?.parse().ok().filter(|price| (0.0..=1e12).contains(price));
-    let [cached, output, input] = [number()?, number()?, number()?];
-    Some((KeyPattern::new(words.next()?), Price([input, output, cached])))
+    let [cached, output, input] = [words.next()?, words.next()?, words.next()?].map(number);
+    Some(Entry {
+        tenant: tenant.map(str::to_owned),
+        models: KeyPattern::new(words.next()?),
+        rates: Rates {
+            price: Price([input?, output?, cached?]),
+            cache_write: cache_write.map_or(Some(None), |word| number(word).map(Some))?,
+        },
+    })
 }
 
 impl Query {
@@ -79,16 +129,33 @@ impl Query {
 
 /// The query with these prices after its own. A text that is no query, or reads no cost, is returned as it is.
 pub fn with_prices<'p>(text: String, prices: impl Iterator<Item = (&'p str, Price)>) -> String {
+    let cache_write = None;
+    with_rates(
+        text,
+        prices.map(|(model, price)| (None, model, Rates { price, cache_write })),
+    )
+}
+
+/// [`with_prices`] with the prices of cache writes, each for one tenant or for all.
+pub fn with_rates<'p>(text: String, rates: impl Iterator<Item = (Option<&'p TenantId>, &'p str, Rates)>) -> String {
     let parsed = text.contains("llm:cost").then(|| crate::parse(&text).ok()).flatten();
     let Some(mut query) = parsed.filter(Query::reads_cost) else {
         return text;
     };
-    query
-        .hints
-        .extend(prices.map(|(model, Price([input, output, cached]))| Hint {
+    for (tenant, model, rates) in rates {
+        let [input, output, cached] = rates.price.0;
+        let write = rates
+            .cache_write
+            .map(|price| format!(" write={price}"))
+            .unwrap_or_default();
+        let tenant = tenant
+            .map(|tenant| format!(" tenant={}", tenant.as_str()))
+            .unwrap_or_default();
+        query.hints.push(Hint {
             key: HINT.to_owned(),
-            value: Static::str(&format!("{model} {input} {output} {cached}")),
-        }));
+            value: Static::str(&format!("{model} {input} {output} {cached}{write}{tenant}")),
+        });
+    }
     query.to_string()
 }
 
@@ -118,9 +185,27 @@ mod tests {
         assert!(Prices::new(&crate::parse(unrelated).unwrap()).is_ok());
     }
 
+    proptest::proptest! {
+        #[test]
+        fn a_tenant_has_its_own_rates(model in "(m|3| |write=1|tenant=a){1,4}", cache_write in proptest::option::of(0.0..9.0)) {
+            let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
+            let [own, common] = [10.0, 1.0].map(|price| Rates { price: Price([price; 3]), cache_write });
+            let text = with_rates("{ llm:cost > 1 }".to_owned(), [(Some(&b), &*model, own), (None, &model, common)].into_iter());
+            let prices = Prices::new(&crate::parse(&text).unwrap()).unwrap();
+            assert_eq!([Some(&a), Some(&b), None].map(|tenant| prices.rates(tenant, &model)), [Some(common), Some(own), None]);
+        }
+    }
+
     #[test]
     fn a_malformed_price_is_refused() {
-        for hint in ["1", r#""m 1 2""#, r#""1 2 3""#, r#""m 1 -2 3""#, r#""m NaN 2 3""#] {
+        for hint in [
+            "1",
+            r#""m 1 2""#,
+            r#""1 2 3""#,
+            r#""m 1 -2 3""#,
+            r#""m NaN 2 3""#,
+            r#""m 1 2 3 write=x""#,
+        ] {
             let query = crate::parse(&format!("{{ llm:cost > 1 }} with(price={hint})")).unwrap();
             assert!(Prices::new(&query).is_err(), "{hint}");
         }

@@ -33,6 +33,12 @@ use crate::source::{Chunk, ColumnRef, TimeRange};
 use crate::value::{SpanKind, Static, Status};
 
 /// Intrinsics that are suggested as tag names, in the order clients list them.
+pub fn intrinsic_tags() -> Vec<&'static str> {
+    let (before, after) = INTRINSIC_TAGS.split_at(INTRINSIC_TAGS.partition_point(|tag| *tag < "llm:"));
+    [before, &["llm:cacheWriteTokens"], after].concat()
+}
+
+/// The [`intrinsic_tags`] of version 0.2. The length is a part of the public type.
 pub const INTRINSIC_TAGS: [&str; 37] = [
     "duration",
     "event:name",

@@ -152,6 +152,11 @@ impl View {
         self.not_hiding(|pattern| key != SERVICE_KEY && pattern.matches(key.as_bytes()))
     }
 
+    /// The grants that show numbers and booleans under this key, which may be more than [`View::showing`].
+    pub fn showing_numbers(&self, key: &str) -> Grants {
+        self.showing(key) | self.not_hiding(|pattern| pattern.matches_number(key.as_bytes()))
+    }
+
     /// Whether a grant hides the key in some events only. Its values must then be read from whole events, after
     /// [`View::without_hidden`].
     pub fn hides_by_event(&self, key: &str) -> bool {
@@ -186,6 +191,11 @@ impl View {
         value: &[u8],
     ) -> Result<Option<Vec<u8>>, model::proto::Malformed> {
         edit::edit_value(key.as_bytes(), value, &mut Hider { view: self, grants })
+    }
+
+    /// Whether a grant selects every span.
+    pub fn has_all_spans(&self) -> bool {
+        self.grants.iter().any(|(filter, _)| matches!(filter, Predicate::All))
     }
 
     /// The filter for own spans, if it reads nothing but their service.

@@ -34,7 +34,7 @@ impl QueryContext {
         tenant: &TenantId,
         work: impl FnOnce(&Budget) -> query::Result<T> + Send + 'static,
     ) -> query::Result<T> {
-        let (slot, budget) = (self.scheduler.of(tenant), self.budget.clone());
+        let (slot, budget) = (self.scheduler.of(tenant), self.budget.for_tenant(tenant));
         let thread = self.scheduler.spawn(move || {
             slot.take();
             work(&budget.pausing(Arc::new(move || slot.yield_if_due())))

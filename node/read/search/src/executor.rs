@@ -234,7 +234,10 @@ pub(crate) async fn run<W: ScanOperator>(
     let shared = Arc::new(Shared {
         operator: Arc::clone(operator),
         snapshot: Arc::clone(snapshot),
-        context: context.clone(),
+        context: QueryContext {
+            budget: context.budget.for_tenant(&snapshot.tenant),
+            ..context.clone()
+        },
         jobs,
         job_events: Notify::new(),
         state: Mutex::new(State {

@@ -142,6 +142,10 @@ impl_codec! {
     RemoteSelection { selectors, sample, blocks }
 }
 
+/// Precedes a plan with `llm:` or `root.`. Version 0.2 would count a model call twice; it refuses this byte, and the sender reads
+/// the spans itself.
+const COUNTS_CALLS_ONCE: u8 = 0x40;
+
 /// Writes a kind byte and then each field.
 macro_rules! write_kind {
     ($out:ident, $kind:literal $(, $field:expr)*) => {{
@@ -154,6 +158,9 @@ macro_rules! write_kind {
 /// fewer facts. It is refused, so that its sender reads the spans itself and gets the same facts from all of them.
 impl Codec for RemotePlan {
     fn write(&self, out: &mut Vec<u8>) {
+        if !matches!(self, Self::Requests(..)) && !self.is_of_level_two() {
+            out.push(COUNTS_CALLS_ONCE);
+        }
         match self {
             Self::Search(plan) => write_kind!(out, 0, plan),
             Self::Metrics(plan) => write_kind!(out, 1, plan),
@@ -169,6 +176,7 @@ impl Codec for RemotePlan {
     }
 
     fn read(from: &mut &[u8]) -> Result<Self, Malformed> {
+        *from = from.strip_prefix(&[COUNTS_CALLS_ONCE]).unwrap_or(from);
         Ok(match u8::read(from)? {
             0 => Self::Search(Codec::read(from)?),
             1 => Self::Metrics(Codec::read(from)?),

@@ -7,7 +7,8 @@
 //! A cached sum lists its blocks. Newer blocks are added to it, and it is recomputed if one of its blocks was removed,
 //! so merges and deletions need not invalidate anything.
 //!
-//! Invariants: the series equal those of a scan unless a span was stored twice; every block that is not counted is
+//! Invariants: the series equal those of a scan unless a span was stored twice, or a model call has spans that no flush saw
+//! together ([`scans_model_calls`]); every block that is not counted is
 //! reported.
 
 mod day_sum;
@@ -17,8 +18,9 @@ mod model_usage;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use block::summary::model_usage::Caveats;
 use block::summary::{Detail, OPERATIONS_MAX, SERVICES_MAX};
-use catalog::BlockRecord;
+use catalog::{BlockRecord, SplitTraces};
 use futures::{StreamExt as _, TryStreamExt as _};
 use model::BlockId;
 use query::metrics::partial::LegPartial;
@@ -37,6 +39,9 @@ use crate::stats::ScanStats;
 const HOUR_NANOS: u64 = 3_600 * 1_000_000_000;
 /// A short range with at most this many spans is scanned: that takes a quarter of a second, and gives exemplars.
 const SCANNED_SPANS_MAX: u64 = 10_000_000;
+/// The blocks and spans up to which [`scans_model_calls`] holds: one round of opening blocks, and a few row groups.
+const FEW_BLOCKS: usize = 32;
+const FEW_SPANS: u64 = 1_000_000;
 /// From this many cells on, widening an instant query to whole cells changes it by less than one per cent.
 const WIDENED_CELLS_MIN: u64 = 240;
 /// Days summed concurrently, and summaries fetched concurrently per day: 64 reads in flight.
@@ -51,6 +56,25 @@ pub fn widened(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> Result<Option
         return Ok(None);
     }
     Ok(Some(Arc::new(plan.at_whole_cells()?)))
+}
+
+/// Whether model calls are scanned although summaries have them. Those count a call twice while one of its spans is live and the
+/// other flushed, or if the leader changed between the two. That shows only in small totals, whose scan is cheap.
+pub(crate) fn scans_model_calls(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
+    let blocks = || {
+        snapshots
+            .iter()
+            .flat_map(|snapshot| snapshot.blocks_in(plan.intervals().window()))
+    };
+    let is_live = |snapshot: &Arc<Snapshot>| !snapshot.without_blocks().is_empty();
+    plan.summary_pipelines()
+        .iter()
+        .flatten()
+        .any(|pipeline| pipeline.usage.is_some())
+        && blocks().nth(FEW_BLOCKS).is_none()
+        && (1..=FEW_SPANS).contains(&blocks().map(|record| record.spans).sum())
+        && thinned_until(snapshots, plan).is_none()
+        && (snapshots.iter().any(is_live) || blocks().any(|record| record.split_traces != SplitTraces::default()))
 }
 
 fn may_scan(snapshots: &[Arc<Snapshot>], plan: &MetricsPlan) -> bool {
@@ -105,6 +129,11 @@ pub async fn answer(
                 erased: &erased,
                 pipeline,
                 intervals: plan.intervals(),
+                refused: Caveats {
+                    // Of thinned blocks, the former counts are the best that is left.
+                    has_former_counts: pipeline.usage.is_some() && thinned_until(snapshots, &plan).is_none(),
+                    crosses_services: context.view.as_ref().is_some_and(|view| !view.has_all_spans()),
+                },
                 context,
                 cache,
             };
@@ -160,6 +189,8 @@ struct Summing<'a> {
     erased: &'a ErasedServices,
     pipeline: &'a Arc<SummaryPipeline>,
     intervals: Intervals,
+    /// Model calls with one of these caveats count as absent from their summary.
+    refused: Caveats,
     context: &'a QueryContext,
     cache: &'a DaySums,
 }
@@ -281,14 +312,12 @@ impl Summing<'_> {
 
     /// The sum of `records`, which ascend by id. Its memory is charged to the budget.
     async fn day(&self, day: u64, binning: Binning, records: Vec<Arc<BlockRecord>>) -> Result<Day> {
+        let pipeline = format!("{} {}", self.pipeline.cache_key, self.refused.has_former_counts);
         let key = DayKey {
             tenant: self.snapshot.tenant.clone(),
             pipeline: match (self.erased.is_empty(), self.hides_names()) {
-                (true, false) => self.pipeline.cache_key.clone(),
-                (_, hides_names) => format!(
-                    "{} {hides_names} {:?}",
-                    self.pipeline.cache_key, self.snapshot.hidden_by
-                ),
+                (true, false) => pipeline,
+                (_, hides_names) => format!("{pipeline} {hides_names} {:?}", self.snapshot.hidden_by),
             },
             day,
             binning,
@@ -342,17 +371,22 @@ impl Summing<'_> {
         budget.hold(bytes)?;
         let (before, pipeline, records) = (Arc::clone(&day.sum), Arc::clone(self.pipeline), records.to_vec());
         let (erased, hides_names, coarsest) = (self.erased.clone(), self.hides_names(), binning.grain(&pipeline));
+        let refused = self.refused;
         let added = self.context.compute(&self.snapshot.tenant, move |budget| {
             let (mut summaries, mut failures, mut held) = (Vec::new(), Vec::new(), bytes + before.heap_bytes());
             for (record, stored) in records.into_iter().zip(fetched) {
                 budget.check()?;
                 let decoded = stored.and_then(|stored| {
                     if let Some((stored, measure)) = stored.as_ref().zip(pipeline.usage.as_ref()) {
-                        let (_, mut usage) = stored.decode_with_usage(&record.tenant)?;
+                        let (_, mut usage, caveats) = stored.decode_with_caveats(&record.tenant)?;
+                        usage.take_if(|_| {
+                            (caveats.has_former_counts && refused.has_former_counts)
+                                || (caveats.crosses_services && refused.crosses_services)
+                        });
                         usage
                             .iter_mut()
                             .for_each(|usage| usage.forget_services(&|name| erased.contains(name)));
-                        return Ok(usage.map(|usage| model_usage::as_summary(usage, measure)));
+                        return Ok(usage.map(|usage| model_usage::as_summary(usage, measure, &record.tenant)));
                     }
                     let usable = stored.filter(|stored| stored.grain().is_some_and(|grain| grain <= coarsest));
                     Ok(usable.map(|stored| stored.decode(&record.tenant)).transpose()?)

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use traffic::agents::{Agents, Change};
 
-use crate::parts_and_links::{found, get, now_unix_nanos, search, send};
+use crate::parts_and_links::{attribute, found, get, merged, now_unix_nanos, post, root, search, send, traces};
 use crate::single_node::{Running, start_with};
 
 const MINUTE: u64 = 60_000_000_000;
@@ -59,6 +59,36 @@ async fn tokens_add_up_and_a_model_without_a_price_is_named() {
         let conversation = r#"{ llm:conversation = "concierge-1" && span.db.system.name != nil }"#;
         assert_eq!(found(&send(search(&node, conversation)).await), 3);
         node.wait_until_flushed().await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_call_in_two_flushes_costs_each_tenant_its_own_price_once() {
+    let data = tempfile::tempdir().unwrap();
+    let settings = "flush: {tail_age: 1s}\ntenancy: {multitenancy_enabled: true}\nlimits:
+  defaults: {prices: [{model: m, input: 1, output: 0}]}
+  tenants: {b: {prices: [{model: m, input: 2, output: 0, cache_write: 10}]}}";
+    let node = start_with(data.path(), settings).await;
+    let usage = [
+        attribute("gen_ai.request.model", "m"),
+        attribute("gen_ai.usage.cache_write.input_tokens", "1000000"),
+    ];
+    let outer = merged(root(1, 3, now_unix_nanos() - MINUTE), &json!({"attributes": usage}));
+    let inner = merged(
+        outer.clone(),
+        &json!({"spanId": format!("{:016x}", 2), "parentSpanId": outer["spanId"]}),
+    );
+    for span in [[inner], [outer]] {
+        for tenant in ["a", "b"] {
+            send(post(node.otlp_http, "/v1/traces", &traces("app", &span)).header("x-scope-orgid", tenant)).await;
+        }
+        for since in ["720h", "1h", "720h"] {
+            let path = format!("/api/metrics/query?since={since}&q=%7B%7D%7Csum_over_time(llm:cost)");
+            let answer = send(get(node.http, &path).header("x-scope-orgid", "a|b")).await;
+            assert_eq!(answer["series"][0]["value"].as_f64(), Some(11.0), "{since}");
+            node.wait_until_flushed().await;
+        }
     }
     node.stop().await;
 }

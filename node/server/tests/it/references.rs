@@ -309,7 +309,7 @@ fn the_traceql_page_has_every_intrinsic_and_valid_examples() {
         assert!(query::parse(example).is_ok(), "{example}");
     }
     assert!(examples.len() > 15);
-    for intrinsic in query::tags::INTRINSIC_TAGS {
+    for intrinsic in query::tags::intrinsic_tags() {
         assert!(page.contains(&format!("`{intrinsic}")), "the page lacks {intrinsic}");
     }
     expect_page("traceql.md", &page);

@@ -74,7 +74,7 @@ pub async fn rewrite_forgetting<W: Write + Send>(
     remove_operations(&mut unseen, &table)?;
     summaries.forget(&unseen, forgets);
     if seeded_bugs::is(SeededBug::ThinWithoutSummary) {
-        summaries = Summaries::of_rows(&[RowsView::of_table(&table)], &[])?;
+        summaries = Summaries::of_rows(&[RowsView::of_table(&table)], &[], &mut Default::default())?;
     }
     let mut writer = output.append(tenant, &table)?;
     writer.set_summaries(summaries);

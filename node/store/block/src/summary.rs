@@ -19,8 +19,9 @@ use std::sync::Arc;
 
 use hashbrown::HashSet;
 use model::cells::{Cell, CellTable};
+use model::llm::recent::RecentCalls;
 
-use self::model_usage::ModelUsage;
+use self::model_usage::{Caveats, ModelUsage};
 pub(crate) use self::stored::fuzz;
 pub use self::stored::{Detail, StoredSummary};
 use crate::error::{Error, Result};
@@ -145,6 +146,7 @@ pub(crate) struct Summaries {
     hours: Summary,
     /// `None` if there are too many cells, or if an earlier release counted or merged some of the spans.
     usage: Option<ModelUsage>,
+    caveats: Caveats,
 }
 
 /// The summaries of no spans.
@@ -154,6 +156,7 @@ impl Default for Summaries {
             fine: Summary::default(),
             hours: Summary::default(),
             usage: Some(ModelUsage::default()),
+            caveats: Caveats::default(),
         }
     }
 }
@@ -166,15 +169,18 @@ impl From<Summary> for Summaries {
             fine,
             hours,
             usage: None,
+            caveats: Caveats::default(),
         }
     }
 }
 
 impl Summaries {
     /// Counts these rows.
-    pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Self> {
+    pub(crate) fn of_rows(sources: &[RowsView<'_>], left_out: &[u32], recent: &mut RecentCalls) -> Result<Self> {
+        let (usage, caveats) = ModelUsage::count(sources, left_out, recent)?;
         Ok(Self {
-            usage: ModelUsage::count(sources, left_out)?,
+            usage,
+            caveats,
             ..counting::count(sources, left_out)?.into()
         })
     }
@@ -186,17 +192,22 @@ impl Summaries {
             let read = |grain| async move {
                 let stored = StoredSummary::read(&block.reader, object, end, grain, Detail::Durations);
                 let lost = || Error::corrupt(object, end, "summary");
-                stored.await?.ok_or_else(lost)?.decode_with_usage(index.tenant())
+                stored.await?.ok_or_else(lost)?.decode_with_caveats(index.tenant())
             };
-            let (mut fine, usage) = read(Grain::FiveMinutes).await?;
+            let (mut fine, usage, caveats) = read(Grain::FiveMinutes).await?;
             fine.forget_names();
             let hours = read(Grain::Hour).await?.0.by_hour();
-            return Ok(Self { fine, hours, usage });
+            return Ok(Self {
+                fine,
+                hours,
+                usage,
+                caveats,
+            });
         }
         let mut summaries = Self::default();
         for group in 0..index.fences().len() {
             let spans = block.read_row_group(group, Columns::All, RowGroup::all_spans).await?;
-            summaries.add(&Self::of_rows(&[spans.view()], &[])?);
+            summaries.add(&Self::of_rows(&[spans.view()], &[], &mut RecentCalls::default())?);
         }
         Ok(summaries)
     }
@@ -204,6 +215,7 @@ impl Summaries {
     pub(crate) fn add(&mut self, other: &Self) {
         self.fine.add(&other.fine);
         self.hours.add(&other.hours);
+        self.caveats.add(other.caveats);
         self.usage = self.usage.take().and_then(|usage| usage.plus(other.usage.clone()?));
     }
 

@@ -27,6 +27,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use model::llm::recent::RecentCalls;
 use model::{SpanTable, TenantId, TraceId};
 use parquet::basic::{Compression, Encoding as ParquetEncoding, PageType, ZstdLevel};
 use parquet::column::writer::ColumnCloseResult;
@@ -118,10 +119,15 @@ impl<W: Write + Send> BlockWriter<W> {
 
     /// Writes the whole section of one tenant: all rows of `tables`, each trace in one piece.
     pub fn section(&mut self, tenant: &TenantId, tables: &[&SpanTable]) -> Result<()> {
+        self.section_after(tenant, tables, &mut RecentCalls::default())
+    }
+
+    /// [`BlockWriter::section`] for rows that continue earlier blocks, whose summaries have counted the model calls in `recent`.
+    pub fn section_after(&mut self, tenant: &TenantId, tables: &[&SpanTable], recent: &mut RecentCalls) -> Result<()> {
         let sources: Vec<RowsView<'_>> = tables.iter().map(|t| RowsView::of_table(t)).collect();
         let folded = Folded::of(&sources)?;
         let sources = folded.after(&sources);
-        self.begin(tenant, Summaries::of_rows(&sources, &folded.replaced)?);
+        self.begin(tenant, Summaries::of_rows(&sources, &folded.replaced, recent)?);
         self.note_folded_parts(folded.has_parts);
         self.append_except(&sources, &folded.replaced)?;
         self.end();

@@ -141,7 +141,7 @@ pub struct Shard {
     head: Head,
     state: Mutex<State>,
     /// One build at a time: building twice at once would hold twice the memory.
-    building: Mutex<()>,
+    building: Mutex<spool::CountedCalls>,
     /// The live bytes at which [`Shard::spill_if_full`] builds a block; above the maximum after a failed attempt.
     spill_at_bytes: AtomicUsize,
 }
@@ -534,7 +534,7 @@ impl Shard {
     ///
     /// Errors leave the spans live; the same cut is built again by the next call.
     pub fn build_cut(&self) -> Result<CutOutcome> {
-        let _building = self.building.lock();
+        let mut counted_calls = self.building.lock();
         let (cut, tail_before) = {
             let mut state = self.state.lock();
             if !self.head.can_be_cut() {
@@ -555,7 +555,13 @@ impl Shard {
             };
             return Ok(CutOutcome::Empty(range));
         }
-        match spool::build(&self.options.spool_dir, self.group, &cut, (self.options.new_block_id)()) {
+        match spool::build(
+            &self.options.spool_dir,
+            self.group,
+            &cut,
+            (self.options.new_block_id)(),
+            &mut counted_calls,
+        ) {
             Ok(block) => {
                 let block = Arc::new(block);
                 self.head.spool(Arc::clone(&block));

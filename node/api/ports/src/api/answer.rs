@@ -17,7 +17,7 @@ use model::Scope;
 use prost::Message as _;
 use query::answer::{SpanMatch, SpansetMatch, TraceMatch};
 use query::field::{Intrinsic, scope_word};
-use query::tags::{INTRINSIC_TAGS, ValueList};
+use query::tags::ValueList;
 use query::value::Static;
 use settings::ByteSize;
 use wire::json::Dialect;
@@ -382,7 +382,7 @@ pub(crate) fn any_value(value: &Static) -> AnyValue {
 
 /// The intrinsics that the v2 tags response lists.
 pub(crate) fn intrinsic_tags() -> Vec<String> {
-    INTRINSIC_TAGS.map(str::to_owned).to_vec()
+    query::tags::intrinsic_tags().into_iter().map(str::to_owned).collect()
 }
 
 /// The tag names of all scopes in one deduplicated list.

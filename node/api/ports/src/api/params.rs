@@ -19,7 +19,6 @@ use std::sync::Arc;
 use model::TraceId;
 use query::answer::Place;
 use query::ast::Body;
-use query::prices::{Price, with_prices};
 use query::source::TimeRange;
 use query::{SearchPlan, SearchRequest};
 use settings::query::QuerySettings;
@@ -124,6 +123,7 @@ pub(crate) struct ValuesParams {
 pub(crate) struct Rules<'a> {
     pub(crate) query: &'a QuerySettings,
     pub(crate) limits: &'a Limits,
+    pub(crate) prices: &'a super::price_list::PriceList,
     /// The redactors whose hashes a query has to find.
     pub(crate) redactors: &'a [Arc<redaction::Redactor>],
     pub(crate) now_unix_nanos: u64,
@@ -418,15 +418,11 @@ fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Checks a query's length, has it also find the values that redaction has hashed, and gives it the tenant's prices.
+/// Checks a query's length, has it also find the values that redaction has hashed, and gives it the tenants' prices.
 pub(super) fn for_stored_values(query: &str, rules: &Rules<'_>) -> Result<String, ApiError> {
     check_length(query, rules)?;
     let query = context::redactors::with_hashes(rules.redactors, query)?;
-    let prices = rules.limits.prices.iter();
-    Ok(with_prices(
-        query,
-        prices.map(|price| (&*price.model, Price(price.per_million()))),
-    ))
+    Ok(super::price_list::append(query, rules.prices))
 }
 
 pub(crate) fn parse_tags(params: &Params, rules: &Rules<'_>) -> Result<TagsParams, ApiError> {

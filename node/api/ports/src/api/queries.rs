@@ -60,6 +60,7 @@ pub(super) struct Caller {
     redactors: Vec<Arc<Redactor>>,
     /// A federated read has the limits of its first tenant.
     pub(super) limits: Limits,
+    pub(super) prices: Box<super::price_list::PriceList>,
     pub(super) consistency: Consistency,
     pub(super) audience: Audience,
     pub(super) requester: Requester,
@@ -113,7 +114,11 @@ impl Api {
         let view = (!written.is_empty())
             .then(|| View::new(written).map(Arc::new))
             .transpose();
+        let prices = tenants
+            .iter()
+            .map(|tenant| (tenant, self.limits.load().of(tenant.as_str()).prices));
         Ok(Caller {
+            prices: super::price_list::join(prices.collect()),
             tenants,
             view: view.map_err(|error| {
                 ApiError::new(Kind::Forbidden, format!("the credential's view is invalid: {error}"))
@@ -400,6 +405,7 @@ impl Api {
         Rules {
             query: &self.settings.query,
             limits: &caller.limits,
+            prices: &caller.prices,
             redactors: &caller.redactors,
             now_unix_nanos: self.clock.unix_nanos(),
         }

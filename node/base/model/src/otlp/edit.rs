@@ -84,6 +84,8 @@ pub struct Place {
     /// The start of each key in `path`.
     starts: Vec<usize>,
     is_in_llm_event: bool,
+    /// Whether the attribute that was entered last is a number or a boolean.
+    is_number: bool,
 }
 
 impl Place {
@@ -102,12 +104,24 @@ impl Place {
         self.is_in_llm_event
     }
 
+    /// Whether every attribute with this key matches the same patterns as one with text, outside any event.
+    pub fn is_decided_by_key(&self) -> bool {
+        !(self.is_in_llm_event || (self.is_number && llm_messages::is_presumed_key(&self.path)))
+    }
+
     /// Whether the pattern matches the last key, alone or joined with any number of the keys before it.
     pub fn matches(&self, pattern: &KeyPattern) -> bool {
+        let matches = if self.is_number {
+            KeyPattern::matches_number
+        } else {
+            KeyPattern::matches
+        };
         self.starts
             .iter()
-            .any(|start| pattern.matches(self.path.split_at(*start).1))
-            || (self.is_in_llm_event && pattern.matches_in_llm_event(&self.path))
+            .any(|start| matches(pattern, self.path.split_at(*start).1))
+            || (self.is_in_llm_event
+                && pattern.matches_in_llm_event(&self.path)
+                && (!self.is_number || llm_messages::is_event_key(&self.path)))
     }
 
     fn enter(&mut self, key: &[u8]) {
@@ -233,6 +247,7 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
     fn pair(&mut self, pair: &'a [u8], depth: usize) -> Result<Edit, Malformed> {
         let read = read_key_value(pair)?;
         self.place.enter(read.key);
+        self.place.is_number = is_number(read.value);
         let edit = match self.editor.attribute(&self.place, read.key, read.value)? {
             Edit::Remove => Edit::Remove,
             of_value => Edit::from(edit_fields(pair, |entry| match entry.number {
@@ -270,6 +285,12 @@ impl<'a, E: Editor<'a>> Walk<'_, E> {
         })?;
         Ok(as_text.map(|text| string_value(&text)).or(edited))
     }
+}
+
+/// Whether an `AnyValue` message is one number or boolean, and nothing else.
+fn is_number(value: &[u8]) -> bool {
+    let first = Fields::new(value).next_field();
+    matches!(first, Ok(Some(entry)) if entry.raw.len() == value.len() && matches!(entry.number, field::BOOL | field::INT | field::DOUBLE))
 }
 
 /// The `AnyValue` message of a string.

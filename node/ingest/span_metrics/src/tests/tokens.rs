@@ -27,6 +27,27 @@ fn tokens_count_once_by_service_and_model() {
 }
 
 #[test]
+fn two_spans_of_one_call_count_once_in_either_order() {
+    let call = |id, parent| Span {
+        attributes: vec![
+            ("gen_ai.request.model", text("large")),
+            ("gen_ai.usage.input_tokens", Attribute::Int(50)),
+            ("gen_ai.usage.cache_write.input_tokens", Attribute::Int(800)),
+        ],
+        ..span(id, parent, "support", "chat", CLIENT, 0, 10)
+    };
+    let mut fixture = Fixture::new(span_options());
+    for (id, parent) in [(2, 1), (1, 0), (3, 0), (4, 3)] {
+        fixture.send(&[call(id, parent)], at(2));
+    }
+    let mut tokens =
+        |kind, seconds| fixture.counters(&format!("traces_llm_{kind}_tokens_total"), &["model"], at(seconds));
+    assert_eq!(tokens("input", 2), by_key([("large", 0.0)]));
+    assert_eq!(tokens("input", 17), by_key([("large", 1700.0)]));
+    assert_eq!(tokens("cache_write", 17), by_key([("large", 1600.0)]));
+}
+
+#[test]
 fn a_key_of_messages_can_be_a_dimension() {
     let mut options = span_options();
     options.generator.span_metrics.dimensions = vec!["final_result".to_owned()];

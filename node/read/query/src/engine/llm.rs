@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use model::column::{Column, ColumnCow, Dict, OwnedValues};
-use model::llm::{self, Resolver, Step, Steps};
+use model::llm::{self, Resolver, Step, Steps, duplicates};
 use model::{Scope, Value};
 
 use super::context::Context;
@@ -15,7 +15,7 @@ use super::read::Group;
 use super::tree::NONE;
 use crate::error::Result;
 use crate::field::Intrinsic;
-use crate::prices::Price;
+use crate::prices::Rates;
 use crate::rowset::RowSet;
 use crate::source::{Chunk, ColumnRef, Expected};
 use crate::value::Static;
@@ -69,10 +69,44 @@ impl<'c> Context<'c> {
                 resolver.add_column(key.as_bytes(), || column.view(), &(0..self.rows as u32));
             }
         }
-        let steps = Arc::new(resolver.finish());
+        let mut steps = resolver.finish();
+        steps.remove(&self.duplicate_calls(&steps)?);
+        let steps = Arc::new(steps);
         self.chunk
             .remember(CACHE_NAME, Arc::clone(&steps) as _, steps.heap_bytes());
         Ok(steps)
+    }
+
+    /// The ascending rows of the calls that another span of the chunk describes too.
+    fn duplicate_calls(&self, steps: &Steps) -> Result<Vec<u32>> {
+        let mut found = Vec::new();
+        if steps.calls().nth(1).is_none() {
+            return Ok(found);
+        }
+        let (ordinals, unfinished) = (self.traces()?.ordinals, self.unfinished_rows()?);
+        let mut traces = Vec::from_iter(steps.calls().map(|(row, _)| ordinals[row as usize]));
+        traces.sort_unstable();
+        for calls in traces
+            .chunk_by(|one, other| one == other)
+            .filter(|calls| calls.len() > 1)
+        {
+            self.budget.check()?;
+            let (starts, durations, mut spans) = (self.starts()?, self.durations()?, Vec::new());
+            for row in self.run(calls[0])?.iter().filter(|row| !unfinished.contains(*row)) {
+                spans.push(duplicates::Span {
+                    row,
+                    id: self.span_id(row)?,
+                    parent: self.parent_id(row)?.unwrap_or_default(),
+                    start_unix_nanos: starts.get(row).cast_unsigned(),
+                    duration_nanos: durations.get(row),
+                    step: steps.at(row).cloned(),
+                });
+            }
+            let verdicts = spans.iter().zip(duplicates::find(&spans));
+            found.extend(verdicts.filter_map(|(span, is_duplicate)| is_duplicate.then_some(span.row)));
+        }
+        found.sort_unstable();
+        Ok(found)
     }
 
     /// The steps among `within`.
@@ -89,7 +123,7 @@ impl<'c> Context<'c> {
         let (rows, values) = if let Some(at) = token_position(which) {
             let counts = steps
                 .calls()
-                .filter_map(|(row, call)| Some((row, i64::from(call.tokens[at]?))));
+                .filter_map(|(row, call)| Some((row, i64::from(call.count(at)?))));
             let (rows, counts) = counts.unzip();
             (rows, OwnedValues::Int(counts))
         } else {
@@ -115,18 +149,21 @@ impl<'c> Context<'c> {
     }
 }
 
-/// The position of a count in [`llm::Tokens`].
+/// The position for [`llm::Call::count`].
 pub(crate) fn token_position(which: Intrinsic) -> Option<usize> {
-    use Intrinsic::{LlmCachedTokens, LlmInputTokens, LlmOutputTokens};
-    [LlmInputTokens, LlmOutputTokens, LlmCachedTokens]
-        .iter()
-        .position(|one| *one == which)
+    match which {
+        Intrinsic::LlmInputTokens => Some(0),
+        Intrinsic::LlmOutputTokens => Some(1),
+        Intrinsic::LlmCachedTokens => Some(2),
+        Intrinsic::LlmCacheWriteTokens => Some(llm::CACHE_WRITE),
+        _ => None,
+    }
 }
 
 /// Reads `llm:cost` row by row, so that only the models whose cost the query needs are reported as lacking a price.
 #[derive(Default)]
 pub(crate) struct Costs {
-    prices: RefCell<HashMap<Arc<str>, Option<Price>>>,
+    prices: RefCell<HashMap<Arc<str>, Option<Rates>>>,
     /// Set where the query asks which calls have a cost.
     pub(crate) expects_unpriced: bool,
 }
@@ -141,13 +178,15 @@ impl Costs {
         };
         let mut prices = self.prices.borrow_mut();
         let price = prices.entry(Arc::clone(&call.model)).or_insert_with(|| {
-            let price = ctx.bindings.prices.get(&call.model);
+            let price = ctx.bindings.prices.rates(ctx.budget.tenant(), &call.model);
             if price.is_none() && !self.expects_unpriced {
                 ctx.budget.note_unpriced(&call.model);
             }
             price
         });
-        Ok(price.map_or(Static::Nil, |price| Static::Float(price.cost(tokens))))
+        Ok(price.map_or(Static::Nil, |price| {
+            Static::Float(price.cost(tokens, call.cache_write.unwrap_or(0).into()))
+        }))
     }
 }
 

@@ -176,6 +176,16 @@ fn measure_chunk(
             measure(&ctx, plan, leg, &rows, exemplar_weight, partial)?;
         }
     }
+    if let Some(is_split) = is_split.filter(|_| plan.legs.iter().all(Leg::counts_only_steps)) {
+        // Chunks without steps are skipped, so this one names its traces whatever the filters say of their pieces.
+        split.clear();
+        for ordinal in ctx.traces_of_rows(&ctx.step_rows(&RowSet::full(ctx.rows))?)?.iter() {
+            let trace = ctx.trace_id(ordinal)?;
+            if is_split(&trace) {
+                split.insert(trace, (ctx.trace_starts()?[ordinal as usize], Marks::ALL));
+            }
+        }
+    }
     found.held_bytes = found.partial.held_bytes();
     budget.hold(found.held_bytes)?;
     found.split = split

@@ -174,7 +174,7 @@ pub struct SummaryPipeline {
 #[derive(Clone, Debug)]
 pub enum UsageMeasure {
     Calls,
-    /// The count at this position of [`model::llm::Tokens`].
+    /// The count at this position of [`model::llm::Call::count`].
     Tokens(usize),
     Cost(Prices),
 }

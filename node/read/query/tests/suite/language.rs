@@ -49,7 +49,8 @@ fn every_intrinsic_has_tempos_name() {
     let names = "duration name status statusMessage kind span:childCount span:id span:parentID parent nestedSetLeft \
         nestedSetRight nestedSetParent rootName rootServiceName traceDuration trace:id event:name event:timeSinceStart \
         link:traceID link:spanID instrumentation:name instrumentation:version span:running link:wait llm:model \
-        llm:provider llm:inputTokens llm:outputTokens llm:cachedTokens llm:cost llm:tool llm:conversation llm:user";
+        llm:provider llm:inputTokens llm:outputTokens llm:cachedTokens llm:cost llm:tool llm:conversation llm:user \
+        llm:cacheWriteTokens";
     let names: Vec<&str> = names.split_whitespace().collect();
     assert_eq!(names.len(), Intrinsic::ALL.len());
     for (which, name) in Intrinsic::ALL.iter().zip(names) {

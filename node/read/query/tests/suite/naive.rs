@@ -554,6 +554,7 @@ impl Trace {
                 let mut values = line.map(|at| llm::own(which, &self.spans[at]));
                 values.find(|values| !values.is_empty()).unwrap_or_default()
             }
+            _ if llm::duplicates(&self.spans, &self.is_running).contains(&at) => vec![],
             _ => Vec::from_iter(llm::of_step(which, span)),
         };
         let each = matches!(

@@ -37,7 +37,8 @@ fn any_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
 /// A third of the spans are steps of agents, or nearly.
 fn any_span_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
     let keys = "gen_ai.request.model llm.model_name gen_ai.system gen_ai.usage.input_tokens llm.token_count.prompt \
-        ai.usage.outputTokens ai.usage.cachedInputTokens tool.name gen_ai.conversation.id session.id user.id";
+        ai.usage.outputTokens ai.usage.cachedInputTokens tool.name gen_ai.conversation.id session.id user.id \
+        gen_ai.response.id gen_ai.usage.cache_write.input_tokens";
     let key = proptest::sample::select(Vec::from_iter(keys.split_whitespace()));
     let kind = proptest::sample::select(vec![None, Some("chat"), Some("chat"), Some("invoke_agent")]);
     let step = proptest::option::weighted(0.33, (kind, proptest::collection::btree_map(key, any_value(), 2..7)));
@@ -117,6 +118,23 @@ fn any_span() -> impl Strategy<Value = Span> {
     )
 }
 
+/// Has some spans describe the model call of the span before them in their trace, as its child or beside it.
+fn repeat_model_calls(spans: &mut [Span]) {
+    let is_of_step = |(key, _): &(String, Value)| key.contains('.');
+    for at in 1..spans.len() {
+        let (earlier, [span, ..]) = spans.split_at_mut(at) else {
+            continue;
+        };
+        let before = earlier.iter().rfind(|other| other.trace == span.trace);
+        if let Some(call) = before.filter(|other| span.name != "a" && other.attributes.iter().any(is_of_step)) {
+            span.attributes.retain(|pair| !is_of_step(pair));
+            let repeated = call.attributes.iter().filter(|pair| is_of_step(pair));
+            span.attributes.extend(repeated.skip(span.links.len()).cloned());
+            span.parent = if span.status == 0 { call.parent } else { call.id };
+        }
+    }
+}
+
 /// The parent id of a server span that shares its client's id and was sent without a parent id; no span has this id.
 pub(crate) const MISSING_PARENT: u8 = 99;
 
@@ -130,6 +148,7 @@ pub(crate) fn any_spans() -> impl Strategy<Value = Vec<Span>> {
             *id += 1;
             span.id = *id;
         }
+        repeat_model_calls(&mut spans);
         for at in 0..spans.len() {
             let (server, shares) = (spans[at].clone(), spans[at].duration % 2 == 0);
             let client = spans.iter().find(|client| {
@@ -255,6 +274,7 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
         "llm:tool = nil",
         "llm:inputTokens > 0",
         "llm:outputTokens >= llm:cachedTokens",
+        "llm:cacheWriteTokens = nil",
         "llm:user != nil",
         "root.resource.x = nil",
         "kind = 2",

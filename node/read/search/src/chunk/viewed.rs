@@ -183,8 +183,16 @@ impl ViewedChunk<'_> {
         }
     }
 
+    /// [`Self::showing`] for the column's numbers and booleans.
+    fn showing_numbers(&self, column: &ColumnRef) -> Option<Grants> {
+        match column {
+            ColumnRef::Attribute(Scope::Span | Scope::Event, key) => Some(self.view.showing_numbers(key)),
+            _ => self.showing(column),
+        }
+    }
+
     fn is_hidden(&self, column: &ColumnRef) -> bool {
-        self.showing(column)
+        self.showing_numbers(column)
             .is_some_and(|showing| showing & self.selection.all_grants == 0)
     }
 
@@ -224,12 +232,20 @@ impl ViewedChunk<'_> {
                     (Reading::All, _) => self.inner.columns_once(column)?,
                     (Reading::Uncached, _) => self.inner.columns_uncached(column)?,
                 };
-                let showing = self.showing(column);
-                let is_shown = |row: &u32| showing.is_none_or(|showing| showing & selection.grants[*row as usize] != 0);
                 let mut gather = ColumnGather::default();
-                if !stored.is_empty() {
-                    let runs = runs_of(rows.filter(is_shown).map(|row| (row, selection.rows[row as usize])));
-                    stored.iter().for_each(|column| gather.add(&column.view(), &runs));
+                for stored in stored.iter().map(ColumnCow::view) {
+                    let showing = match values::are_numbers(&stored.values) {
+                        true => self.showing_numbers(column),
+                        false => self.showing(column),
+                    };
+                    let is_shown =
+                        |row: &u32| showing.is_none_or(|showing| showing & selection.grants[*row as usize] != 0);
+                    let runs = runs_of(
+                        rows.clone()
+                            .filter(is_shown)
+                            .map(|row| (row, selection.rows[row as usize])),
+                    );
+                    gather.add(&stored, &runs);
                 }
                 let gathered = gather.finish(self.row_count()).collect();
                 values::censor(self.view, column, gathered, &selection.grants)?

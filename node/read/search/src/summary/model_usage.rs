@@ -4,7 +4,9 @@ use block::summary::model_usage::ModelUsage;
 use block::summary::totals::Totals;
 use block::summary::{Details, Group, Summary};
 use bytes::Bytes;
+use model::TenantId;
 use model::cells::Cell;
+use model::llm::CACHE_WRITE;
 use query::metrics::partial::Bucket;
 use query::metrics::summary::UsageMeasure;
 
@@ -12,7 +14,7 @@ use query::metrics::summary::UsageMeasure;
 const COST_SCALE: f64 = 1e18;
 
 /// Groups are named by their model. `totals` has the sums; `cells` has the calls that are counted, or that lack a price.
-pub(super) fn as_summary(usage: ModelUsage, measure: &UsageMeasure) -> Summary {
+pub(super) fn as_summary(usage: ModelUsage, measure: &UsageMeasure, tenant: &TenantId) -> Summary {
     let mut summary = Summary::default();
     for (group, ((service, model, status), cells)) in (0..).zip(usage.0) {
         summary.groups.push(Group {
@@ -25,7 +27,7 @@ pub(super) fn as_summary(usage: ModelUsage, measure: &UsageMeasure) -> Summary {
             ..Group::new(service, 0, status)
         });
         let price = match measure {
-            UsageMeasure::Cost(prices) => prices.get(&model),
+            UsageMeasure::Cost(prices) => prices.rates(Some(tenant), &model),
             UsageMeasure::Calls | UsageMeasure::Tokens(_) => None,
         };
         for (interval, usage) in cells {
@@ -37,7 +39,10 @@ pub(super) fn as_summary(usage: ModelUsage, measure: &UsageMeasure) -> Summary {
                 }
                 UsageMeasure::Cost(_) => {
                     let (calls, tokens) = usage.billed();
-                    (calls, price.map(|price| (price.cost(tokens) * COST_SCALE) as u128))
+                    (
+                        calls,
+                        price.map(|price| (price.cost(tokens, usage.tokens(CACHE_WRITE).1) * COST_SCALE) as u128),
+                    )
                 }
             };
             let cell = Cell {

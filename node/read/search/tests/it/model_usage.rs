@@ -15,7 +15,7 @@ const MINUTE: u64 = 60 * SECOND;
 const THEN: u64 = (NOW / DAY - 8) * DAY + 600 * MINUTE;
 
 fn any_step() -> impl Strategy<Value = Span> {
-    let tokens = prop::array::uniform3(prop::option::weighted(0.7, 0..9_000_u32));
+    let tokens = prop::array::uniform4(prop::option::weighted(0.7, 0..9_000_u32));
     let step = (
         1..u128::MAX,
         0..90_u64,
@@ -25,9 +25,14 @@ fn any_step() -> impl Strategy<Value = Span> {
         tokens,
     );
     step.prop_map(|(trace, minutes, flavour, kind, model, tokens)| {
-        let counts = ["input_tokens", "output_tokens", "cache_read.input_tokens"]
-            .into_iter()
-            .zip(tokens);
+        let counts = [
+            "input_tokens",
+            "output_tokens",
+            "cache_read.input_tokens",
+            "cache_write.input_tokens",
+        ]
+        .into_iter()
+        .zip(tokens);
         let counts = counts.filter_map(|(key, count)| Some(text(&format!("gen_ai.usage.{key}"), count?.to_string())));
         let mut step = span(0, 0, 0, 0, flavour);
         step.attributes
@@ -41,13 +46,14 @@ fn any_step() -> impl Strategy<Value = Span> {
     })
 }
 
-const QUERIES: [&str; 6] = [
+const QUERIES: [&str; 7] = [
     "{ } | sum_over_time(llm:inputTokens) by (resource.service.name, llm:model)",
     "{ status != error } | avg_over_time(llm:cachedTokens)",
     "{ llm:model != nil } | rate() by (status)",
     r#"{ llm:model != "a" && resource.service.name =~ ".*-1" } | count_over_time()"#,
     "{ } | sum_over_time(llm:cost) by (llm:model)",
     r#"{ llm:model =~ "a|b" } | sum_over_time(llm:cost)"#,
+    "{ } | avg_over_time(llm:cacheWriteTokens)",
 ];
 
 proptest! {
@@ -60,7 +66,15 @@ proptest! {
     ) {
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             let (mut fixture, start) = (Fixture::new(), THEN - minutes * MINUTE);
-            for (spans, then) in batches {
+            let mut wrappers = Vec::new();
+            for (mut spans, then) in batches {
+                // Each call gets a second span around it, in its own batch or in the next one that is flushed.
+                spans.iter_mut().for_each(|span| span.parent_span_id = vec![7; 8]);
+                let around = |span: &Span| Span { span_id: vec![7; 8], parent_span_id: Vec::new(), ..span.clone() };
+                wrappers.extend(spans.iter().map(around));
+                if then > 0 {
+                    spans.extend(wrappers.drain(..wrappers.len() - spans.len() / 2));
+                }
                 fixture.send(&spans);
                 if then > 0 {
                     fixture.flush().await;
@@ -70,7 +84,7 @@ proptest! {
                 }
                 for intervals in [Intervals::range(start, THEN, 10 * MINUTE), Intervals::instant(start, THEN)].map(Result::unwrap) {
                     for query in QUERIES {
-                        let text = format!(r#"{query} with(exemplars=false, price="a 2.5 10 1.25", price="b 0.15 {then} 0")"#);
+                        let text = format!(r#"{query} with(exemplars=false, price="a 2.5 10 1.25 write=3", price="b 0.15 {then} 0")"#);
                         let plan = metrics_plan(&text, intervals).into_long_range();
                         let (summed, stats) = fixture.summarised(&plan).await.unwrap();
                         let (scanned, answer) = fixture.measure(&text, plan.at_whole_cells().unwrap().intervals()).await;

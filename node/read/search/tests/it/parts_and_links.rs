@@ -22,7 +22,7 @@ use crate::{naive, series};
 /// Soon after the random spans, because the reference averages in floating point.
 const SEARCHED_AT: u64 = 1_010;
 /// The prices of the naive evaluator.
-const PRICES: &str = r#"with(price="* 1000000 2000000 500000")"#;
+const PRICES: &str = r#"with(price="* 1000000 2000000 500000 write=3000000")"#;
 const HOUR: u64 = 3_600_000_000_000;
 
 /// Removes the last item if no other equals it.

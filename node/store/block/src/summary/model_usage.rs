@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! groups; per group: service, model, status, cells; per cell: interval delta, the nine counts       numbers are LEB128
+//! extension 3: flags; per cell, in the same order: the two counts of cache writes
 //! ```
 //! Tokens are stored without prices, so a corrected price also corrects the past.
 
@@ -10,51 +11,46 @@ use std::sync::Arc;
 
 use model::ByteReader;
 use model::cells::interval_of;
-use model::llm::{Call, Resolver};
+use model::llm::duplicates::Span;
+use model::llm::recent::{RecentCalls, Tally};
+use model::llm::{Resolver, Step, Steps, UNCACHED};
 use model::proto::{write_sized, write_varint};
 
 use super::{Service, service_of};
 use crate::error::Result;
 use crate::rows::RowsView;
+use crate::section::service_name;
 
 /// A block with more cells stores none, and is scanned.
 const CELLS_MAX: usize = 100_000;
 /// Maximum calls that a reader accepts in one cell, so that sums of many summaries cannot overflow.
 const CALLS_MAX: u64 = 1 << 32;
+/// The counts of a cell that version 0.2 knows.
+const FORMER_COUNTS: usize = 9;
 
 /// A service, a model and an OTLP `StatusCode`.
 pub type ModelGroup = (Service, Arc<str>, u8);
 
-/// The counts of one cell: all calls; then four times the calls that report a count, and its sum. The counts are input, output,
-/// cached and uncached input tokens; every call with any tokens reports the last.
+/// The counts of one cell.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Usage([u64; 9]);
+pub struct Usage(Tally);
 
 impl Usage {
-    fn new(call: &Call) -> Self {
-        let counts = call.tokens.into_iter().map(|count| count.map(u64::from));
-        let mut usage = [1; 9];
-        for (pair, count) in usage[1..]
-            .chunks_mut(2)
-            .zip(counts.chain([call.billed().map(|[fresh, ..]| fresh)]))
-        {
-            pair.copy_from_slice(&[count.is_some().into(), count.unwrap_or(0)]);
-        }
-        Self(usage)
-    }
-
     pub fn calls(&self) -> u64 {
         self.0[0]
     }
 
-    /// The calls that report the count at this position of [`model::llm::Tokens`], and its sum.
+    /// The calls that report the count at this position of [`model::llm::Call::count`], and its sum.
     pub fn tokens(&self, position: usize) -> (u64, u64) {
         (self.0[1 + 2 * position], self.0[2 + 2 * position])
     }
 
-    /// The calls that report any tokens, and the sums of [`Call::billed`].
+    /// The calls that report any tokens, and the sums of [`model::llm::Call::billed`].
     pub fn billed(&self) -> (u64, [u64; 3]) {
-        (self.tokens(3).0, [3, 1, 2].map(|position| self.tokens(position).1))
+        (
+            self.tokens(UNCACHED).0,
+            [UNCACHED, 1, 2].map(|position| self.tokens(position).1),
+        )
     }
 }
 
@@ -62,29 +58,83 @@ impl Usage {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ModelUsage(pub BTreeMap<ModelGroup, BTreeMap<u32, Usage>>);
 
+/// The reasons for which a scan may count a block's model calls otherwise than its summary.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Caveats {
+    /// Version 0.2 counted some calls: once for each of their spans, and without cache writes.
+    pub has_former_counts: bool,
+    /// A request may have spans in two services. Under a view of one of them it counts for that one.
+    pub crosses_services: bool,
+}
+
+impl Caveats {
+    pub(super) fn add(&mut self, other: Self) {
+        self.has_former_counts |= other.has_former_counts;
+        self.crosses_services |= other.crosses_services;
+    }
+}
+
+fn steps_of(rows: &RowsView<'_>) -> Steps {
+    let mut resolver = Resolver::default();
+    for attribute in &rows.attributes {
+        resolver.add_column(attribute.key, || attribute.column, &(0..rows.len() as u32));
+    }
+    for (row, fields) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
+        resolver.add_fields(*row, fields);
+    }
+    resolver.finish()
+}
+
 impl ModelUsage {
-    /// Counts the finished spans, except the ascending rows `left_out`, which are numbered through all sources.
-    pub(super) fn count(sources: &[RowsView<'_>], left_out: &[u32]) -> Result<Option<Self>> {
-        let mut counted = Self::default();
-        for (rows, base) in sources.iter().zip(crate::order::bases(sources)) {
-            let mut resolver = Resolver::default();
-            for attribute in &rows.attributes {
-                resolver.add_column(attribute.key, || attribute.column, &(0..rows.len() as u32));
-            }
-            for (row, fields) in rows.tail.rows.iter().zip(rows.tail.text.iter()) {
-                resolver.add_fields(*row, fields);
-            }
-            for (row, call) in resolver.finish().calls() {
-                let at = row as usize;
-                if rows.completion(at).is_part() || left_out.binary_search(&(base + row)).is_ok() {
-                    continue;
-                }
-                let service = service_of(rows.resources.get(rows.resource[at] as usize))?;
-                let group = (service, Arc::clone(&call.model), rows.status[at].saturating_sub(1));
-                counted.add(group, [(interval_of(rows.start[at]), Usage::new(call))]);
+    /// Counts the finished spans, except the ascending rows `left_out`, which are numbered through all sources, and the requests
+    /// that `recent` has counted.
+    pub(super) fn count(
+        sources: &[RowsView<'_>],
+        left_out: &[u32],
+        recent: &mut RecentCalls,
+    ) -> Result<(Option<Self>, Caveats)> {
+        let (steps, bases) = (
+            Vec::from_iter(sources.iter().map(steps_of)),
+            crate::order::bases(sources),
+        );
+        for (rows, steps) in sources.iter().zip(&steps) {
+            for at in steps.calls().map(|(row, _)| row as usize) {
+                let service = service_name(rows.resources.get(rows.resource[at] as usize))?;
+                recent.expect(rows.traces[rows.trace[at] as usize], service.unwrap_or_default());
             }
         }
-        Ok(counted.bounded())
+        let mut batch = Vec::new();
+        for ((rows, steps), base) in sources.iter().zip(&steps).zip(&bases).filter(|_| !recent.is_empty()) {
+            let is_wanted = Vec::from_iter(rows.traces.iter().map(|trace| recent.wants(trace)));
+            for at in (0..rows.len()).filter(|at| is_wanted[rows.trace[*at] as usize]) {
+                let span = Span {
+                    row: base + at as u32,
+                    id: rows.span_id[at],
+                    parent: rows.parent_span_id[at],
+                    start_unix_nanos: rows.start[at],
+                    duration_nanos: rows.duration[at],
+                    step: steps.at(at as u32).cloned(),
+                };
+                if !rows.completion(at).is_part() && left_out.binary_search(&span.row).is_err() {
+                    batch.push((rows.traces[rows.trace[at] as usize], span));
+                }
+            }
+        }
+        let (counted, mut usage) = (recent.add(batch), Self::default());
+        for (row, tally) in counted.calls {
+            let source = bases.partition_point(|base| *base <= row) - 1;
+            let (rows, at) = (&sources[source], (row - bases[source]) as usize);
+            if let Some(Step::Call(call)) = steps[source].at(at as u32) {
+                let service = service_of(rows.resources.get(rows.resource[at] as usize))?;
+                let group = (service, Arc::clone(&call.model), rows.status[at].saturating_sub(1));
+                usage.add(group, [(interval_of(rows.start[at]), Usage(tally))]);
+            }
+        }
+        let caveats = Caveats {
+            has_former_counts: false,
+            crosses_services: counted.crosses_services,
+        };
+        Ok((usage.bounded(), caveats))
     }
 
     fn add(&mut self, group: ModelGroup, cells: impl IntoIterator<Item = (u32, Usage)>) {
@@ -129,9 +179,36 @@ impl ModelUsage {
             let mut before = 0;
             for (interval, usage) in cells {
                 write_varint(out, (interval - std::mem::replace(&mut before, *interval)).into());
-                usage.0.into_iter().for_each(|count| write_varint(out, count));
+                usage
+                    .0
+                    .into_iter()
+                    .take(FORMER_COUNTS)
+                    .for_each(|count| write_varint(out, count));
             }
         }
+    }
+
+    pub(super) fn write_extension(&self, caveats: Caveats, out: &mut Vec<u8>) {
+        out.push(u8::from(caveats.has_former_counts) | (u8::from(caveats.crosses_services) << 1));
+        for usage in self.0.values().flat_map(BTreeMap::values) {
+            usage
+                .0
+                .into_iter()
+                .skip(FORMER_COUNTS)
+                .for_each(|count| write_varint(out, count));
+        }
+    }
+
+    /// Completes the cells; `None` if the bytes are malformed.
+    pub(super) fn read_extension(&mut self, from: &mut ByteReader<'_>) -> Option<Caveats> {
+        let flags = from.u8()?;
+        for Usage([.., calls, tokens]) in self.0.values_mut().flat_map(BTreeMap::values_mut) {
+            (*calls, *tokens) = (from.varint().filter(|calls| *calls <= CALLS_MAX)?, from.varint()?);
+        }
+        Some(Caveats {
+            has_former_counts: flags & 1 != 0,
+            crosses_services: flags & 2 != 0,
+        })
     }
 
     /// `None` if the bytes are malformed.
@@ -149,7 +226,7 @@ impl ModelUsage {
                     .checked_add(from.varint32()?)
                     .filter(|sum| *sum <= interval_of(u64::MAX))?;
                 let mut usage = Usage::default();
-                for (at, count) in usage.0.iter_mut().enumerate() {
+                for (at, count) in usage.0.iter_mut().take(FORMER_COUNTS).enumerate() {
                     let is_sum = at > 0 && at % 2 == 0;
                     *count = from.varint().filter(|count| is_sum || *count <= CALLS_MAX)?;
                 }
@@ -164,6 +241,7 @@ impl ModelUsage {
 
 #[cfg(test)]
 mod tests {
+    use model::llm::Call;
     use proptest::prelude::*;
 
     use super::*;
@@ -176,14 +254,18 @@ mod tests {
         ) {
             let (mut usage, mut bytes) = (ModelUsage::default(), Vec::new());
             for (service, model, status, interval, tokens) in calls {
-                let call = Call { model: model.into(), provider: None, tokens };
+                let call = Call { model: model.into(), provider: None, tokens, cache_write: tokens[1], response: None };
                 let group = (Service::Named(service.as_bytes().into()), Arc::clone(&call.model), status);
-                usage.add(group, [(interval, Usage::new(&call))]);
+                usage.add(group, [(interval, Usage(call.tally()))]);
             }
             usage.forget_services(&|name| name == b"a");
             usage.write(&mut bytes);
             prop_assert_eq!(ModelUsage::read(&mut ByteReader::new(&bytes[..cut.index(bytes.len())])), None);
-            prop_assert_eq!(ModelUsage::read(&mut ByteReader::new(&bytes)), Some(usage));
+            let caveats = Caveats { has_former_counts: cut.index(2) == 0, crosses_services: cut.index(3) == 1 };
+            usage.write_extension(caveats, &mut bytes);
+            let from = &mut ByteReader::new(&bytes);
+            let mut read = ModelUsage::read(from).unwrap();
+            prop_assert_eq!((read.read_extension(from), read), (Some(caveats), usage));
         }
     }
 }

@@ -7,6 +7,7 @@
 //! part 2   counts: tenant, groups; per grain, length-prefixed, per cell: group delta, interval delta, spans;
 //!          + extension:u8, the number of five-minute groups; per group: flags, weight, name
 //!          + extension:u8 = 2, the model calls (`model_usage`); absent if they are unknown
+//!          + extension:u8 = 3, their cache writes and caveats; absent if there are no calls
 //! tail     3 x { stored:u32 plain:u32 crc:u32 } version:u16 reserved:u16 crc:u32 "VSUM"
 //! ```
 //! Parts are compressed with zstd; an omitted grain has no stored bytes. Counts usually take one read, and durations a
@@ -25,7 +26,7 @@ use model::proto::{write_sized, write_varint};
 use model::weight::HEAVIEST;
 use model::{ByteReader, TenantId};
 
-use super::model_usage::ModelUsage;
+use super::model_usage::{Caveats, ModelUsage};
 use super::{CELLS_MAX, Details, Grain, Group, Service, Summaries, Summary};
 use crate::decode::decompress_into;
 use crate::error::{Error, Result};
@@ -42,6 +43,7 @@ const FIRST_READ_BYTES: u64 = 16 << 10;
 /// The version of the extension. A reader skips any other.
 const EXTENSION: u8 = 1;
 const USAGE_EXTENSION: u8 = 2;
+const CACHE_WRITES_EXTENSION: u8 = 3;
 /// The flags of a group in the extension.
 const HAS_DETAILS: u8 = 1;
 const IS_ROOT: u8 = 2;
@@ -110,6 +112,10 @@ impl Summaries {
         if let Some(usage) = &self.usage {
             counts.push(USAGE_EXTENSION);
             usage.write(&mut counts);
+            if !usage.0.is_empty() || self.caveats != Caveats::default() {
+                counts.push(CACHE_WRITES_EXTENSION);
+                usage.write_extension(self.caveats, &mut counts);
+            }
         }
         let (mut out, mut tail) = (Vec::new(), Vec::new());
         for plain in [fine, coarse, Some(counts)] {
@@ -218,7 +224,7 @@ fn encode_cells(summary: &Summary, first_group: u32) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// A summary, and its model calls if it has counted them.
-type WithUsage = (Summary, Option<ModelUsage>);
+type WithUsage = (Summary, Option<ModelUsage>, Caveats);
 
 /// Decodes the tenant and the summary from decompressed parts.
 fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) -> Option<(&'a [u8], WithUsage)> {
@@ -232,9 +238,16 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
             (groups, first_group) = (of_hours, fine_groups);
         }
     }
-    let usage = match from.u8() {
+    let mut usage = match from.u8() {
         Some(USAGE_EXTENSION) if is_extended => Some(ModelUsage::read(from)?),
         _ => None,
+    };
+    let caveats = match (&mut usage, from.u8()) {
+        (Some(usage), Some(CACHE_WRITES_EXTENSION)) => usage.read_extension(from)?,
+        (usage, _) => Caveats {
+            has_former_counts: usage.as_ref().is_some_and(|usage| !usage.0.is_empty()),
+            crosses_services: false,
+        },
     };
     let from = &mut ByteReader::new(grain.map_or(&[], |grain| grains[grain as usize]));
     let mut cells = CellTable::with_capacity(CELLS_MAX.min(from.len() / 3), durations.map_or(0, <[u8]>::len));
@@ -275,7 +288,7 @@ fn decode<'a>(counts: &'a [u8], durations: Option<&[u8]>, grain: Option<Grain>) 
         cells,
         totals,
     };
-    Some((tenant, (summary, usage)))
+    Some((tenant, (summary, usage, caveats)))
 }
 
 fn corrupt(object: &Arc<str>, offset: u64) -> Error {
@@ -379,7 +392,13 @@ impl StoredSummary {
     }
 
     /// [`StoredSummary::decode`], and the model calls if the summary has counted them.
-    pub fn decode_with_usage(&self, tenant: &TenantId) -> Result<WithUsage> {
+    pub fn decode_with_usage(&self, tenant: &TenantId) -> Result<(Summary, Option<ModelUsage>)> {
+        self.decode_with_caveats(tenant)
+            .map(|(summary, usage, _)| (summary, usage))
+    }
+
+    /// [`StoredSummary::decode_with_usage`], with the reasons for which a scan may count other calls.
+    pub fn decode_with_caveats(&self, tenant: &TenantId) -> Result<WithUsage> {
         let inflate = |(stored, plain): &(Bytes, usize)| {
             let mut out = Vec::new();
             decompress_into(stored, *plain, &mut out).map(|()| out)
@@ -404,7 +423,7 @@ pub(crate) fn fuzz(data: &[u8]) {
     let _ = read_tail(&"fuzz".into(), data, data.len() as u64);
     let mut from = ByteReader::new(data);
     let counts = from.bytes().unwrap_or_default();
-    if let Some((_, (mut summary, usage))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
+    if let Some((_, (mut summary, usage, _))) = decode(counts, Some(from.rest()), Some(Grain::FiveMinutes)) {
         summary.add(&summary.clone());
         let usage = usage.and_then(|usage| usage.clone().plus(usage));
         Summaries {

@@ -10,6 +10,7 @@ const NOW: u64 = 1_700_000_000 * NANOS;
 fn with_rules<T>(run: impl FnOnce(&Rules<'_>) -> T) -> T {
     let settings = NodeSettings::default();
     run(&Rules {
+        prices: &[],
         redactors: &[],
         query: &settings.query,
         limits: &settings.limits.defaults,

@@ -128,6 +128,18 @@ pub(super) fn without_hidden(
     Value::from_any_value(&edited.unwrap_or(raw)).map(Some).map_err(damaged)
 }
 
+/// Whether all values are numbers or booleans.
+pub(super) fn are_numbers(values: &Values<'_>) -> bool {
+    let is_number = |value: &Value| matches!(value, Value::Int(_) | Value::Double(_) | Value::Bool(_));
+    match values {
+        Values::Dict {
+            dict: DictView::Values(values),
+            ..
+        } => values.iter().flatten().all(is_number),
+        _ => matches!(values, Values::Int(_) | Values::Double(_) | Values::Bool(_)),
+    }
+}
+
 /// Whether a gathered column has a value.
 pub(super) fn has_any(values: &Values<'_>) -> bool {
     match values {

@@ -10,6 +10,7 @@ const NOW: u64 = 1_700_000_000 * NANOS;
 fn metrics(shape: Shape, query: &str) -> Result<MetricsParams, String> {
     let settings = NodeSettings::default();
     let rules = Rules {
+        prices: &[],
         redactors: &[],
         query: &settings.query,
         limits: &settings.limits.defaults,
