@@ -32,6 +32,7 @@ files![
     "agents/chat.js",
     "agents/conventions.js",
     "agents/conversation.js",
+    "agents/duplicates.js",
     "agents/messages.js",
     "agents/model_calls.js",
     "agents/steps.js",
@@ -228,7 +229,7 @@ mod tests {
     use super::*;
 
     /// All files as they are sent; compressed a third of it. Each part of the page is loaded before the first is drawn.
-    const BYTES_MAX: usize = 290_000;
+    const BYTES_MAX: usize = 295_000;
 
     fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
         FILES.iter().copied().chain([("index.html", DOCUMENT)])

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { answer } from './traces.js';
+import { countedCalls } from '../page/agents/duplicates.js';
 import { messagesOf } from '../page/agents/messages.js';
 import { costText, modelOf, totalUsage, usageOf } from '../page/agents/model_calls.js';
 import { stepReader } from '../page/agents/steps.js';
@@ -139,4 +141,32 @@ test('no group contains a step or reaches across one', () => {
   const groups = (...all) => run(...all).filter(({ kind }) => kind === ALIKE).length;
   assert.equal(groups(...Array.from({ length: 6 }, () => [call([]), TOOL, {}]).flat()), 0);
   assert.equal(groups(call([]), {}, {}, {}, {}, {}, call([])), 1);
+});
+
+test('the page counts the same calls as the node', () => {
+  const cases = readFileSync(new URL('../../../base/model/testdata/duplicate_calls.txt', import.meta.url), 'utf8');
+  const keys = ['request.model', 'usage.input_tokens', 'usage.output_tokens', 'usage.cache_read.input_tokens', 'response.id'];
+  for (const text of cases.trim().split('\n\n').slice(1)) {
+    const [title, ...all] = text.split('\n').map((line) => line.split(' '));
+    const { spans } = toTrace(answer(all.map(([id, parent, start, end]) => `${id} ${parent} app ${id} ${start}-${end}`).join('\n')));
+    all.forEach((words, at) => {
+      const values = words.slice(4, 9).flatMap((word, nth) => (word === '-' ? [] : [[`gen_ai.${keys[nth]}`, word]]));
+      spans[at].sent.attributes = pairs(words[4] === 'tool' ? TOOL : Object.fromEntries(values));
+    });
+    const counted = [...countedCalls(toRows(spans)).keys()].map((row) => row.span.name);
+    const expected = all.filter((words) => words.length === 9).map(([id]) => id);
+    assert.deepEqual(counted, expected, title.join(' '));
+  }
+});
+
+test('a call shows the messages of its duplicate', () => {
+  const rows = run(call([user('Hi')], assistant('Hello')), { 'gen_ai.request.model': 'm', parent: 0 });
+  assert.deepEqual(stepReader()(rows).map(lines), [['user Hi', 'assistant Hello']]);
+});
+
+test('cache writes are input with a price of their own', () => {
+  const tokens = { 'gen_ai.usage.input_tokens': 900, 'gen_ai.usage.cache_creation.input_tokens': 100 };
+  const prices = [{ model: 'm', input: 1e6, output: 0, cache_write: 2e6 }];
+  const cost = (provider) => usageOf(span({ 'gen_ai.request.model': 'm', 'gen_ai.system': provider, ...tokens }), prices).cost;
+  assert.deepEqual(['anthropic', 'aws.bedrock'].map(cost), [1000, 1100]);
 });

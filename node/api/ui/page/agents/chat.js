@@ -27,8 +27,11 @@ const INDENTS_MAX = 6;
 const CONVERSATION_MS = 86_400_000;
 
 /** @param {Usage} usage */
-export const usageText = (usage) =>
-  tokensText(usage) && `tokens ${tokensText(usage)}${usage.cached > 0 ? `, ${count(usage.cached)} cached` : ''} · cost ${costText(usage)}`;
+export function usageText(usage) {
+  const cached = usage.cached > 0 ? `, ${count(usage.cached)} cached` : '';
+  const written = usage.written > 0 ? `, ${count(usage.written)} written to the cache` : '';
+  return tokensText(usage) && `tokens ${tokensText(usage)}${cached}${written} · cost ${costText(usage)}`;
+}
 
 /** @param {string[]} models */
 export const unpricedNotice = (models) =>

@@ -7,8 +7,11 @@ import { escapeRegex } from '../core/traceql.js';
 import { plainText } from '../trace/attribute_value.js';
 import * as names from './conventions.js';
 
-/** @typedef {{ model: string, input: number, output: number, cached_input?: number | null }} Price Per million tokens. */
-/** @typedef {{ input: number, output: number, cached: number, cost: number, unpriced: string[] }} Usage `cost` omits the `unpriced` models. */
+/**
+ * Per million tokens. A price that differs between the reader's tenants has only its `model`.
+ * @typedef {{ model: string, input?: number, output?: number, cached_input?: number | null, cache_write?: number | null }} Price
+ */
+/** @typedef {{ input: number, output: number, cached: number, written: number, cost: number, unpriced: string[] }} Usage `cost` omits the `unpriced` models. */
 
 export const MODEL_CALLS = '{ llm:model != nil }';
 
@@ -47,18 +50,24 @@ export const isStep = ({ sent }) => !!sent.attributes?.some(({ key }) => STEP_KE
 export const priceOf = (model, prices) =>
   prices.find((price) => new RegExp(`^${price.model.split('*').map(escapeRegex).join('.*')}$`, 'si').test(model));
 
+/** Input and output tokens, and the parts of the input that were read from and written to the cache. @param {Span} call */
+export function tokensOf(call) {
+  const lists = [names.LLM_INPUT_TOKENS, names.LLM_OUTPUT_TOKENS, names.LLM_CACHED_TOKENS, names.LLM_CACHE_WRITE_TOKENS];
+  const [input, output, cached, written] = lists.map((keys) => Number(/^\d+$/.exec(firstOf(call, keys))?.[0] ?? 0));
+  const provider = firstOf(call, names.LLM_PROVIDER);
+  const isLeftOut = cached + written > input || names.LLM_INPUT_WITHOUT_CACHE.some(([key, of]) => of === provider && firstOf(call, [key]));
+  return [isLeftOut ? input + cached + written : input, output, cached, written];
+}
+
 /** @param {Span} call @param {Price[]} prices @returns {Usage} */
 export function usageOf(call, prices) {
-  const [input, output, cached] = [names.LLM_INPUT_TOKENS, names.LLM_OUTPUT_TOKENS, names.LLM_CACHED_TOKENS].map((keys) =>
-    Number(/^\d+$/.exec(firstOf(call, keys))?.[0] ?? 0),
-  );
+  const [input, output, cached, written] = tokensOf(call);
   const model = modelOf(call);
   const price = priceOf(model, prices);
-  if (!price) return { input, output, cached, cost: 0, unpriced: input + output > 0 ? [model] : [] };
-  // Some providers do not count cached tokens as input.
-  const uncached = cached > input ? input : input - cached;
-  const millionths = uncached * price.input + cached * (price.cached_input ?? price.input) + output * price.output;
-  return { input, output, cached, cost: millionths / 1e6, unpriced: [] };
+  if (price?.input === undefined) return { input, output, cached, written, cost: 0, unpriced: input + output > 0 ? [model] : [] };
+  const ofCache = cached * (price.cached_input ?? price.input) + written * (price.cache_write ?? price.input);
+  const millionths = (input - cached - written) * price.input + ofCache + output * (price.output ?? 0);
+  return { input, output, cached, written, cost: millionths / 1e6, unpriced: [] };
 }
 
 /** @param {Usage[]} all @returns {Usage} */
@@ -66,7 +75,7 @@ export function totalUsage(all) {
   /** @param {Exclude<keyof Usage, 'unpriced'>} field */
   const sum = (field) => all.reduce((total, one) => total + one[field], 0);
   const unpriced = [...new Set(all.flatMap((one) => one.unpriced))];
-  return { input: sum('input'), output: sum('output'), cached: sum('cached'), cost: sum('cost'), unpriced };
+  return { input: sum('input'), output: sum('output'), cached: sum('cached'), written: sum('written'), cost: sum('cost'), unpriced };
 }
 
 /** An amount without a currency: `1,204.50`, `0.00421`. @param {number} value */

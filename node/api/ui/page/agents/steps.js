@@ -7,6 +7,7 @@
 /** @import { Message } from './messages.js' */
 import { ALIKE, SPAN } from '../trace/tree.js';
 import { LLM_TOOL } from './conventions.js';
+import { countedCalls } from './duplicates.js';
 import { messagesOf, TOOL_CALL, TOOL_RESULT, toolContentOf } from './messages.js';
 import { firstOf, isStep, modelOf } from './model_calls.js';
 
@@ -30,9 +31,11 @@ export function stepReader() {
   /** Tool calls that a model asked for, and no span has matched yet. @type {{ call: Message, step: Step }[]} */
   let requested = [];
 
-  /** @param {Step} step */
-  function readModelCall(step) {
-    const { input, output } = messagesOf(step.row.span);
+  /** @param {Step} step @param {Row[]} duplicates A provider's SDK often leaves the messages to them */
+  function readModelCall(step, duplicates) {
+    const all = [step.row, ...duplicates].map(({ span }) => messagesOf(span));
+    const input = all.find((one) => one.input.length > 0)?.input ?? [];
+    const output = all.find((one) => one.output.length > 0)?.output ?? [];
     /** @type {Map<string, number>} */
     const occurrences = new Map();
     /** @param {Message} message */
@@ -74,14 +77,16 @@ export function stepReader() {
     const steps = [];
     /** The nearest step at or above each row. @type {Map<Row | undefined, Step | undefined>} */
     const owners = new Map();
+    const calls = countedCalls(rows);
     requested = [];
     for (const row of rows) {
       const owner = owners.get(row.parent);
-      const model = row.kind === SPAN ? modelOf(row.span) : '';
-      const tool = row.kind === SPAN && !model ? firstOf(row.span, LLM_TOOL) : '';
+      const model = calls.has(row) ? modelOf(row.span) : '';
+      const tool = row.kind === SPAN && !modelOf(row.span) ? firstOf(row.span, LLM_TOOL) : '';
       if (model || tool) {
         const step = { row, model, tool, depth: (owner?.depth ?? 0) + (owner?.tool ? 1 : 0), input: [], output: [], below: [] };
-        (model ? readModelCall : readToolCall)(step);
+        if (model) readModelCall(step, calls.get(row) ?? []);
+        else readToolCall(step);
         steps.push(step);
       } else if (owner?.tool && row.parent?.kind !== ALIKE && !isStep(row.span)) owner.below.push(row);
       owners.set(row, model || tool ? steps.at(-1) : owner);

@@ -9,7 +9,8 @@
 /** @import { Row } from './tree.js' */
 /** @import { View } from './view_state.js' */
 import { chat, droppedNotice, runFacts } from '../agents/chat.js';
-import { isStep, modelOf, usageOf } from '../agents/model_calls.js';
+import { countedCalls } from '../agents/duplicates.js';
+import { usageOf } from '../agents/model_calls.js';
 import { go, href, read, windowOf } from '../core/url_state.js';
 import { fetchJson, pause } from '../core/api_client.js';
 import { loadSettings, settings } from '../core/settings.js';
@@ -143,7 +144,7 @@ export function shownTrace(root, { announce, keys, title }, trace, lack, origin)
   const begin = rootOf(rows);
   // Without a root span, the first received span is used.
   const top = begin ?? spans[0];
-  const calls = spans.filter(({ span }) => isStep(span) && modelOf(span));
+  const calls = [...countedCalls(rows).keys()];
   const views = VIEWS.filter(([name]) => name !== 'chat' || calls.length > 0);
   /** @type {View} */
   const view = {
