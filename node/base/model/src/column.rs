@@ -313,6 +313,8 @@ pub enum ColumnRef {
     /// The time from the end of each linked span to the start of this one: integers, sparse. Chunks have none; the engine
     /// takes them from its plan.
     LinkWait,
+    /// [`ColumnRef::Events`] with only the attributes of these keys, so without long messages and stack traces.
+    EventsWith(Arc<[Arc<str>]>),
 }
 
 impl fmt::Display for ColumnRef {

@@ -8,6 +8,7 @@
 mod any_value;
 pub(crate) mod bound;
 pub(crate) mod context;
+pub(crate) mod elements;
 pub(crate) mod filter;
 pub(crate) mod llm;
 pub(crate) mod physical;

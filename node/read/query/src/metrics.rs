@@ -575,8 +575,9 @@ fn collect_legs(expr: &MetricsExpr, legs: &mut Vec<Leg>) -> Result<()> {
                 Function::Compare { selection, .. } => Some(Predicate::compile(selection.as_ref())?),
                 _ => None,
             };
+            let read = Vec::from_iter(first.by.iter().chain(first.function.measured_field()));
             legs.push(Leg {
-                spans: Plan::new(spans)?,
+                spans: Plan::reading(spans, &read)?,
                 spans_text: spans.to_string(),
                 first: first.clone(),
                 measured,

@@ -15,6 +15,7 @@ use crate::answer::{Order, Place};
 use crate::ast::{
     Aggregate, ArithOp, Body, Expr, Flavour, Pipeline, Query, ScalarExpr, ScalarFilter, SpansetExpr, SpansetOp, Stage,
 };
+use crate::elements::Choices;
 use crate::engine::bound::Bindings;
 use crate::engine::pipeline::Marks;
 use crate::engine::row_expr::Program;
@@ -64,6 +65,7 @@ pub(crate) struct Plan {
     /// How many of the leaves belong to the first step, which decides which traces are candidates.
     pub(crate) first_leaves: usize,
     pub(crate) programs: Vec<Program>,
+    pub(crate) choices: Choices,
 }
 
 #[derive(Clone, Debug)]
@@ -101,7 +103,15 @@ pub(crate) enum Scalar {
 
 impl Plan {
     pub(crate) fn new(pipeline: &Pipeline) -> Result<Plan> {
-        let mut plan = Plan::default();
+        Plan::reading(pipeline, &[])
+    }
+
+    /// The plan of a pipeline from whose spans a metrics function reads `fields`.
+    pub(crate) fn reading(pipeline: &Pipeline, fields: &[&Field]) -> Result<Plan> {
+        let mut plan = Plan {
+            choices: Choices::new(pipeline, fields)?,
+            ..Plan::default()
+        };
         let mut stages = pipeline.stages.iter();
         let first = match pipeline.stages.first() {
             Some(Stage::Spanset(expr)) => {

@@ -12,6 +12,7 @@ use model::{Scope, TraceId};
 
 use crate::ast::{Expr, LogicOp};
 use crate::check::references_span;
+use crate::elements::{SameElement, conjuncts, same_element};
 use crate::engine::filter::may_satisfy;
 use crate::engine::llm::{may_have_steps, source_columns};
 use crate::engine::row_expr::{self, Program};
@@ -40,6 +41,8 @@ pub(crate) enum Predicate {
     IsRoot,
     /// The span is among those that the link operator with this text returns; `None` until links are resolved.
     Linked(String, Option<Arc<SpanSet>>),
+    /// Conditions hold for one event, or for one link.
+    SameElement(Arc<SameElement>),
     /// Anything else, span by span.
     PerSpan(Program),
 }
@@ -60,6 +63,7 @@ impl Predicate {
             | Predicate::Linked(..) => false,
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::needs_whole_trace),
             Predicate::Not(inner) => inner.needs_whole_trace(),
+            Predicate::SameElement(same) => same.independent.needs_whole_trace(),
             Predicate::Match(field, _) | Predicate::Exists(field) => field.needs_whole_trace(),
             Predicate::PerSpan(program) => program.fields.iter().any(Field::needs_whole_trace),
         }
@@ -71,6 +75,7 @@ impl Predicate {
             Predicate::HasNoParentId | Predicate::IsRoot => true,
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::needs_roots),
             Predicate::Not(inner) => inner.needs_roots(),
+            Predicate::SameElement(same) => same.independent.needs_roots(),
             _ => false,
         }
     }
@@ -80,6 +85,7 @@ impl Predicate {
         match self {
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(Predicate::may_become_true),
             Predicate::Not(inner) => inner.needs_whole_trace() || inner.needs_roots(),
+            Predicate::SameElement(same) => same.independent.may_become_true(),
             _ => self.needs_whole_trace(),
         }
     }
@@ -132,6 +138,7 @@ impl Predicate {
     pub(crate) fn may_gain_from(&self, chunk: &dyn Chunk) -> bool {
         match self {
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().any(|part| part.may_gain_from(chunk)),
+            Predicate::SameElement(same) => same.independent.may_gain_from(chunk),
             Predicate::Match(field, _) => field.is_added_by_parts() && self.may_match(chunk),
             _ => {
                 let mut fields = Vec::new();
@@ -151,6 +158,7 @@ impl Predicate {
                 _ if !fields.iter().any(Field::is_added_by_parts) => 0,
                 Predicate::And(parts) => parts.iter().map(|part| list(part, conditions)).sum(),
                 Predicate::Or(parts) => parts.iter().map(|part| list(part, conditions)).max().unwrap_or(0),
+                Predicate::SameElement(same) => list(&same.independent, conditions),
                 _ => {
                     let is_single =
                         fields.len() == 1 && !fields[0].reads_step() && !matches!(predicate, Predicate::PerSpan(_));
@@ -203,6 +211,7 @@ impl Predicate {
             | Predicate::Linked(..) => {}
             Predicate::And(parts) | Predicate::Or(parts) => parts.iter().for_each(|part| part.fields(out)),
             Predicate::Not(inner) => inner.fields(out),
+            Predicate::SameElement(same) => same.independent.fields(out),
             Predicate::Match(field, _) | Predicate::Exists(field) => add_field(field, out),
             Predicate::PerSpan(program) => program.fields.iter().for_each(|field| add_field(field, out)),
         }
@@ -346,15 +355,25 @@ fn texts_of(matcher: &Matcher) -> Option<HashSet<String>> {
 }
 
 fn compile(expr: &Expr) -> Result<Predicate> {
+    let mut parts = same_element(expr)?;
+    match expr {
+        // The conjuncts stay as predicates of their own, which prune chunks and rows by their columns.
+        Expr::Logic(..) => parts.insert(0, compile_independent(expr)?),
+        _ if parts.is_empty() => return compile_independent(expr),
+        _ => {}
+    }
+    Ok(and(parts))
+}
+
+/// Compiles an expression without tying its operands to one event or link.
+pub(crate) fn compile_independent(expr: &Expr) -> Result<Predicate> {
     if !references_span(expr) {
         let is_true = row_expr::constant(expr) == Static::Bool(true);
         return Ok(if is_true { Predicate::All } else { Predicate::Nothing });
     }
     match expr {
-        Expr::Logic(op, operands) => {
-            let parts = operands.iter().map(compile).collect::<Result<Vec<_>>>()?;
-            Ok(if *op == LogicOp::And { and(parts) } else { or(parts) })
-        }
+        Expr::Logic(LogicOp::And, _) => conjuncts(expr).into_iter().map(compile).try_collect().map(and),
+        Expr::Logic(LogicOp::Or, operands) => operands.iter().map(compile).try_collect().map(or),
         // A field that is not a boolean is neither true nor false.
         Expr::Field(field) => Ok(equals_bool(field, true)),
         Expr::Not(inner) => compile_not(expr, inner),
@@ -454,6 +473,7 @@ impl fmt::Display for Predicate {
             Predicate::Not(inner) => write!(f, "not ({inner})"),
             Predicate::And(parts) => write_parts(f, parts, " and "),
             Predicate::Or(parts) => write_parts(f, parts, " or "),
+            Predicate::SameElement(same) => write!(f, "in one {} ({})", same.scope.word(), same.independent),
             Predicate::Exists(field) => write!(f, "{field} exists"),
             Predicate::PerSpan(program) => write!(f, "per span {{ {} }}", program.expr),
             Predicate::Match(field, matcher) => match matcher {

@@ -90,6 +90,7 @@ impl<'a> TableChunk<'a> {
                 ints(codes.collect())
             }
             ColumnRef::Events
+            | ColumnRef::EventsWith(_)
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
             | ColumnRef::Attribute(Scope::Event, _) => nested::columns(table.events(), column, start)?,

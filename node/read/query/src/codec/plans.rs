@@ -3,19 +3,34 @@
 use super::{Codec, Malformed, Read, read_text, write_text};
 use crate::SearchPlan;
 use crate::answer::Order;
-use crate::ast::Function;
+use crate::ast::{Function, Query};
+use crate::elements::element_scope;
 use crate::metrics::{Intervals, MetricsPlan, MetricsRequest};
 
 /// Precedes the text of a plan in [`Order::Slowest`]. A peer of an older version would ignore the hint and return the newest
 /// traces; it fails to parse this prefix instead, and the coordinator scans that share itself.
 const SLOWEST_PREFIX: &str = "slowest:";
 
+/// Follows the text of a plan that reads events or links. A peer of version 0.2 would mix the values of several, and declines
+/// the plan because it cannot parse this suffix.
+const ELEMENTS_SUFFIX: &str = " :elements";
+
+fn write_query(prefix: &str, text: &str, reads_elements: bool, out: &mut Vec<u8>) {
+    let suffix = if reads_elements { ELEMENTS_SUFFIX } else { "" };
+    write_text(&[prefix, text, suffix].concat(), out);
+}
+
+fn parse_query(text: &str) -> Read<Query> {
+    crate::parse(text.strip_suffix(ELEMENTS_SUFFIX).unwrap_or(text)).map_err(|_| Malformed)
+}
+
 impl Codec for SearchPlan {
     fn write(&self, out: &mut Vec<u8>) {
-        match self.order {
-            Order::Newest => write_text(self.text(), out),
-            Order::Slowest => write_text(&format!("{SLOWEST_PREFIX}{}", self.text()), out),
-        }
+        let prefix = match self.order {
+            Order::Newest => "",
+            Order::Slowest => SLOWEST_PREFIX,
+        };
+        write_query(prefix, self.text(), !self.plan.choices.is_empty(), out);
         self.request().write(out);
         self.links.iter().for_each(|links| links.write(out));
     }
@@ -25,7 +40,7 @@ impl Codec for SearchPlan {
             Some(text) => (text, Order::Slowest),
             None => (text, Order::Newest),
         };
-        let query = crate::parse(text).map_err(|_| Malformed)?;
+        let query = parse_query(text)?;
         let mut plan = Self::new(&query, Codec::read(from)?).map_err(|_| Malformed)?;
         plan.order = order;
         match query.follows_links() {
@@ -41,7 +56,14 @@ const COLLECTING_PREFIX: &str = "collect:";
 impl Codec for MetricsPlan {
     fn write(&self, out: &mut Vec<u8>) {
         let prefix = self.collection.as_ref().map_or("", |_| COLLECTING_PREFIX);
-        write_text(&format!("{prefix}{}", self.text()), out);
+        let mut selecting = Vec::new();
+        self.legs
+            .iter()
+            .flat_map(|leg| &leg.selection)
+            .for_each(|selection| selection.fields(&mut selecting));
+        let reads_elements = self.legs.iter().any(|leg| !leg.spans.choices.is_empty())
+            || selecting.iter().any(|field| element_scope(field).is_some());
+        write_query(prefix, self.text(), reads_elements, out);
         let request = MetricsRequest {
             intervals: self.intervals,
             exemplars: self.exemplars,
@@ -53,7 +75,7 @@ impl Codec for MetricsPlan {
     fn read(from: &mut &[u8]) -> Read<Self> {
         let text = read_text(from)?;
         let collecting = text.strip_prefix(COLLECTING_PREFIX);
-        let query = crate::parse(collecting.unwrap_or(text)).map_err(|_| Malformed)?;
+        let query = parse_query(collecting.unwrap_or(text))?;
         let request = MetricsRequest::read(from)?;
         let Intervals { count, step_nanos, .. } = request.intervals;
         if count == 0 || count as usize > crate::limits::INTERVALS_MAX || step_nanos == 0 {

@@ -16,6 +16,7 @@ use super::context::Context;
 use super::physical::{LogicalType, plain_value, raw_value};
 use super::read::{Group, Reader, Runner, intrinsic_column, intrinsic_repeats};
 use crate::budget::BATCH;
+use crate::elements::Choices;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::matcher::Matcher;
@@ -89,8 +90,9 @@ pub(crate) fn filter(ctx: &Context<'_>, predicate: &Predicate, within: &RowSet) 
             }
             reader => per_row(ctx, within, |row| Ok(reader.read(ctx, row)?.value != Static::Nil))?,
         },
+        Predicate::SameElement(same) => super::elements::rows(ctx, same, within)?,
         Predicate::PerSpan(program) => {
-            let runner = Runner::new(ctx, program)?;
+            let runner = Runner::new(ctx, program, &Choices::default())?;
             per_row(ctx, within, |row| runner.is_true(ctx, row))?
         }
     };
@@ -134,11 +136,11 @@ fn cost(predicate: &Predicate) -> u8 {
         Predicate::HasNoParentId | Predicate::IsRoot | Predicate::Exists(_) | Predicate::Linked(..) => 2,
         Predicate::Not(inner) => cost(inner),
         Predicate::And(parts) | Predicate::Or(parts) => parts.iter().map(cost).max().unwrap_or(0),
-        Predicate::PerSpan(_) => 6,
+        Predicate::PerSpan(_) | Predicate::SameElement(_) => 6,
     }
 }
 
-fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Result<bool>) -> Result<RowSet> {
+pub(super) fn per_row(ctx: &Context<'_>, within: &RowSet, mut keep: impl FnMut(u32) -> Result<bool>) -> Result<RowSet> {
     let mut found = RowSet::empty(ctx.rows);
     for (i, row) in within.iter().enumerate() {
         if i % BATCH == 0 {

@@ -227,7 +227,7 @@ impl<'p, 'c> Run<'p, 'c> {
         if let Some(known) = self.runners[program].get() {
             return Ok(known);
         }
-        let runner = Runner::new(self.ctx, &self.plan.programs[program])?;
+        let runner = Runner::new(self.ctx, &self.plan.programs[program], &self.plan.choices)?;
         Ok(self.runners[program].get_or_init(|| runner))
     }
 

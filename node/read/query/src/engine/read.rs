@@ -3,10 +3,12 @@
 use std::rc::Rc;
 
 use super::context::{Context, TraceRun, service_column, text_or_empty};
+use super::elements::Chosen;
 use super::llm::{Ancestors, Costs, source_columns};
 use super::physical::{LogicalType, Physical, row_values, span_id_value};
 use super::row_expr::{Cell, Program, is_true};
 use super::tree::{NONE, Tree};
+use crate::elements::Choices;
 use crate::error::{Error, Result};
 use crate::field::{Field, Intrinsic, Name, scope_repeats};
 use crate::predicate::attribute_columns;
@@ -22,6 +24,8 @@ pub(crate) enum Reader<'c> {
     },
     /// Computed from other columns.
     Computed(Intrinsic),
+    /// From one of the span's events or links.
+    Chosen(Box<Chosen<'c>>),
     /// From the parent's row.
     OfParent(Box<Reader<'c>>),
     /// From the row of the trace's root.
@@ -173,6 +177,7 @@ impl<'c> Reader<'c> {
                 }
                 Ok(Cell::new(missing.clone()))
             }
+            Reader::Chosen(chosen) => chosen.read(ctx, row),
             Reader::Computed(which) => computed(ctx, *which, row).map(Cell::new),
             Reader::Cost(costs) => costs.read(ctx, row).map(Cell::new),
             Reader::OfRoot(own) => own.read_at(ctx, ctx.summary(ctx.traces()?.ordinals[row as usize])?.root),
@@ -243,11 +248,11 @@ pub(crate) struct Runner<'p, 'c> {
 }
 
 impl<'p, 'c> Runner<'p, 'c> {
-    pub(crate) fn new(ctx: &Context<'c>, program: &'p Program) -> Result<Runner<'p, 'c>> {
+    pub(crate) fn new(ctx: &Context<'c>, program: &'p Program, choices: &Choices) -> Result<Runner<'p, 'c>> {
         let readers = program
             .fields
             .iter()
-            .map(|field| Reader::new(ctx, field, None))
+            .map(|field| Reader::choosing(ctx, choices, field, None))
             .collect::<Result<_>>()?;
         Ok(Runner { program, readers })
     }

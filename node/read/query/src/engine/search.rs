@@ -344,7 +344,10 @@ pub(crate) fn show_finds(search: &SearchPlan, ctx: &Context<'_>, finds: Vec<Find
     let shown: Vec<(String, Reader<'_>)> = search
         .shown
         .iter()
-        .map(|field| Ok((shown_key(field), Reader::new(ctx, field, Some(&shown_rows))?)))
+        .map(|field| {
+            let reader = Reader::choosing(ctx, &search.plan.choices, field, Some(&shown_rows))?;
+            Ok((shown_key(field), reader))
+        })
         .collect::<Result<_>>()?;
     let conditions = search.plan.any_value_conditions().into_iter();
     let matched = conditions.map(|(scope, matcher)| Matched::new(ctx, scope, matcher, &shown_rows));

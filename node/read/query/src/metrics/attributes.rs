@@ -16,6 +16,7 @@ use super::groups::encode_field;
 use super::partial::GroupKey;
 use super::series_cells::SeriesCells;
 use super::weight::Weights;
+use crate::elements::Choices;
 use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::error::Result;
@@ -247,7 +248,7 @@ pub(crate) fn compare_rows(
     }
     for which in COMPARED {
         let (field, mut counts) = (Field::intrinsic(which), AttributeCounts::default());
-        let encoded = encode_field(ctx, &field, rows)?;
+        let encoded = encode_field(ctx, &Choices::default(), &field, rows)?;
         let value_of = |code: usize| match &encoded.values[code] {
             Static::Str(text) if text.is_empty() && which != Intrinsic::Name => Static::Nil,
             value => value.clone(),

@@ -9,6 +9,7 @@ use model::column::{DictView, Rows, Values, slice_at};
 
 use super::partial::GroupKey;
 use crate::budget::BATCH;
+use crate::elements::Choices;
 use crate::engine::context::Context;
 use crate::engine::physical::{LogicalType, dict_value, value_at};
 use crate::engine::read::{Group, Reader};
@@ -45,11 +46,16 @@ impl Groups {
 }
 
 /// The group of each row, and the key of each group.
-pub(super) fn group_rows(ctx: &Context<'_>, by: &[Field], rows: &RowSet) -> Result<(Groups, Vec<GroupKey>)> {
+pub(super) fn group_rows(
+    ctx: &Context<'_>,
+    choices: &Choices,
+    by: &[Field],
+    rows: &RowSet,
+) -> Result<(Groups, Vec<GroupKey>)> {
     let Some((first, more)) = by.split_first() else {
         return Ok((Groups::One, vec![GroupKey(Vec::new())]));
     };
-    let encoded = encode_field(ctx, first, rows)?;
+    let encoded = encode_field(ctx, choices, first, rows)?;
     let mut keys: Vec<GroupKey> = encoded
         .values
         .iter()
@@ -60,7 +66,7 @@ pub(super) fn group_rows(ctx: &Context<'_>, by: &[Field], rows: &RowSet) -> Resu
     }
     let mut groups = encoded.codes.clone();
     for field in more {
-        let encoded = encode_field(ctx, field, rows)?;
+        let encoded = encode_field(ctx, choices, field, rows)?;
         let EncodedField { codes, values } = &*encoded;
         let mut pairs = Pairs::new(keys.len(), values.len());
         let mut combined: Vec<GroupKey> = Vec::new();
@@ -124,17 +130,24 @@ pub(super) struct EncodedField {
 }
 
 /// Dictionary-encodes the values of a field.
-pub(super) fn encode_field(ctx: &Context<'_>, field: &Field, rows: &RowSet) -> Result<Arc<EncodedField>> {
+pub(super) fn encode_field(
+    ctx: &Context<'_>,
+    choices: &Choices,
+    field: &Field,
+    rows: &RowSet,
+) -> Result<Arc<EncodedField>> {
     // The codes are cached: they do not depend on the selected rows, and dashboards repeat the same grouping.
     let name = format!("codes of {field}");
     // Waits come from the query's links, not from the chunk.
     let is_cached = !crate::links::is_wait(field);
+    // The query's other fields of events or links decide which of them is read.
+    let is_cached = is_cached && choices.of(field).is_none_or(|choice| choice.fields.len() == 1);
     let known = if is_cached { ctx.chunk.recall(&name)? } else { None };
     let known = known.and_then(|note| note.downcast::<EncodedField>().ok());
     if let Some(known) = known.filter(|known| known.codes.len() == ctx.rows) {
         return Ok(known);
     }
-    let reader = Reader::new(ctx, field, None)?;
+    let reader = Reader::choosing(ctx, choices, field, None)?;
     let mut encoder = Encoder {
         texts: HashMap::new(),
         codes: BTreeMap::new(),

@@ -391,7 +391,7 @@ fn measure(
                 of_parent: false,
                 name: Name::Intrinsic(Intrinsic::Duration, _),
             }) => Measure::Duration(ctx.durations()?),
-            _ => Measure::Field(Runner::new(ctx, program)?),
+            _ => Measure::Field(Runner::new(ctx, program, &leg.spans.choices)?),
         },
     };
     let durations = match &source {
@@ -401,7 +401,7 @@ fn measure(
     if matches!(source, Measure::Duration(_)) && durations.len() != ctx.rows {
         return Err(Error::inconsistent("durations differ in number from the rows"));
     }
-    let (groups, keys) = group_rows(ctx, &leg.first.by, rows)?;
+    let (groups, keys) = group_rows(ctx, &leg.spans.choices, &leg.first.by, rows)?;
     let series_cells = SeriesCells::new(ctx, &plan.intervals, groups.by_row())?;
     let mut tally = Tally::new(keys.len(), series_cells.range(), &leg.first.function);
     let counted = match &source {

@@ -74,6 +74,7 @@ fn explain_filter(filter: &Predicate, lines: &mut Vec<String>) {
         Predicate::HasNoParentId | Predicate::IsRoot => format!("{filter}: column"),
         Predicate::Linked(..) => format!("{filter}: links followed first, then index, bloom"),
         Predicate::PerSpan(program) => format!("{{ {} }}: per span", program.expr),
+        Predicate::SameElement(_) => format!("{filter}: per span"),
         Predicate::Exists(field) => format!("{filter}: {}", access_paths(field, None)),
         Predicate::Match(field, matcher) => format!("{filter}: {}", access_paths(field, Some(matcher))),
     };

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::column::{Column, ColumnCow, Dict, NULL_ID, OwnedValues, Rows, Seconds, Sorted, Values, Verdict};
+use model::otlp::span_field;
+use model::proto::{write_bytes, write_fixed64};
 use model::{Scope, TraceId, Value};
 use query::Result;
 use query::source::{Chunk, ColumnRef, Distinct, Preorder, TimeRange, TraceRows};
@@ -157,12 +159,33 @@ impl MemoryChunk {
         vec![column]
     }
 
+    /// A raw column of each span's events or links, which are given with their field number.
+    fn messages(&self, of: impl Fn(&Span) -> Vec<(u32, Vec<u8>)>) -> Vec<Column> {
+        let (mut offsets, mut bytes) = (vec![0], Vec::new());
+        for span in &self.spans {
+            of(span)
+                .iter()
+                .for_each(|(number, message)| write_bytes(&mut bytes, *number, message));
+            offsets.push(bytes.len() as u32);
+        }
+        let values = OwnedValues::Raw { offsets, bytes };
+        vec![Column { rows: None, values }]
+    }
+
     fn ints(&self, value: impl Fn(&Span) -> i64) -> Vec<Column> {
         vec![Column {
             rows: None,
             values: OwnedValues::Int(self.spans.iter().map(value).collect()),
         }]
     }
+}
+
+fn attribute_fields(number: u32, attributes: &[(String, Value)]) -> Vec<u8> {
+    let mut fields = Vec::new();
+    for (key, value) in attributes {
+        write_bytes(&mut fields, number, &model::value::key_value(key.as_bytes(), value));
+    }
+    fields
 }
 
 fn push_subtree(
@@ -400,10 +423,24 @@ impl Chunk for MemoryChunk {
                 vec![Column { rows, values }]
             }
             ColumnRef::Attribute(scope, key) => self.scope_columns(*scope, key),
+            ColumnRef::EventsWith(_) => self.messages(|span| {
+                Vec::from_iter(span.events.iter().map(|event| {
+                    let mut message = attribute_fields(3, &event.attributes);
+                    write_fixed64(&mut message, 1, span.start.wrapping_add_signed(event.since_start));
+                    write_bytes(&mut message, 2, event.name.as_bytes());
+                    (span_field::EVENTS, message)
+                }))
+            }),
+            ColumnRef::Links => self.messages(|span| {
+                Vec::from_iter(span.links.iter().map(|link| {
+                    let mut message = attribute_fields(4, &link.attributes);
+                    write_bytes(&mut message, 1, &trace_id(link.trace).0);
+                    write_bytes(&mut message, 2, &span_id(link.span).0);
+                    (span_field::LINKS, message)
+                }))
+            }),
             // The tests of `search` cover parts and links, on real blocks.
-            ColumnRef::TraceId | ColumnRef::Unfinished | ColumnRef::Events | ColumnRef::Links | ColumnRef::LinkWait => {
-                Vec::new()
-            }
+            ColumnRef::TraceId | ColumnRef::Unfinished | ColumnRef::Events | ColumnRef::LinkWait => Vec::new(),
         };
         Ok(columns
             .into_iter()

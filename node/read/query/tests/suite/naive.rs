@@ -1,6 +1,8 @@
 //! The reference evaluator for differential tests: walks the AST over owned spans, one trace at a time, with no columns
 //! and no plan.
 
+#[path = "naive_elements.rs"]
+mod elements;
 #[path = "naive_links.rs"]
 mod links;
 #[path = "naive_llm.rs"]
@@ -10,15 +12,14 @@ mod mentioned;
 #[path = "naive_values.rs"]
 mod values;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use model::Value;
 use query::SearchRequest;
 use query::answer::{Root, ServiceStats, SpanMatch, SpansetMatch, TraceMatch};
-use query::ast::{
-    ArithOp, Body, Expr, Flavour, LogicOp, Pipeline, Query, Relation, ScalarExpr, SpansetExpr, SpansetOp, Stage,
-};
+use query::ast::{ArithOp, Body, Expr, Flavour, Pipeline, Query, Relation, ScalarExpr, SpansetExpr, SpansetOp, Stage};
 use query::field::{Field, Intrinsic, Name, PRECEDENCE};
 use query::value::{CompareOp, SpanKind, Static, Status};
 
@@ -71,6 +72,7 @@ pub(crate) fn parents(spans: &[Span]) -> Vec<Option<usize>> {
 }
 
 /// One trace with its tree.
+#[derive(Clone)]
 pub(crate) struct Trace {
     /// Sorted by start and id.
     pub(crate) spans: Vec<Span>,
@@ -81,6 +83,7 @@ pub(crate) struct Trace {
     pub(crate) is_running: Vec<bool>,
     /// The spans of all traces.
     store: Rc<[Span]>,
+    asked: RefCell<elements::Asked>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -107,6 +110,7 @@ pub(crate) fn traces(spans: &[Span]) -> Vec<Trace> {
             let mut trace = Trace {
                 is_running: spans.iter().map(Span::is_running).collect(),
                 store: Rc::clone(&store),
+                asked: RefCell::default(),
                 spans,
                 parents,
                 left: vec![0; n],
@@ -169,6 +173,7 @@ impl Trace {
     }
 
     pub(crate) fn run(&self, pipeline: &Pipeline) -> Vec<Set> {
+        self.ask(pipeline);
         self.stages(
             pipeline,
             Set {
@@ -190,7 +195,7 @@ impl Trace {
                     .flat_map(|set| {
                         let mut groups: Vec<(Static, Set)> = Vec::new();
                         for at in &set.spans {
-                            let value = list(self.value(expr, *at).0);
+                            let value = list(self.operand(expr, *at));
                             let key = grouped(&value);
                             match groups.iter_mut().find(|(known, _)| known.total_order(&key).is_eq()) {
                                 Some((_, group)) => {
@@ -352,7 +357,7 @@ impl Trace {
                 let value = match expr {
                     None => Static::Int(set.spans.len() as i64),
                     Some(expr) => {
-                        let values = set.spans.iter().flat_map(|at| self.value(expr, *at).0);
+                        let values = set.spans.iter().flat_map(|at| self.operand(expr, *at));
                         fold(
                             *aggregate,
                             values.map(|v| spelled(&v)).filter(|v| v.as_f64().is_some()).collect(),
@@ -390,6 +395,9 @@ impl Trace {
     /// Evaluates an expression for a span.
     pub(crate) fn value(&self, expr: &Expr, at: usize) -> Values {
         let truth = |value: bool| (vec![Static::Bool(value)], false);
+        if let Some(holds) = self.in_one_element(expr, at) {
+            return truth(holds);
+        }
         match expr {
             Expr::Static(Static::Nil) => (vec![], false),
             Expr::Static(value) => (vec![value.clone()], false),
@@ -411,14 +419,8 @@ impl Trace {
                 };
                 (values.iter().map(zero).collect(), each)
             }
-            Expr::Logic(op, operands) => {
-                let mut values = operands.iter().map(|o| self.is_true(o, at));
-                truth(if *op == LogicOp::And {
-                    values.all(|v| v)
-                } else {
-                    values.any(|v| v)
-                })
-            }
+            // `&&` has been decided above.
+            Expr::Logic(_, operands) => truth(operands.iter().any(|o| self.is_true(o, at))),
             Expr::Compare { op, lhs, rhs } => {
                 if let Expr::Field(Field {
                     name: Name::Any(scope), ..
@@ -599,7 +601,7 @@ impl Trace {
         let span = |at: usize| {
             let mut attributes: Vec<(String, Static)> = Vec::new();
             for field in &shown {
-                let value = list(self.field(field, at).0);
+                let value = list(self.chosen(field, at).0);
                 let key = if field.is_of_other_span() {
                     field.to_string()
                 } else {

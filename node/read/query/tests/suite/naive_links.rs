@@ -1,6 +1,6 @@
 //! The parts of the reference evaluator that look beyond one trace or one key: links, and conditions on any attribute.
 
-use query::ast::{Expr, LinkDirection, SpansetExpr};
+use query::ast::{Expr, LinkDirection, Pipeline, SpansetExpr, Stage};
 use query::field::{Field, Intrinsic, PRECEDENCE};
 use query::value::{CompareOp, Static};
 
@@ -17,6 +17,9 @@ impl Trace {
     fn selected_anywhere(&self, side: &SpansetExpr) -> Vec<Span> {
         let of_trace = |trace: Trace| {
             let (spans, attributes) = ((0..trace.spans.len()).collect(), Vec::new());
+            trace.ask(&Pipeline {
+                stages: vec![Stage::Spanset(side.clone())],
+            });
             let sets = trace.spanset(side, &Set { spans, attributes });
             Vec::from_iter(
                 sets.into_iter()

@@ -81,8 +81,8 @@ fn any_span() -> impl Strategy<Value = Span> {
     });
     let owners = (0..3usize, 0..2usize, any_attributes());
     let lists = (
-        proptest::collection::vec(event, 0..3),
-        proptest::collection::vec(link, 0..2),
+        proptest::collection::vec(event, 0..4),
+        proptest::collection::vec(link, 0..3),
     );
     (ids, time, core, any_span_attributes(), owners, lists).prop_map(
         |((trace, parent), (start, duration), (name, kind, status, message), attributes, owners, (events, links))| {
@@ -286,6 +286,33 @@ pub(crate) fn any_term() -> impl Strategy<Value = String> {
     ]
 }
 
+/// Conditions that different events, or links, of a span often meet.
+fn any_element_conditions() -> impl Strategy<Value = String> {
+    let of_events = vec![
+        "event:name = \"a\"",
+        "event:name = \"b\"",
+        "event:timeSinceStart > 0s",
+        "event.x != nil",
+        "event.yy != \"a\"",
+        "event.z = nil",
+        "event.x != event:name",
+        "event.x + event:timeSinceStart > 1",
+        "(event.x > 0 || name = \"a\")",
+        "(event.z != nil || event:name = \"a\")",
+        "(event.yy != nil || parent = nil)",
+        "(event.x != nil || link.x != nil)",
+        "!(event:name = \"b\" && event.x != nil)",
+    ];
+    let of_links = vec![
+        "link:spanID =~ \".*1\"",
+        "link:traceID =~ \".*2\"",
+        "link.yy != nil",
+        "link.x != \"a\"",
+    ];
+    let some = |terms| proptest::collection::vec(proptest::sample::select(terms), 2..4);
+    prop_oneof![3 => some(of_events), 1 => some(of_links)].prop_map(|terms: Vec<&str>| terms.join(" && "))
+}
+
 pub(crate) fn any_filter() -> impl Strategy<Value = String> {
     let term = any_term();
     let negated = (any::<bool>(), term).prop_map(|(not, term)| if not { format!("!({term})") } else { term });
@@ -293,6 +320,7 @@ pub(crate) fn any_filter() -> impl Strategy<Value = String> {
         (inner.clone(), any::<bool>(), inner)
             .prop_map(|(a, and, b)| format!("({a}) {} ({b})", if and { "&&" } else { "||" }))
     });
+    let joined = prop_oneof![5 => joined, 1 => any_element_conditions()];
     prop_oneof![1 => Just("{ }".to_owned()), 6 => joined.prop_map(|inner| format!("{{ {inner} }}"))]
 }
 
@@ -389,6 +417,8 @@ pub(crate) fn any_metrics() -> impl Strategy<Value = String> {
         "by(.x)",
         "by(status, kind)",
         "by(span.x, resource.yy)",
+        "by(event:name, event.yy)",
+        "by(link:spanID, link.x)",
         "by(rootName)",
         "by(event.x)",
         "by(parent.name)",
@@ -396,7 +426,8 @@ pub(crate) fn any_metrics() -> impl Strategy<Value = String> {
         "by(llm:user)",
         "by(.yy, name, span.z)",
     ]);
+    let of_elements = any_element_conditions().prop_map(|inner| format!("{{ {inner} }}"));
     // Mostly all spans, so that chunks have something to merge.
-    let spans = prop_oneof![2 => Just("{ }".to_owned()), 1 => any_query()];
+    let spans = prop_oneof![4 => Just("{ }".to_owned()), 2 => any_query(), 1 => of_elements];
     (spans, function, by).prop_map(|(spans, function, by)| format!("{spans} | {function} {by}"))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use query::ast::{Body, Function, MetricsExpr, Query};
+use query::ast::{Body, Function, MetricsExpr, Query, Stage};
 use query::metrics::{Intervals, Series};
 use query::value::Static;
 
@@ -22,8 +22,22 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
     if first.by.is_empty() && matches!(first.function, Function::Rate | Function::CountOverTime) {
         groups.insert(String::new(), vec![vec![]; points]);
     }
+    let measured = match &first.function {
+        Function::Rate | Function::CountOverTime => None,
+        Function::MinOverTime(f)
+        | Function::MaxOverTime(f)
+        | Function::SumOverTime(f)
+        | Function::AvgOverTime(f)
+        | Function::QuantileOverTime(f, _)
+        | Function::HistogramOverTime(f) => Some(f),
+        Function::Compare { .. } => panic!("the reference does not support this function"),
+    };
+    let mut pipeline = pipeline.clone();
+    pipeline
+        .stages
+        .push(Stage::Select(first.by.iter().chain(measured).cloned().collect()));
     for trace in naive::traces(spans) {
-        let kept: BTreeSet<usize> = trace.run(pipeline).into_iter().flat_map(|set| set.spans).collect();
+        let kept: BTreeSet<usize> = trace.run(&pipeline).into_iter().flat_map(|set| set.spans).collect();
         for at in kept.into_iter().filter(|at| !trace.is_running[*at]) {
             let start = trace.spans[at].start;
             let Some(index) = (0..points).find(|i| {
@@ -35,21 +49,12 @@ pub(crate) fn series(query: &Query, intervals: &Intervals, spans: &[Span]) -> BT
             let labels: Vec<String> = first
                 .by
                 .iter()
-                .filter_map(|field| match naive::list(trace.field(field, at).0) {
+                .filter_map(|field| match naive::list(trace.chosen(field, at).0) {
                     Static::Nil => None,
                     value => Some(format!("{field}={}", naive::grouped(&value))),
                 })
                 .collect();
-            let values = match &first.function {
-                Function::Rate | Function::CountOverTime => vec![Static::Int(1)],
-                Function::MinOverTime(f)
-                | Function::MaxOverTime(f)
-                | Function::SumOverTime(f)
-                | Function::AvgOverTime(f)
-                | Function::QuantileOverTime(f, _)
-                | Function::HistogramOverTime(f) => trace.field(f, at).0,
-                Function::Compare { .. } => panic!("the reference does not support this function"),
-            };
+            let values = measured.map_or(vec![Static::Int(1)], |field| trace.chosen(field, at).0);
             let values: Vec<Static> = values
                 .iter()
                 .map(naive::spelled)

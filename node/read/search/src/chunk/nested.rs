@@ -52,6 +52,7 @@ impl Messages {
     pub(super) fn push_events_for(&mut self, column: &ColumnRef, row: u32, events: &[u8]) -> Result<usize, Malformed> {
         let is_needed = |key: &[u8]| match column {
             ColumnRef::Attribute(_, wanted) => wanted.as_bytes() == key,
+            ColumnRef::EventsWith(keys) => keys.iter().any(|wanted| wanted.as_bytes() == key),
             _ => *column == ColumnRef::Events,
         };
         let (before, mut events) = (self.bytes.len(), Fields::new(events));
@@ -165,9 +166,9 @@ fn push_bytes((rows, offsets, bytes): &mut (Vec<u32>, Vec<u32>, Vec<u8>), row: u
 
 /// The raw column from which `column` is decoded, if that is the events or the links.
 pub(super) fn messages_of(column: &ColumnRef) -> Option<ColumnRef> {
-    use ColumnRef::{Attribute, EventName, EventTimeSinceStart, Events, LinkSpanId, LinkTraceId, Links};
+    use ColumnRef::{Attribute, EventName, EventTimeSinceStart, Events, EventsWith, LinkSpanId, LinkTraceId, Links};
     match column {
-        Events | EventName | EventTimeSinceStart | Attribute(Scope::Event, _) => Some(Events),
+        Events | EventsWith(_) | EventName | EventTimeSinceStart | Attribute(Scope::Event, _) => Some(Events),
         Links | LinkTraceId | LinkSpanId | Attribute(Scope::Link, _) => Some(Links),
         _ => None,
     }
@@ -183,6 +184,14 @@ pub(super) fn columns(
         ColumnRef::Events | ColumnRef::Links if !raw.rows.is_empty() => {
             let (offsets, bytes) = (raw.offsets.to_vec(), raw.bytes.to_vec());
             vec![sparse(raw.rows.to_vec(), OwnedValues::Raw { offsets, bytes })]
+        }
+        ColumnRef::EventsWith(_) => {
+            let mut kept = Messages::default();
+            for (at, row) in raw.rows.iter().enumerate() {
+                kept.push_events_for(column, *row, model::column::slice_at(raw.offsets, raw.bytes, at))?;
+            }
+            let Messages { rows, offsets, bytes } = kept;
+            Vec::from_iter((!rows.is_empty()).then(|| sparse(rows, OwnedValues::Raw { offsets, bytes })))
         }
         ColumnRef::EventName => vec![event_names(raw)?],
         ColumnRef::EventTimeSinceStart => vec![event_times(raw, start)?],

@@ -174,6 +174,7 @@ impl ViewedChunk<'_> {
             | ColumnRef::InstrumentationName
             | ColumnRef::InstrumentationVersion
             | ColumnRef::Events
+            | ColumnRef::EventsWith(_)
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
             | ColumnRef::Links

@@ -52,6 +52,7 @@ impl RowGroupChunk {
             ColumnRef::InstrumentationName => Stored::ScopeText(SCOPE_NAME),
             ColumnRef::InstrumentationVersion => Stored::ScopeText(SCOPE_VERSION),
             ColumnRef::Events
+            | ColumnRef::EventsWith(_)
             | ColumnRef::EventName
             | ColumnRef::EventTimeSinceStart
             | ColumnRef::Attribute(Scope::Event, _) => Stored::Nested(Field::Events),

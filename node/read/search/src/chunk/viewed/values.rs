@@ -41,7 +41,9 @@ pub(super) fn censor(
             let values = OwnedValues::Int((0..).zip(grants).map(status).collect());
             columns.push(Column { rows: None, values });
         }
-        ColumnRef::Attribute(..) | ColumnRef::Events | ColumnRef::Links if view.hides_any() => {
+        ColumnRef::Attribute(..) | ColumnRef::Events | ColumnRef::EventsWith(_) | ColumnRef::Links
+            if view.hides_any() =>
+        {
             for stored in &mut columns {
                 remove_hidden(view, column, stored, grants)?;
             }
