@@ -12,7 +12,7 @@ use crate::section::section;
 section! {
     /// Queries.
     pub struct QuerySettings {
-        /// Longest TraceQL text; above it 400.
+        /// Longest TraceQL text; above it 400. With the default, patterns that list values may bring it to 1 MiB.
         expression_bytes_max: ByteSize = ByteSize::kib(128),
         /// Time one search may take; then 504.
         search_timeout: Period = Period::secs(30),

@@ -19,6 +19,7 @@ use crate::error::{Error, Result, shortened};
 use crate::field::{Field, Name, Type};
 use crate::lex::{Sym, Tok, Token, lex, position};
 use crate::limits;
+use crate::matcher::Regex;
 use crate::pattern::Pattern;
 use crate::value::{CompareOp, Static};
 
@@ -43,28 +44,34 @@ pub(crate) fn check_filter(expr: &Expr) -> Result<()> {
 /// Compiles a regular expression with TraceQL's semantics ([`Pattern`]): anchored at both ends, bounded in size.
 ///
 /// A request is checked and planned several times, and compiling takes a third of a millisecond, so the last few are kept.
-pub(crate) fn compile_regex(pattern: &str) -> Result<regex::Regex> {
+pub(crate) fn compile_regex(pattern: &str) -> Result<Regex> {
     const KEPT_MAX: usize = 8;
-    static KEPT: Mutex<VecDeque<(String, regex::Regex)>> = Mutex::new(VecDeque::new());
+    static KEPT: Mutex<VecDeque<(String, Regex)>> = Mutex::new(VecDeque::new());
     let kept = || KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     // A clone shares the program, but has scratch memory of its own.
     if let Some((_, regex)) = kept().iter().find(|(known, _)| known == pattern) {
         return Ok(regex.clone());
     }
-    let regex = build_regex(pattern)?;
+    let regex = Regex::new(pattern)?;
     let mut kept = kept();
     kept.truncate(KEPT_MAX - 1);
     kept.push_front((pattern.to_owned(), regex.clone()));
     Ok(regex)
 }
 
-fn build_regex(pattern: &str) -> Result<regex::Regex> {
+pub(crate) fn build_regex(pattern: &str) -> Result<regex::Regex> {
     let refused = |reason: String| {
         Error::invalid(format!(
             "invalid regular expression ({reason}): {}",
             Static::str(pattern)
         ))
     };
+    if pattern.len() > limits::QUERY_BYTES_MAX {
+        return Err(refused(format!(
+            "only a list of values such as a|b|c may exceed {} bytes",
+            limits::QUERY_BYTES_MAX
+        )));
+    }
     let translated = Pattern::new(pattern);
     // Parse the pattern without the anchors first: inside their group, the invalid `a)|(b` would parse as two groups.
     regex_syntax::Parser::new()
@@ -76,7 +83,9 @@ fn build_regex(pattern: &str) -> Result<regex::Regex> {
         .dfa_size_limit(limits::REGEX_DFA_BYTES_MAX)
         .build()
         .map_err(|error| match error {
-            regex::Error::CompiledTooBig(bytes) => refused(format!("takes more than {bytes} bytes once compiled")),
+            regex::Error::CompiledTooBig(bytes) => refused(format!(
+                "takes more than {bytes} bytes once compiled; a plain list a|b|c may be longer"
+            )),
             // Errors caused only by the added anchors: a comment that swallows the second one, one level of nesting too
             // many.
             error => refused(last_line(&error)),

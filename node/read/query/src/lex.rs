@@ -149,9 +149,34 @@ pub(crate) fn error_at(text: &str, offset: usize, message: impl Into<String>) ->
     }
 }
 
+/// The length of a query that counts against [`limits::QUERY_BYTES_MAX`]. A longer query, up to
+/// [`limits::QUERY_WITH_PATTERNS_BYTES_MAX`], is counted without its patterns, which may list thousands of values.
+pub fn counted_bytes(text: &str) -> usize {
+    if text.len() <= limits::QUERY_BYTES_MAX || text.len() > limits::QUERY_WITH_PATTERNS_BYTES_MAX {
+        return text.len();
+    }
+    let (mut lexer, mut patterns) = (Lexer { text, at: 0 }, 0);
+    while lexer.at - patterns <= limits::QUERY_BYTES_MAX {
+        let start = lexer.at;
+        match lexer.next_token().map(|token| token.tok) {
+            Ok(Tok::End) | Err(_) => break,
+            Ok(Tok::Literal(Static::Str(_))) if expects_pattern(&text[..start]) => patterns += lexer.at - start,
+            Ok(_) => {}
+        }
+    }
+    text.len() - patterns
+}
+
+/// Whether a string after this text is a regular expression.
+fn expects_pattern(before: &str) -> bool {
+    ["=~", "!~"]
+        .iter()
+        .any(|operator| before.trim_end().ends_with(operator))
+}
+
 /// All tokens of `text`, [`Tok::End`] last.
 pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>> {
-    if text.len() > limits::QUERY_BYTES_MAX {
+    if counted_bytes(text) > limits::QUERY_BYTES_MAX {
         return Err(Error::invalid(format!(
             "query is {} bytes long, the limit is {}",
             text.len(),
@@ -175,7 +200,10 @@ pub(crate) fn lex(text: &str) -> Result<Vec<Token<'_>>> {
 pub(crate) fn lex_unfinished(text: &str) -> Vec<Token<'_>> {
     let mut lexer = Lexer { text, at: 0 };
     let mut tokens = Vec::new();
-    while text.len() <= limits::QUERY_BYTES_MAX {
+    if counted_bytes(text) > limits::QUERY_BYTES_MAX {
+        lexer.at = text.len();
+    }
+    loop {
         let is_blank_readable = lexer.skip_blank().is_ok();
         let start = lexer.at;
         match lexer.next_token() {
@@ -468,13 +496,20 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// A string in double quotes, with Go's escapes.
+    /// A string in double quotes, with Go's escapes. A pattern may also have those of regular expressions, such as `\.`.
     fn read_quoted(&mut self, start: usize) -> Result<String> {
         let mut bytes = Vec::new();
         let body = self.rest();
-        let mut at = 1;
+        let (mut at, is_pattern, mut has_pattern_escape) = (1, expects_pattern(&self.text[..start]), false);
         while let Some(c) = body[at..].chars().next() {
             match c {
+                // In Go's strings `\b` is a backspace, which the author of a `\.` does not mean.
+                '"' if has_pattern_escape && bytes.contains(&8) => {
+                    return self.error(
+                        start,
+                        r"\b is a backspace in double quotes: write \\b, or put the pattern in backticks",
+                    );
+                }
                 '"' => {
                     self.at += at + 1;
                     return match String::from_utf8(bytes) {
@@ -492,7 +527,17 @@ impl<'a> Lexer<'a> {
                         bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                         at += len;
                     }
-                    None => return self.error(start + at, "invalid escape in string"),
+                    None if is_pattern => {
+                        has_pattern_escape = true;
+                        bytes.push(b'\\');
+                        at += 1;
+                    }
+                    None => {
+                        return self.error(
+                            start + at,
+                            r"invalid escape in string: write \\ for a backslash, or put the string in backticks",
+                        );
+                    }
                 },
                 c => {
                     bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());

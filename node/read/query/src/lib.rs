@@ -68,6 +68,7 @@ pub mod source;
 pub mod tags;
 pub mod trace_reader;
 pub mod value;
+mod value_set;
 pub mod view;
 mod walk;
 
@@ -81,6 +82,7 @@ pub use engine::pipeline::Marks;
 pub use engine::search::{ChunkFinds, Find, Finds, Inspected, SplitCandidate, search_chunk};
 pub use error::{Error, Kind, Result};
 pub use lenient::parse_lenient;
+pub use lex::counted_bytes;
 pub use parse::parse_field;
 pub use pick::{Levels, SpanPick, pick_spans};
 pub use plan::{SearchPlan, SearchRequest};

@@ -2,8 +2,10 @@
 //!
 //! Limits on the cost of *executing* a query are in its [`crate::budget::Budget`].
 
-/// Longest query text, in bytes. Tempo's default for `max_query_expression_size_bytes`.
+/// Longest query text, in bytes ([`crate::counted_bytes`]). Tempo's default for `max_query_expression_size_bytes`.
 pub const QUERY_BYTES_MAX: usize = 128 * 1024;
+/// Longest query text with its patterns: room for a list of 10,000 host names.
+pub const QUERY_WITH_PATTERNS_BYTES_MAX: usize = 1 << 20;
 /// Maximum nesting of brackets and height of an expression tree. Keeps every recursive walk well inside a 2 MiB stack.
 pub const DEPTH_MAX: u32 = 64;
 /// Maximum number of spanset filters in one query: each costs one bitmap per chunk.
@@ -14,7 +16,7 @@ pub const STAGES_MAX: usize = 128;
 pub const REGEXES_MAX: usize = 16;
 /// Maximum characters of an error message, without its position: it might otherwise quote the whole query.
 pub const REFUSAL_CHARS_MAX: usize = 300;
-/// Compiled program size of one regular expression: `a{1000}{1000}` is refused, ordinary alternations of 10 k words pass.
+/// Compiled program size of one regular expression: `a{1000}{1000}` is refused. Long lists of values are not compiled.
 pub const REGEX_BYTES_MAX: usize = 1 << 20;
 /// Lazy-DFA cache of one regular expression while it runs.
 pub const REGEX_DFA_BYTES_MAX: usize = 8 << 20;

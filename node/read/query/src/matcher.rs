@@ -2,13 +2,15 @@
 
 use std::cmp::Ordering;
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use model::column::{Verdict, slice_at};
 use regex_syntax::hir::{Hir, HirKind};
 
-use crate::check::compile_regex;
+use crate::check::{build_regex, compile_regex};
 use crate::error::Result;
 use crate::value::{CompareOp, Static, number, spelled_by};
+use crate::value_set::ValueSet;
 
 /// The condition that a value must satisfy. A value of another type than the literal's never matches, regardless of the
 /// operator, unless the literal is a string, as dashboard variables always are. Then numbers and booleans are compared with
@@ -26,27 +28,46 @@ pub(crate) enum Matcher {
     NotRegex(Regex),
 }
 
+/// A compiled pattern: a set of values, a regular expression, or the union of both.
 #[derive(Clone, Debug)]
 pub(crate) struct Regex {
-    regex: regex::Regex,
+    values: Option<Arc<ValueSet>>,
+    regex: Option<regex::Regex>,
+    text: Arc<str>,
     /// A text that every match contains; empty if none is known.
     needle: Box<[u8]>,
 }
 
 impl Regex {
-    fn new(pattern: &str) -> Result<Regex> {
-        let regex = compile_regex(pattern)?;
+    /// [`compile_regex`] without its cache.
+    pub(crate) fn new(pattern: &str) -> Result<Regex> {
+        if let Some((values, others)) = ValueSet::split(pattern) {
+            return Ok(Regex {
+                values: Some(values.into()),
+                regex: (!others.is_empty())
+                    .then(|| build_regex(&others.join("|")))
+                    .transpose()?,
+                text: pattern.into(),
+                needle: Box::default(),
+            });
+        }
+        let regex = build_regex(pattern)?;
         let parsed = regex_syntax::parse(regex.as_str());
-        let needle = parsed.as_ref().map_or(&[][..], longest_literal).into();
-        Ok(Regex { regex, needle })
+        Ok(Regex {
+            values: None,
+            text: regex.as_str().into(),
+            needle: parsed.as_ref().map_or(&[][..], longest_literal).into(),
+            regex: Some(regex),
+        })
     }
 
     pub(crate) fn as_str(&self) -> &str {
-        self.regex.as_str()
+        &self.text
     }
 
-    fn is_match(&self, text: &str) -> bool {
-        self.regex.is_match(text)
+    pub(crate) fn is_match(&self, text: &str) -> bool {
+        self.regex.as_ref().is_some_and(|regex| regex.is_match(text))
+            || self.values.as_ref().is_some_and(|values| values.contains(text))
     }
 }
 
@@ -73,8 +94,8 @@ fn is_same(text: &[u8], literal: &[u8]) -> bool {
 impl Matcher {
     pub(crate) fn new(op: CompareOp, value: &Static) -> Result<Matcher> {
         Ok(match (op, value) {
-            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(Regex::new(pattern)?),
-            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(Regex::new(pattern)?),
+            (CompareOp::Match, Static::Str(pattern)) => Matcher::Regex(compile_regex(pattern)?),
+            (CompareOp::NotMatch, Static::Str(pattern)) => Matcher::NotRegex(compile_regex(pattern)?),
             (op, value) => Matcher::Compare(op, value.clone()),
         })
     }

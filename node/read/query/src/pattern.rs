@@ -176,8 +176,8 @@ mod tests {
             ("a|b", "b", "ab"),
         ] {
             let regex = compile_regex(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
-            assert!(regex.is_match(matched), "{pattern} {matched:?}: {regex}");
-            assert!(!regex.is_match(others), "{pattern} {others:?}: {regex}");
+            assert!(regex.is_match(matched), "{pattern} {matched:?}: {regex:?}");
+            assert!(!regex.is_match(others), "{pattern} {others:?}: {regex:?}");
         }
     }
 

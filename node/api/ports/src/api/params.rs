@@ -409,7 +409,9 @@ fn recent(rules: &Rules<'_>) -> TimeRange {
 
 fn check_length(query: &str, rules: &Rules<'_>) -> Result<(), ApiError> {
     let max = rules.query.expression_bytes_max.as_usize();
-    if query.len() > max {
+    // The default is too small for a dashboard variable with all its values.
+    let is_default = max == query::limits::QUERY_BYTES_MAX;
+    if query.len() > max && !(is_default && query::counted_bytes(query) <= max) {
         return Err(refuse(format!(
             "invalid q: query expression is {} bytes long, more than {max}",
             query.len()
