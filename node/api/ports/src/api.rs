@@ -199,9 +199,10 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
     let path = route::without_prefix(head.uri.path(), &api.settings.query.path_prefix);
     let route = route::route(path);
     let pattern = route.as_ref().map_or("other", Route::pattern);
+    let long_query = head.extensions.remove::<net::LongQuery>().map(|query| query.0);
     let ignored = route
         .as_ref()
-        .and_then(|route| params::ignored_header(route, head.uri.query()));
+        .and_then(|route| params::ignored_header(route, long_query.as_deref().or(head.uri.query())));
     let wants_gzip = compression::wants_gzip(&head.headers);
     let encode = |answer| api.encode(answer, wants_gzip);
     let result = match route {
@@ -222,7 +223,10 @@ pub async fn serve(api: Arc<Api>, request: Request<Received>) -> Response<ApiBod
                 api.answer_posted(route, &head, body).await.map(encode)
             }
             Ok(()) if route == Route::Export => api.export(&head.headers, head.uri.query()).await,
-            Ok(()) => api.answer(route, &head.headers, head.uri.query()).await.map(encode),
+            Ok(()) => {
+                let query = long_query.as_deref().or(head.uri.query());
+                api.answer(route, &head.headers, query).await.map(encode)
+            }
         },
     };
     let mut response = result.unwrap_or_else(|refusal| failure(&refusal));
@@ -542,7 +546,8 @@ fn ids(limits: &settings::Limits) -> Ids {
 
 /// Redirects to another path of this port, with the same parameters.
 fn redirect(head: &request::Parts, mut path: String) -> Response<ApiBody> {
-    if let Some(query) = head.uri.query() {
+    let long_query = head.extensions.get::<net::LongQuery>().map(|query| &*query.0);
+    if let Some(query) = long_query.or(head.uri.query()) {
         path.push('?');
         path.push_str(query);
     }

@@ -27,6 +27,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Sleep;
 
 use super::lingering::Lingering;
+use super::long_query::{RequestLine, TOO_LONG};
 use super::{HEADER_BYTES_MAX, text_response};
 use crate::client_identity::Client;
 use api_error::{ApiError, Kind};
@@ -47,6 +48,8 @@ pub(super) struct Requests {
     heads: AtomicU64,
     open: AtomicUsize,
     has_unread: AtomicBool,
+    /// The end of the next request's URL, which hyper has not seen ([`super::long_query`]).
+    pub(super) excess: parking_lot::Mutex<Vec<u8>>,
     client: Arc<Client>,
 }
 
@@ -226,6 +229,7 @@ pub(super) struct HeaderTimeoutSocket<S> {
     socket: S,
     requests: Arc<Requests>,
     heads: Heads,
+    line: RequestLine,
     header_timeout: Duration,
     /// The sequence number of the incomplete head, and its deadline.
     waiting: Option<(u64, Pin<Box<Sleep>>)>,
@@ -241,6 +245,7 @@ impl<S> HeaderTimeoutSocket<S> {
             socket,
             requests,
             heads: Heads::Unknown(0),
+            line: RequestLine::default(),
             header_timeout,
             waiting: None,
             refusal: None,
@@ -268,6 +273,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderTimeoutSocket<S> {
         };
         if is_timed_out {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        if buffer.filled().len() > before && matches!(this.heads, Heads::Http1 { .. }) && !this.requests.has_unread() {
+            let arrived = &mut buffer.filled_mut()[before..];
+            let remaining = this.line.divert(number, arrived, &mut this.requests.excess.lock());
+            buffer.set_filled(before + remaining);
+            if remaining == 0 {
+                // An empty read would mean that the connection has ended.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
         }
         read
     }
@@ -307,7 +322,7 @@ fn with_reason(written: &[u8]) -> Option<Vec<u8>> {
             "HTTP/1.1 400 ",
             "the request is not HTTP: its request line or a header cannot be read",
         ),
-        ("HTTP/1.1 414 ", "the request line is longer than 65534 bytes"),
+        ("HTTP/1.1 414 ", TOO_LONG),
         (
             "HTTP/1.1 431 ",
             "the head of the request is too large: more than 128 headers, or too many bytes",

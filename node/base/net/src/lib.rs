@@ -30,6 +30,7 @@ pub mod client_identity;
 pub mod grpc;
 mod heads;
 mod lingering;
+mod long_query;
 pub mod otlp_response;
 pub mod rpc_status;
 pub mod small_body;
@@ -64,6 +65,7 @@ pub use bind::{bind, bind_udp};
 use heads::{HeaderTimeoutSocket, Requests, ResponseBody, too_large};
 pub use lingering::Received;
 use lingering::{UnreadBody, drain_body};
+pub use long_query::LongQuery;
 use tls::{Accepted, ClientTls};
 
 use crate::client_identity::Client;
@@ -79,7 +81,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(600);
 /// An HTTP/2 peer is pinged after this much silence, and disconnected if it does not respond in time.
 const PING_AFTER: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum number of headers in an HTTP/1 request. The request line has hyper's limit of 65,534 bytes.
+/// Maximum number of headers in an HTTP/1 request. The request line has the limits of [`long_query`].
 const HEADERS_MAX: usize = 128;
 /// Maximum header size of an HTTP/2 request, as RFC 9113 (6.5.2) counts it: names, values, and 32 bytes per field.
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -246,11 +248,12 @@ async fn connection<I, S, F, B>(
     // The jitter keeps clients that connected together from reconnecting together.
     let jittered = |age: Duration| Instant::now() + age.mul_f64(rand::random_range(0.75..1.25));
     let (expires, goes_away) = (timeouts.age_max.map(jittered), Notify::new());
-    let service = service_fn(|request: Request<Incoming>| {
+    let service = service_fn(|mut request: Request<Incoming>| {
         let open = requests.begin();
+        let excess = std::mem::take(&mut *requests.excess.lock());
         let refused = match is_refused {
             true => Some(tls::refuse_plaintext(&request)),
-            false => too_large(&request),
+            false => too_large(&request).or_else(|| long_query::restore(&mut request, &excess)),
         };
         let is_http2 = request.version() == Version::HTTP_2;
         let mut is_last = expires.is_some_and(|expires| Instant::now() >= expires);
