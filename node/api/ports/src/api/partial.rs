@@ -8,6 +8,10 @@ use super::answer::series::completeness;
 use backend::api_error::{ApiError, Kind};
 use backend::querier::MetricsAnswer;
 
+/// Time for spans to arrive before an alert rule counts them: a span ends, its SDK exports every five seconds, and a Collector
+/// may batch it again. Tempo leaves out as much.
+const ALERT_DELAY_NANOS: u64 = 30_000_000_000;
+
 /// The kind of client that reads a metrics result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
@@ -17,6 +21,8 @@ pub(super) enum Audience {
     Dashboard,
     /// Must not evaluate values that are too low, and cannot reduce exemplars.
     AlertRule,
+    /// Is treated as an alert rule, but chooses its own delay.
+    Scrape,
 }
 
 impl Audience {
@@ -39,7 +45,8 @@ impl Audience {
         match self {
             Self::Program => plan,
             Self::Dashboard => plan.for_dashboard(),
-            Self::AlertRule => plan.drawn(),
+            Self::AlertRule => plan.drawn().settled(ALERT_DELAY_NANOS),
+            Self::Scrape => plan.drawn(),
         }
     }
 
@@ -60,8 +67,10 @@ impl Audience {
                 samples: Vec::new(),
                 exemplars: Vec::new(),
             }),
-            (Self::AlertRule, true) => answer.series.iter_mut().for_each(|series| series.exemplars.clear()),
-            (Self::AlertRule, false) => {
+            (Self::AlertRule | Self::Scrape, true) => {
+                answer.series.iter_mut().for_each(|series| series.exemplars.clear())
+            }
+            (Self::AlertRule | Self::Scrape, false) => {
                 return Err(ApiError::new(
                     Kind::Unavailable,
                     format!("the answer would be partial: {reason}"),

@@ -23,7 +23,7 @@ use backend::querier::Incident;
 impl Api {
     pub(super) async fn scrape(&self, headers: &HeaderMap, query: Option<&str>) -> Result<EncodedAnswer, ApiError> {
         let mut caller = self.caller(headers)?;
-        caller.audience = Audience::AlertRule;
+        caller.audience = Audience::Scrape;
         let (name, params) = parse_scrape(&Params::parse(query)?, &self.rules(&caller))?;
         let answer = self
             .run_metrics(&caller, params.plan()?, params.series_max, None)

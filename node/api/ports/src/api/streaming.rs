@@ -255,7 +255,8 @@ impl Streaming {
     ) -> Result<(Running<MetricsAnswer>, RangeSeries), ApiError> {
         let caller = self.api.caller(headers)?;
         let params = params::parse_metrics(&Params::from_pairs(pairs), shape, &self.api.rules(&caller))?;
-        let plan = params.plan()?;
+        // The differences need the intervals that this audience gets.
+        let plan = Arc::new(caller.audience.prepare(Arc::unwrap_or_clone(params.plan()?)));
         let difference = RangeSeries::new(plan.intervals(), params.series_max);
         let running = self.start(|api, on_progress| async move {
             api.run_metrics(&caller, plan, params.series_max, on_progress).await

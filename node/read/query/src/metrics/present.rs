@@ -5,6 +5,8 @@
 //!
 //! A count, sum or histogram of that step is incomplete. A client that draws it does not get it. For programs, which add such
 //! samples up by their timestamps, the range stays as it was asked.
+//!
+//! An alert rule gets only steps whose spans have had time to arrive ([`MetricsPlan::settled`]).
 
 use super::{Intervals, MetricsPartial, MetricsPlan};
 use crate::ast::Function;
@@ -87,6 +89,17 @@ impl MetricsPlan {
         MetricsPlan { is_drawn: true, ..self }
     }
 
+    /// The plan for a client that must not see the last `delay_nanos`, whose spans are still on their way. The range is moved
+    /// back instead of being cut, so that consecutive evaluations of a rule leave no gap.
+    #[must_use]
+    pub fn settled(mut self, delay_nanos: u64) -> MetricsPlan {
+        self.intervals = self
+            .intervals
+            .settled(self.now_unix_nanos, delay_nanos)
+            .unwrap_or(self.intervals);
+        self
+    }
+
     fn reaches_present(&self) -> bool {
         self.now_unix_nanos > 0 && !self.intervals.instant && !self.is_comparison()
     }
@@ -99,5 +112,49 @@ impl MetricsPlan {
         let to_come = self.intervals.timestamp_unix_nanos(index) - self.now_unix_nanos;
         let passed = 1.0 - to_come as f64 / self.intervals.step_nanos() as f64;
         (to_come > 0).then_some(UnfinishedStep { index, passed })
+    }
+}
+
+impl Intervals {
+    /// `None` for a range that has not begun, or cannot be moved.
+    fn settled(self, now: u64, delay_nanos: u64) -> Option<Intervals> {
+        let (cutoff, last) = (now.checked_sub(delay_nanos)?, self.window().end_unix_nanos);
+        if self.instant {
+            let (length, end) = (
+                last.min(now).checked_sub(self.bounds.start_unix_nanos)?,
+                last.min(cutoff),
+            );
+            return Intervals::instant(end.saturating_sub(length), end).ok();
+        }
+        let last_until = |time: u64| last.min(time - time % self.step_nanos);
+        let length = last_until(now).checked_sub(self.first_unix_nanos)?;
+        Some(Intervals {
+            first_unix_nanos: last_until(cutoff).checked_sub(length)?,
+            count: (length / self.step_nanos) as u32 + 1,
+            ..self
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_settled_range_ends_before_the_delay_and_keeps_its_whole_steps() {
+        let range = |start, end, step| Intervals::range(start, end, step).unwrap();
+        let instant = |start, end| Intervals::instant(start, end).unwrap();
+        for (asked, settled) in [
+            (range(405, 1005, 2), range(374, 974, 2)),
+            (range(995, 1005, 1), range(965, 975, 1)),
+            (range(705, 2000, 100), range(600, 900, 100)),
+            (range(600, 970, 60), range(600, 960, 60)),
+            (range(600, 900, 60), range(600, 900, 60)),
+            (instant(945, 1005), instant(915, 975)),
+            (instant(645, 945), instant(645, 945)),
+        ] {
+            assert_eq!(asked.settled(1005, 30), Some(settled));
+            assert_eq!(settled.settled(1005, 30), Some(settled));
+        }
     }
 }
