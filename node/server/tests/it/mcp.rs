@@ -93,6 +93,64 @@ async fn mcp_is_disabled_by_default() {
 }
 
 #[tokio::test]
+async fn requests_without_a_handshake_are_served_and_unknown_revisions_refused() {
+    let (server, current) = (mcp().await, "2026-07-28");
+    for (version, method, name, status, pointer, expected) in [
+        (
+            current,
+            "server/discover",
+            "",
+            200,
+            "/result/supportedVersions/0",
+            json!(current),
+        ),
+        (current, "tools/list", "", 200, "/result/cacheScope", json!("private")),
+        (
+            current,
+            "tools/call",
+            "docs-traceql",
+            200,
+            "/result/resultType",
+            json!("complete"),
+        ),
+        (current, "tools/call", "get-trace", 400, "/error/code", json!(-32_020)),
+        (
+            current,
+            "resources/read",
+            "=?base64?w6k=?=",
+            200,
+            "/error/code",
+            json!(-32_602),
+        ),
+        (current, "ping", "", 404, "/error/code", json!(-32_601)),
+        ("2025-06-18", "ping", "", 200, "/result", json!({})),
+        (
+            "2099-01-01",
+            "tools/list",
+            "",
+            400,
+            "/error/data/supported/0",
+            json!(current),
+        ),
+    ] {
+        let meta = json!({"io.modelcontextprotocol/protocolVersion": version, "io.modelcontextprotocol/clientCapabilities": {}});
+        let params = json!({"_meta": meta, "name": "docs-traceql", "arguments": {"name": "basic"}, "uri": "é"});
+        let request = reqwest::Client::new()
+            .post(format!("http://{}/api/mcp", server.api))
+            .header("mcp-protocol-version", version)
+            .header("mcp-method", method)
+            .header("mcp-name", name)
+            .json(&json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params}));
+        let response = request.send().await.unwrap();
+        assert_eq!(response.status(), status, "{method}");
+        assert_eq!(
+            response.json::<Value>().await.unwrap().pointer(pointer),
+            Some(&expected)
+        );
+    }
+}
+
+#[tokio::test]
 async fn pages_of_other_origins_are_refused() {
     let ping = json!({"jsonrpc": "2.0", "id": 1, "method": "ping"}).to_string();
     let post_ping = async |server: &TestServer, path: &str, headers: &[(&str, &str)]| {
@@ -137,7 +195,7 @@ async fn initialization_listings_and_errors_follow_the_protocol() {
     assert_eq!(hello["result"]["protocolVersion"], "2025-03-26");
     assert_eq!(hello["result"]["serverInfo"]["name"], "vivace");
     let hello = call(&server, "initialize", json!({"protocolVersion": "1999-01-01"})).await;
-    assert_eq!(hello["result"]["protocolVersion"], "2025-06-18");
+    assert_eq!(hello["result"]["protocolVersion"], "2025-11-25");
     let notification = json!({"jsonrpc": "2.0", "method": "notifications/initialized"});
     let accepted = server.post_json("/api/mcp", &notification).await;
     assert_eq!(

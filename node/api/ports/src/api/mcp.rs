@@ -1,25 +1,28 @@
 //! The Model Context Protocol (MCP) server: the query API as tools for agents. Off unless `query.mcp_enabled`.
 //!
 //! The transport is Streamable HTTP without streams, which the protocol allows: each POST is one JSON-RPC message and
-//! each response one JSON body. The server is stateless, so there are no sessions. Tools are in [`tools`].
+//! each response one JSON body. The server is stateless, so there are no sessions. Tools are in [`tools`], and the
+//! differences between the protocol's revisions in [`revision`].
 //!
 //! Invariants: a failed tool call returns a result with the reason (`isError`), so that the caller can correct its
 //! call; only protocol violations are protocol errors. A web page may call the server only if its [`origin`] is
 //! allowed.
 
 pub(super) mod origin;
+mod revision;
 mod tools;
 
 use ::http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 
+use self::revision::{HANDSHAKE_VERSIONS, Revision, VERSIONS};
 use super::Api;
 use super::answer::EncodedAnswer;
 use super::params::excerpt;
 use backend::api_error::{ApiError, Kind};
 
-/// The supported protocol versions, newest first.
-const VERSIONS: [&str; 3] = ["2025-06-18", "2025-03-26", "2024-11-05"];
+const INSTRUCTIONS: &str = "Traces of a distributed system. Look for attribute names and values before writing TraceQL; \
+    docs-traceql explains the language.";
 
 const PARSE_ERROR: i32 = -32_700;
 const INVALID_REQUEST: i32 = -32_600;
@@ -96,6 +99,15 @@ impl Api {
             let failure = Failure(INVALID_REQUEST, "a JSON-RPC 2.0 request is expected".to_owned());
             return Ok(reply(id.unwrap_or(Value::Null), Err(failure)));
         };
+        let revision = match Revision::of(headers, method, &message) {
+            Ok(revision) => revision,
+            Err(error) => {
+                return Ok(EncodedAnswer {
+                    status: StatusCode::BAD_REQUEST,
+                    ..EncodedAnswer::json(json!({"jsonrpc": "2.0", "id": id, "error": error}).to_string())
+                });
+            }
+        };
         let Some(id) = id else {
             // A notification gets no JSON-RPC response.
             return Ok(EncodedAnswer {
@@ -104,9 +116,10 @@ impl Api {
             });
         };
         let params = &message["params"];
-        let result = match method {
+        let mut result = match method {
             "initialize" => Ok(initialize(params)),
-            "ping" => Ok(json!({})),
+            "server/discover" if revision == Revision::PerRequest => Ok(discover()),
+            "ping" if revision == Revision::Handshake => Ok(json!({})),
             "tools/list" => Ok(json!({"tools": tools::list()})),
             "tools/call" => self.call_tool(headers, params).await,
             "resources/list" => Ok(json!({"resources": resources()})),
@@ -115,7 +128,16 @@ impl Api {
             "prompts/list" => Ok(json!({"prompts": []})),
             other => Err(Failure(METHOD_NOT_FOUND, format!("no method {}", excerpt(other)))),
         };
-        Ok(reply(id, result))
+        let mut status = StatusCode::OK;
+        match (revision, &mut result) {
+            (Revision::PerRequest, Err(Failure(METHOD_NOT_FOUND, _))) => status = StatusCode::NOT_FOUND,
+            (Revision::PerRequest, Err(Failure(code @ RESOURCE_NOT_FOUND, _))) => *code = INVALID_PARAMS,
+            _ => {}
+        }
+        Ok(EncodedAnswer {
+            status,
+            ..reply(id, result.map(|result| revision.complete(method, result)))
+        })
     }
 
     /// Handles one message and returns the response body, for the fuzzer.
@@ -153,17 +175,25 @@ fn reply(id: Value, result: Result<Value, Failure>) -> EncodedAnswer {
 
 fn initialize(params: &Value) -> Value {
     let requested = params["protocolVersion"].as_str().unwrap_or_default();
-    let version = VERSIONS
-        .into_iter()
-        .find(|version| *version == requested)
-        .unwrap_or(VERSIONS[0]);
+    let version = HANDSHAKE_VERSIONS.iter().find(|version| **version == requested);
     json!({
-        "protocolVersion": version,
-        "capabilities": {"tools": {}, "resources": {}},
-        "serverInfo": {"name": "vivace", "version": telemetry::VERSION},
-        "instructions": "Traces of a distributed system. Look for attribute names and values before writing TraceQL; \
-            docs-traceql explains the language.",
+        "protocolVersion": version.unwrap_or(&HANDSHAKE_VERSIONS[0]),
+        "capabilities": capabilities(),
+        "serverInfo": server_info(),
+        "instructions": INSTRUCTIONS,
     })
+}
+
+fn discover() -> Value {
+    json!({"supportedVersions": VERSIONS, "capabilities": capabilities(), "instructions": INSTRUCTIONS})
+}
+
+fn capabilities() -> Value {
+    json!({"tools": {}, "resources": {}})
+}
+
+fn server_info() -> Value {
+    json!({"name": "vivace", "version": telemetry::VERSION})
 }
 
 fn resources() -> Vec<Value> {
