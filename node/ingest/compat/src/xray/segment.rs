@@ -262,6 +262,21 @@ impl Segment<'_> {
                 attributes.iter(),
             );
         }
+        if span.kind == SpanKind::Server && self.is_client_error() {
+            (span.status, span.status_message) = (Status::Unset, b"");
+        }
+    }
+
+    /// Whether the answer was a 4xx, which in OpenTelemetry fails the caller's span and not the server's. `error` and `throttle`
+    /// stand for one, but without a status code Lambda also sets `error` for a function that has thrown.
+    fn is_client_error(&self) -> bool {
+        let status = &self.http["response"]["status"];
+        self.fault != true
+            && match status.as_i64().or(text(status).parse().ok()) {
+                Some(400..500) => true,
+                Some(_) => false,
+                None => self.cause.is_null(),
+            }
     }
 
     /// The name of an AWS service or of an outside host. Neither sends spans, so the service graph needs it from here.
@@ -286,7 +301,8 @@ impl Segment<'_> {
             attributes.add(key, number);
         }
         attributes.add_named(&self.sql, SQL);
-        attributes.add("server.address", host(text(&self.sql["url"])));
+        let names = ["url", "connection_string"].map(|member| text(&self.sql[member]));
+        attributes.add("server.address", names.into_iter().find_map(database_host));
         attributes.add("enduser.id", self.user.clone());
         for (name, value) in self.aws.as_object().into_iter().flatten() {
             match value {
@@ -347,6 +363,29 @@ fn text(value: &Json) -> &str {
 
 fn items(list: &Json) -> &[Json] {
     list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The host of a URL, or of pairs such as `Data Source=tcp:db\main,1433;User ID=me`. The other pairs may hold a password.
+fn database_host(connection: &str) -> Option<&str> {
+    const KEYS: [&str; 7] = [
+        "data source",
+        "server",
+        "host",
+        "hostname",
+        "address",
+        "addr",
+        "network address",
+    ];
+    if connection
+        .split_once('=')
+        .is_none_or(|(key, _)| key.contains([':', '/']))
+    {
+        return host(connection);
+    }
+    let mut pairs = connection.split(';').filter_map(|pair| pair.split_once('='));
+    let (_, address) = pairs.find(|(key, _)| KEYS.iter().any(|known| key.trim().eq_ignore_ascii_case(known)))?;
+    let address = address.trim().trim_matches(['"', '\'']).trim_start_matches("tcp:");
+    host(address.split([',', '\\', ' ']).next()?).filter(|host| !host.contains('='))
 }
 
 /// The host of a connection string such as `jdbc:postgresql://user@db:5432/shop` or `db:5432/shop`.

@@ -123,6 +123,42 @@ fn a_call_names_the_aws_service_or_the_host() {
 }
 
 #[test]
+fn a_client_error_fails_the_caller_and_not_the_server() {
+    let http = |status| json!({"response": {"status": status}});
+    let cause = json!({"exceptions": [{"message": "no"}]});
+    for (members, has_failed) in [
+        (json!({"error": true}), false),
+        (json!({"error": true, "http": http(404), "cause": cause}), false),
+        (json!({"error": true, "throttle": true, "http": http(429)}), false),
+        (
+            json!({"error": true, "http": http(404), "type": "subsegment", "namespace": "remote"}),
+            true,
+        ),
+        (json!({"error": true, "cause": cause}), true),
+        (json!({"error": true, "http": http(500)}), true),
+        (json!({"error": true, "fault": true, "http": http(404)}), true),
+    ] {
+        let span = &otlp(segment(members)).1[0];
+        assert_eq!(span["status"]["code"] == 2, has_failed, "{span}");
+        assert_eq!(span["attributes"]["aws.xray.error"], true);
+    }
+}
+
+#[test]
+fn only_the_host_of_a_connection_string_is_kept() {
+    let attributes = |text| otlp(segment(json!({"sql": {"connection_string": text}}))).1[0]["attributes"].clone();
+    for text in [
+        "Data Source=db;Initial Catalog=shop",
+        r"Password=a@b; server = tcp:db\main,1433",
+        "host=db password=secret",
+        "jdbc:sqlserver://db:1433;password=secret",
+    ] {
+        assert_eq!(attributes(text), json!({"server.address": "db"}), "{text}");
+    }
+    assert!(attributes("Password=secret").is_null());
+}
+
+#[test]
 fn a_subsegment_sent_alone_has_a_parent_and_is_marked() {
     let (resource, spans) = otlp(segment(
         json!({"type": "subsegment", "parent_id": "1", "namespace": "local"}),
