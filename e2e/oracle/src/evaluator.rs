@@ -24,13 +24,14 @@ enum Spanset {
     EarlyAndDone,
     EarlyAndLate,
     Running,
+    OneEvent,
     Linked,
     Linking,
     /// A witness is never stored without its linking span, so two snapshots in one answer show.
     LinkingOrWitness,
 }
 
-const SPANSETS: [(Spanset, &str); 12] = [
+const SPANSETS: [(Spanset, &str); 13] = [
     (Spanset::All, "{ }"),
     (Spanset::Filtered, "{ W && span.k = 2 }"),
     (Spanset::Children, "{ W && span.k < 2 } > { }"),
@@ -40,6 +41,7 @@ const SPANSETS: [(Spanset, &str); 12] = [
     (Spanset::EarlyAndDone, "{ W && span.early = 1 && span.done = 1 }"),
     (Spanset::EarlyAndLate, "{ W && span.early = 1 && span.late = 1 }"),
     (Spanset::Running, "{ W && span:running = true }"),
+    (Spanset::OneEvent, "{ W && event.side = 0 && event.half = 0 }"),
     (Spanset::Linked, "{ W } ->> { }"),
     (Spanset::Linking, "{ } <<- { W }"),
     (
@@ -192,6 +194,7 @@ impl Oracle {
                     Spanset::EarlyAndDone => has(Version::Running) && has(Version::Finished),
                     Spanset::EarlyAndLate => has(Version::Running) && has(Version::Addition),
                     Spanset::Running => is_running(*at),
+                    Spanset::OneEvent => span.k < 2 && has(Version::Finished),
                     Spanset::Linked => return target,
                     Spanset::Linking => target.is_some(),
                     Spanset::LinkingOrWitness => target.is_some() || span.is_witness,

@@ -2,7 +2,7 @@
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
-use opentelemetry_proto::tonic::trace::v1::span::Link;
+use opentelemetry_proto::tonic::trace::v1::span::{Event, Link};
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span as OtlpSpan};
 use rand::RngExt as _;
 
@@ -192,6 +192,15 @@ impl Oracle {
             ..Link::default()
         };
         let is_finished = version == Version::Finished;
+        // Each span has both values of `side` and of `half`. Only its `k` decides which of them share an event.
+        let event = |side: u64| Event {
+            attributes: [("side", side), ("half", side ^ (span.k as u64 / 2))]
+                .map(attribute)
+                .into(),
+            ..Event::default()
+        };
+        // A later value of the key overrides this one.
+        let overridden = (at.1 % 2 == 0).then_some(("k", 2));
         OtlpSpan {
             trace_id: self.traces[trace].id.to_vec(),
             span_id: id(at),
@@ -204,7 +213,12 @@ impl Oracle {
             kind: 1,
             start_time_unix_nano: millis * 1_000_000,
             end_time_unix_nano: if is_finished { (millis + 20) * 1_000_000 } else { 0 },
-            attributes: self.values(piece).into_iter().map(attribute).collect(),
+            attributes: overridden
+                .into_iter()
+                .chain(self.values(piece))
+                .map(attribute)
+                .collect(),
+            events: (0..2).filter(|_| is_finished).map(event).collect(),
             links: span.link.filter(|_| is_finished).map(link).into_iter().collect(),
             ..OtlpSpan::default()
         }

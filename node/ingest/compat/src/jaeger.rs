@@ -144,18 +144,25 @@ impl<'a> Span<'a> {
     }
 
     fn map_tags(&self, span: &mut otlp::Span<'a>) {
+        let last = |wanted: &[u8]| {
+            self.tags
+                .iter()
+                .rfind(|(key, _)| *key == wanted)
+                .map(|(_, value)| *value)
+        };
+        let is_cleared = last(b"error").and_then(as_bool) == Some(false);
         let mut has_error_tag = false;
         for &(key, value) in &self.tags {
             match (key == b"error").then(|| as_bool(value)).flatten() {
-                Some(true) => span.status = Status::Error,
-                Some(false) => has_error_tag = true,
+                Some(true) if !is_cleared => span.status = Status::Error,
+                Some(_) => has_error_tag = true,
                 None => span.tag(key, value),
             }
         }
         if has_error_tag || span.status != Status::Unset {
             return;
         }
-        let code = match find(&self.tags, b"http.status_code") {
+        let code = match last(b"http.status_code") {
             Some(Value::Int(code)) => code,
             // The client for Node.js sends every number as a double.
             Some(Value::Double(code)) => code as i64,

@@ -7,7 +7,8 @@
 //! [`Outcome::partial_success`] reports it to the exporter, and the counters in [`Outcome`] report it to the operator.
 //!
 //! Postcondition: every accepted span is a well-formed OTLP `Span` whose strings are UTF-8 and whose ids have the right
-//! length and are not zero. Downstream crates rely on this and do not check again.
+//! length and are not zero. Of a key that was sent twice it has the last value ([`repeated_keys`]).
+//! Downstream crates rely on this and do not check again.
 //!
 //! Out of scope: decompression ([`crate::inflate`]), JSON ([`crate::json`]), rates and quotas (`server`).
 
@@ -27,6 +28,7 @@ mod check;
 mod limits;
 mod partial_success;
 mod pending;
+mod repeated_keys;
 mod rewrite;
 mod times;
 mod traces;

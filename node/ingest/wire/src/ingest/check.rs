@@ -1,14 +1,15 @@
 //! Validates a span, a resource or a scope in one pass: wire types, nesting, text that is not UTF-8, and limit
 //! violations.
 //!
-//! This is the hot loop of ingest. It allocates nothing and touches each string once. It only finds violations;
-//! [`super::rewrite`] fixes them.
+//! This is the hot loop of ingest. It allocates only if keys may repeat, and touches each string once.
+//! It only finds violations; [`super::rewrite`] fixes them.
 
 use model::otlp::{self, Repeated, SpanView};
 use model::proto::{Entry, Fields, Malformed};
 use model::value::field;
 
 use super::limits::{Excess, IngestLimits, VALUE_DEPTH_MAX};
+use super::repeated_keys::KeyCount;
 
 /// Checks messages against the limits of one request.
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(super) struct Findings {
     pub(super) excess: Excess,
     /// The number of strings that are not UTF-8.
     pub(super) invalid_texts: u64,
+    pub(super) has_repeated_keys: bool,
 }
 
 /// A well-formed span.
@@ -50,12 +52,9 @@ impl<'l> Checker<'l> {
     pub(super) fn span<'a>(&mut self, message: &'a [u8]) -> Result<Checked<'a>, Malformed> {
         self.findings = Findings::default();
         let mut in_pieces = false;
-        let (mut attributes, mut events, mut links) = (0, 0, 0);
+        let (mut attributes, mut events, mut links) = (KeyCount::default(), 0, 0);
         let view = otlp::read_span(message, |part| match part {
-            Repeated::Attribute(entry) => {
-                attributes += 1;
-                self.key_value(entry.bytes()?, 1)
-            }
+            Repeated::Attribute(entry) => self.key_value(entry.bytes()?, 1).map(|key| attributes.add(key)),
             Repeated::Event(entry) => {
                 events += 1;
                 self.event(entry.bytes()?)
@@ -82,7 +81,7 @@ impl<'l> Checker<'l> {
         if let Some(message) = view.status {
             self.status(message)?;
         }
-        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
+        self.count_keys(&attributes, message, otlp::span_field::ATTRIBUTES)?;
         self.findings.excess.events += excess_over(events, self.limits.events_max);
         self.findings.excess.links += excess_over(links, self.limits.links_max);
         Ok(Checked {
@@ -94,83 +93,73 @@ impl<'l> Checker<'l> {
 
     /// Checks a `Resource`.
     pub(super) fn resource(&mut self, message: &[u8]) -> Result<Findings, Malformed> {
-        self.owner(message, |checker, entry| match entry.number {
-            1 => checker.key_value(entry.bytes()?, 1).map(|()| true),
-            2 => entry.varint().map(|_| false),
-            3 => checker.entity_ref(entry.bytes()?).map(|()| false),
-            _ => Ok(false),
-        })
+        self.findings = Findings::default();
+        self.owner(message, 1, |checker, entry| match entry.number {
+            2 => entry.varint().map(drop),
+            3 => checker.entity_ref(entry.bytes()?),
+            _ => Ok(()),
+        })?;
+        Ok(self.findings)
     }
 
     /// Checks an `InstrumentationScope`.
     pub(super) fn scope(&mut self, message: &[u8]) -> Result<Findings, Malformed> {
-        self.owner(message, |checker, entry| match entry.number {
-            1 | 2 => {
-                checker.text(entry.bytes()?);
-                Ok(false)
-            }
-            3 => checker.key_value(entry.bytes()?, 1).map(|()| true),
-            4 => entry.varint().map(|_| false),
-            _ => Ok(false),
-        })
-    }
-
-    fn owner(
-        &mut self,
-        message: &[u8],
-        mut is_attribute: impl FnMut(&mut Self, Entry<'_>) -> Result<bool, Malformed>,
-    ) -> Result<Findings, Malformed> {
         self.findings = Findings::default();
-        let mut attributes = 0;
-        let mut fields = Fields::new(message);
-        while let Some(entry) = fields.next_field()? {
-            attributes += usize::from(is_attribute(self, entry)?);
-        }
-        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
+        self.owner(message, 3, |checker, entry| match entry.number {
+            1 | 2 => entry.bytes().map(|text| checker.text(text)),
+            4 => entry.varint().map(drop),
+            _ => Ok(()),
+        })?;
         Ok(self.findings)
     }
 
     fn event(&mut self, message: &[u8]) -> Result<(), Malformed> {
-        let mut attributes = 0;
-        let mut fields = Fields::new(message);
-        while let Some(entry) = fields.next_field()? {
-            match entry.number {
-                1 => drop(entry.fixed64()?),
-                2 => self.text(entry.bytes()?),
-                3 => {
-                    attributes += 1;
-                    self.key_value(entry.bytes()?, 1)?;
-                }
-                4 => drop(entry.varint()?),
-                _ => {}
-            }
-        }
-        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
-        Ok(())
+        self.owner(message, 3, |checker, entry| match entry.number {
+            1 => entry.fixed64().map(drop),
+            2 => entry.bytes().map(|text| checker.text(text)),
+            4 => entry.varint().map(drop),
+            _ => Ok(()),
+        })
     }
 
     fn link(&mut self, message: &[u8]) -> Result<(), Malformed> {
-        let mut attributes = 0;
-        let mut fields = Fields::new(message);
+        self.owner(message, 4, |checker, entry| match entry.number {
+            1 | 2 => entry.bytes().map(drop),
+            3 => entry.bytes().map(|text| checker.text(text)),
+            5 => entry.varint().map(drop),
+            6 => entry.fixed32().map(drop),
+            _ => Ok(()),
+        })
+    }
+
+    /// Checks a message that has its attributes in field `number`.
+    fn owner(
+        &mut self,
+        message: &[u8],
+        number: u32,
+        mut check_other: impl FnMut(&mut Self, Entry<'_>) -> Result<(), Malformed>,
+    ) -> Result<(), Malformed> {
+        let (mut keys, mut fields) = (KeyCount::default(), Fields::new(message));
         while let Some(entry) = fields.next_field()? {
-            match entry.number {
-                1 | 2 => drop(entry.bytes()?),
-                3 => self.text(entry.bytes()?),
-                4 => {
-                    attributes += 1;
-                    self.key_value(entry.bytes()?, 1)?;
-                }
-                5 => drop(entry.varint()?),
-                6 => drop(entry.fixed32()?),
-                _ => {}
+            match entry.number == number {
+                true => keys.add(self.key_value(entry.bytes()?, 1)?),
+                false => check_other(self, entry)?,
             }
         }
-        self.findings.excess.attributes += excess_over(attributes, self.limits.attributes_max);
-        Ok(())
+        self.count_keys(&keys, message, number)
     }
 
     #[inline]
-    fn key_value(&mut self, message: &[u8], depth: usize) -> Result<(), Malformed> {
+    fn count_keys(&mut self, keys: &KeyCount, message: &[u8], number: u32) -> Result<(), Malformed> {
+        let distinct = keys.distinct(message, number)?;
+        self.findings.has_repeated_keys |= distinct < keys.attributes;
+        self.findings.excess.attributes += excess_over(distinct, self.limits.attributes_max);
+        Ok(())
+    }
+
+    /// Returns the key.
+    #[inline]
+    fn key_value<'a>(&mut self, message: &'a [u8], depth: usize) -> Result<&'a [u8], Malformed> {
         self.node()?;
         if let Some((key, scalar)) = short_attribute(message) {
             self.text(key);
@@ -179,17 +168,18 @@ impl<'l> Checker<'l> {
                 self.text(value);
                 self.findings.excess.values += u64::from(value.len() > self.limits.value_bytes_max);
             }
-            return Ok(());
+            return Ok(key);
         }
         self.any_key_value(message, depth)
     }
 
-    fn any_key_value(&mut self, message: &[u8], depth: usize) -> Result<(), Malformed> {
+    fn any_key_value<'a>(&mut self, message: &'a [u8], depth: usize) -> Result<&'a [u8], Malformed> {
+        let mut key = &[][..];
         let mut fields = Fields::new(message);
         while let Some(entry) = fields.next_field()? {
             match entry.number {
                 1 => {
-                    let key = entry.bytes()?;
+                    key = entry.bytes()?;
                     self.text(key);
                     self.findings.excess.keys += u64::from(key.len() > self.limits.key_bytes_max);
                 }
@@ -198,7 +188,7 @@ impl<'l> Checker<'l> {
                 _ => {}
             }
         }
-        Ok(())
+        Ok(key)
     }
 
     #[inline]

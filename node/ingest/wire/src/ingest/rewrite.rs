@@ -20,6 +20,7 @@ use model::value::field;
 
 use super::check::is_utf8;
 use super::limits::{IngestLimits, Oversize};
+use super::repeated_keys::with_last_values;
 
 const ELLIPSIS: &str = "…";
 
@@ -150,6 +151,7 @@ impl<'l> Rewriter<'l> {
 
     /// A `Span`.
     pub(super) fn span(&self, message: &[u8]) -> Result<Vec<u8>, Malformed> {
+        let message = &*with_last_values(message, span_field::ATTRIBUTES)?;
         let mut attributes = Quota::new(self.limits.attributes_max, span_field::DROPPED_ATTRIBUTES);
         attributes.drop_numbered_first(message, span_field::ATTRIBUTES)?;
         let mut events = Quota::new(self.limits.events_max, span_field::DROPPED_EVENTS);
@@ -198,6 +200,7 @@ impl<'l> Rewriter<'l> {
     }
 
     fn owner(&self, message: &[u8], numbers: &FieldNumbers) -> Result<Vec<u8>, Malformed> {
+        let message = &*with_last_values(message, numbers.attributes)?;
         let mut quota = Quota::new(self.limits.attributes_max, numbers.dropped);
         quota.drop_numbered_first(message, numbers.attributes)?;
         let mut out = Vec::with_capacity(message.len());

@@ -28,10 +28,10 @@ fn any_value() -> impl Strategy<Value = Value> {
     prop_oneof![8 => scalar, 1 => list.prop_map(Value::Array)]
 }
 
+/// A key may occur twice.
 fn any_attributes() -> impl Strategy<Value = Vec<(String, Value)>> {
     let key = proptest::sample::select(vec!["x", "yy", "z"]);
-    proptest::collection::btree_map(key, any_value(), 0..3)
-        .prop_map(|map| map.into_iter().map(|(k, v)| (k.to_owned(), v)).collect())
+    proptest::collection::vec((key.prop_map(str::to_owned), any_value()), 0..4)
 }
 
 /// A third of the spans are steps of agents, or nearly.
@@ -91,7 +91,11 @@ fn any_span() -> impl Strategy<Value = Span> {
             let resource = match resource {
                 0 => vec![],
                 1 => vec![service("a"), ("x".to_owned(), Value::Int(1))],
-                _ => vec![service("b"), ("yy".to_owned(), Value::String("b".to_owned()))],
+                _ => vec![
+                    service("a"),
+                    service("b"),
+                    ("yy".to_owned(), Value::String("b".to_owned())),
+                ],
             };
             Span {
                 trace,

@@ -89,9 +89,10 @@ impl Span {
         self.start + self.duration_nanos()
     }
 
-    /// All values of an attribute in one scope: one list per event or link, else at most one.
+    /// All values of an attribute in one scope: one list per event or link, else at most one. Of a repeated key the last
+    /// value counts.
     pub(crate) fn in_scope(&self, scope: Scope, key: &str) -> Vec<&Value> {
-        let find = |list: &'_ [(String, Value)]| list.iter().position(|(k, _)| k == key);
+        let find = |list: &'_ [(String, Value)]| list.iter().rposition(|(k, _)| k == key);
         match scope {
             Scope::Span => find(&self.attributes)
                 .map(|i| &self.attributes[i].1)

@@ -81,6 +81,33 @@ pub(super) fn only_rows(columns: &[Column], rows: &[u32], row_count: usize) -> A
     gather.finish(row_count).map(Arc::new).collect()
 }
 
+/// Keeps of each row only the value in the last column that has one. Blocks of version 0.2 have the first value of a key that
+/// was sent twice in its own column, and the later ones in the tail.
+pub(super) fn last_values(columns: Vec<Column>, row_count: usize) -> Vec<Column> {
+    if columns.len() < 2 {
+        return columns;
+    }
+    let (mut is_taken, mut kept) = (vec![false; row_count], Vec::new());
+    for column in columns.into_iter().rev() {
+        let mut rows = column.rows.clone().unwrap_or_else(|| (0..row_count as u32).collect());
+        rows.retain(|row| {
+            is_taken
+                .get_mut(*row as usize)
+                .is_some_and(|taken| !std::mem::replace(taken, true))
+        });
+        match rows.len() == column.view().values.len() {
+            true => kept.push(column),
+            false => kept.extend(
+                only_rows(&[column], &rows, row_count)
+                    .iter()
+                    .map(|rest| Column::clone(rest)),
+            ),
+        }
+    }
+    kept.reverse();
+    kept
+}
+
 /// Joins ascending pairs of an output row and its source row into runs.
 pub(super) fn runs_of(rows: impl Iterator<Item = (u32, u32)>) -> Vec<RowRun> {
     let mut runs: Vec<RowRun> = Vec::new();

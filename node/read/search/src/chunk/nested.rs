@@ -209,11 +209,16 @@ fn nested_attribute(raw: RawRows<'_>, nested: Nested, key: &[u8]) -> Result<Vec<
     let mut typed = Typed::default();
     for message in messages(raw) {
         let (row, message) = message?;
+        // Blocks of version 0.2 may have a key twice.
+        let mut last = None;
         for pair in otlp::attributes(message, number) {
             let (name, value) = pair?;
             if name == key {
-                typed.push(row, ValueRef::from_any_value(value)?);
+                last = Some(value);
             }
+        }
+        if let Some(value) = last {
+            typed.push(row, ValueRef::from_any_value(value)?);
         }
     }
     Ok(typed.into_columns())

@@ -38,7 +38,7 @@ use shard::blocks::OpenBlock;
 pub(crate) use self::prefetch::prefetch_all;
 pub(crate) use self::pruning::traces_in_row_group;
 use self::stored::Stored;
-use super::gather::only_rows;
+use super::gather::{last_values, only_rows};
 use crate::caches::QueryCaches;
 use crate::caches::decoded_cache::{Decoded, DecodedCache, Key, Part, Traces, Trees};
 use crate::caches::names::NameList;
@@ -278,7 +278,7 @@ impl RowGroupChunk {
                         others => self.fetch(others, |row_group| row_group.attribute_outside_tail(key))?,
                     };
                     found.extend(self.tail()?.get(key).into_iter().flatten().cloned());
-                    Ok(found)
+                    Ok(last_values(found, self.row_count()))
                 }
                 _ => self.read_attribute(key, &columns, None),
             },

@@ -242,3 +242,21 @@ fn a_view_hides_the_content_of_llm_events_only() {
     );
     assert_eq!(shown.unwrap(), Some([Vec::new(), b"open".to_vec()]));
 }
+
+#[test]
+fn a_later_value_of_a_key_hides_the_earlier_one() {
+    let ints = |rows, values| Column {
+        rows,
+        values: OwnedValues::Int(values),
+    };
+    let columns = vec![
+        ints(None, vec![200, 201, 202]),
+        ints(Some(vec![1]), vec![404]),
+        ints(Some(vec![1]), vec![500]),
+    ];
+    let expected = [ints(Some(vec![0, 2]), vec![200, 202]), ints(Some(vec![1]), vec![500])];
+    assert_eq!(
+        format!("{:?}", gather::last_values(columns, 3)),
+        format!("{expected:?}")
+    );
+}

@@ -35,6 +35,12 @@ fn take_last<T: PartialEq>(items: &mut Vec<T>) -> Vec<T> {
 /// Rows that add up to `whole`. The bits of `form` choose a running version and an addition.
 fn parts_of(whole: &Span, form: u8) -> Vec<Span> {
     let (mut main, mut parts) = (whole.clone(), Vec::new());
+    if form & 3 != 0 {
+        // The values of one key must not be spread over the parts.
+        let mut later = whole.attributes.iter();
+        main.attributes
+            .retain(|(key, _)| later.next().is_some() && later.clone().all(|(other, _)| other != key));
+    }
     if form & 1 != 0 {
         let start = whole.start + u64::from(form >> 2 & 3);
         let mut late = Span {

@@ -337,3 +337,24 @@ proptest! {
         agrees_with_prost(&body)?;
     }
 }
+
+proptest! {
+    #[test]
+    fn the_last_value_of_a_key_is_kept_and_counts_once_against_the_limit(keys in prop::collection::vec("(a.long.prefix.)?[ab]{0,3}", 0..12)) {
+        let sent = Vec::from_iter(keys.iter().zip(0..).map(|(key, at)| match at % 3 {
+            0 => pair(key, text(at.to_string())),
+            _ => pair(key, Value::IntValue(at)),
+        }));
+        let last = sent.iter().enumerate().filter(|(at, pair)| !keys[at + 1..].contains(&pair.key));
+        let last = Vec::from_iter(last.map(|(_, pair)| pair.clone()));
+        let limits = IngestLimits { attributes_max: last.len(), oversize: Oversize::Reject, ..IngestLimits::default() };
+        for with in [
+            |attributes| Span { attributes, ..span() },
+            |attributes| Span { events: vec![Event { attributes, ..Event::default() }], ..span() },
+            |attributes| Span { links: vec![Link { attributes, ..Link::default() }], ..span() },
+        ] {
+            let (kept, outcome) = ingest(with(sent.clone()), &limits);
+            prop_assert_eq!((kept, outcome.partial_success(&limits)), (Some(with(last.clone())), None));
+        }
+    }
+}

@@ -8,9 +8,11 @@ use model::ValueRef;
 use model::column::Column;
 use model::otlp::{self, span_field};
 use model::proto::Malformed;
+use query::source::Chunk as _;
 
 use super::RowGroupChunk;
 use super::messages::is_history;
+use crate::chunk::gather::last_values;
 use crate::chunk::nested::Typed;
 
 impl RowGroupChunk {
@@ -21,8 +23,9 @@ impl RowGroupChunk {
         columns: &[usize],
         rows: Option<&[u32]>,
     ) -> query::Result<Vec<Column>> {
-        let may_be_large = columns.contains(&Field::Tail.ordinal()) && is_history(key);
-        self.fetch(columns, |row_group| {
+        let is_in_tail = columns.contains(&Field::Tail.ordinal());
+        let may_be_large = is_in_tail && is_history(key);
+        let found = self.fetch(columns, |row_group| {
             if !may_be_large || !row_group.is_streamed(Field::Tail) {
                 return match rows {
                     Some(rows) => row_group.attribute_at(key, rows).map(Ok),
@@ -45,7 +48,12 @@ impl RowGroupChunk {
             })?;
             let own = row_group.attribute_outside_tail(key)?;
             Ok(tail.map(|tail| own.into_iter().chain(tail.into_columns()).collect()))
-        })?
+        })??;
+        Ok(if is_in_tail {
+            last_values(found, self.row_count())
+        } else {
+            found
+        })
     }
 
     /// Collects from the raw fields of each row; `keep` returns the bytes that it added. The inner error is the budget's.
